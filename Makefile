@@ -36,10 +36,11 @@ lint: $(STAMP)
 sqlalchemy-suite: $(STAMP)
 	$(BIN)/python -m tests.sqlalchemy.suite $(TESTS)
 
-# make bench [PEERS=etcd,postgres,galera,…] [WORK=read,insert,bank,…,ddl] [CLIENTS=1,16,64] [SECONDS=3] [TURNS=3] [SCALE=1]: dsdb beside its peers
+# make bench [PEERS=etcd,postgres,galera,…] [WORK=read,insert,bank,…,ddl] [CLIENTS=1,16,64] [SECONDS=3] [TURNS=3] [SCALE=1] [AGAINST=commit] [BUSY=2]: dsdb beside its peers
 bench: $(VENV)/.installed-bench
 	$(BIN)/python -m bench --install $(if $(PEERS),--peers $(PEERS)) $(if $(WORK),--work $(WORK)) $(if $(CLIENTS),--clients $(CLIENTS)) \
-		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(TURNS),--turns $(TURNS)) $(if $(SCALE),--scale $(SCALE))
+		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(TURNS),--turns $(TURNS)) $(if $(SCALE),--scale $(SCALE)) \
+		$(if $(AGAINST),--against $(AGAINST)) $(if $(BUSY),--busy $(BUSY))
 
 # make lag [SECONDS=60] [SCALE=1]: event-loop lag under full load
 lag: $(STAMP)

@@ -53,6 +53,8 @@ def _counts(_: click.Context, __: click.Parameter, text: str) -> tuple[int, ...]
     show_default=True,
     help="Where the servers keep their data; removed afterwards.",
 )
+@click.option("--against", metavar="COMMIT", help="Also compare with the nodes of another commit.")
+@click.option("--busy", type=click.IntRange(min=0), default=0, show_default=True, help="Processes that take a core each meanwhile.")
 @click.option("--install", is_flag=True, help="Install missing peers by apt-get first.")
 @click.option("--no-dsdb", is_flag=True, help="Run the peers alone, to try the harness.")
 def main(
@@ -64,6 +66,8 @@ def main(
     scale: float,
     idle_seconds: float,
     directory: Path,
+    against: str | None,
+    busy: int,
     install: bool,
     no_dsdb: bool,
 ) -> None:
@@ -81,6 +85,8 @@ def main(
         scale=scale,
         idle_s=idle_seconds,
         directory=directory.resolve(),
+        against=against,
+        busy=busy,
     )
     try:
         run_benchmarks(options, click.echo)

@@ -6,22 +6,19 @@ written, and the nodes' processor time is watched until they idle.
 Goals: no lease moves, no statement of the lone client fails, and IDLE_S after the load the nodes use less than IDLE_CORES together.
 """
 
-import contextlib
-import multiprocessing
 import random
 import statistics
 import sys
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 import click
 
 import dsdb
 from bench.lag import LEASE_CHANGES, read_metrics
-from bench.machine import other_load, read_machine
+from bench.machine import busy_processes, other_load, read_machine
 from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
 from dsdb.cli.processes import ProcessCluster
@@ -33,26 +30,6 @@ IDLE_S, IDLE_CORES = 10.0, 0.02
 SETTLE_S = 5.0
 """After the cluster's start, when leases still spread."""
 KEPT_SECONDS_MIN = 30
-
-
-def _spin() -> None:
-    while True:
-        pass
-
-
-@contextlib.contextmanager
-def busy_processes(count: int) -> Iterator[None]:
-    """Run processes that each take a whole core."""
-    context = multiprocessing.get_context("spawn")
-    processes = [context.Process(target=_spin, daemon=True) for _ in range(count)]
-    for process in processes:
-        process.start()
-    try:
-        yield
-    finally:
-        for process in processes:
-            process.kill()
-            process.join()
 
 
 def serve_lone_client(connection: Connection, seconds: float) -> tuple[list[float], Counter[str]]:

@@ -6,8 +6,10 @@ Invariants:
 The kernel counts in ticks of 10 ms, so figures over less than a second are coarse.
 """
 
+import contextlib
+import multiprocessing
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -150,3 +152,23 @@ def filesystem_of(path: Path) -> str:
         if path.is_relative_to(mount) and len(mount) >= len(best):
             best, kind = mount, found
     return kind
+
+
+def _spin() -> None:
+    while True:
+        pass
+
+
+@contextlib.contextmanager
+def busy_processes(count: int) -> Iterator[None]:
+    """Run processes that each take a whole core."""
+    context = multiprocessing.get_context("spawn")
+    processes = [context.Process(target=_spin, daemon=True) for _ in range(count)]
+    for process in processes:
+        process.start()
+    try:
+        yield
+    finally:
+        for process in processes:
+            process.kill()
+            process.join()

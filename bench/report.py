@@ -29,13 +29,14 @@ def figures(results: Sequence[SliceResult]) -> Iterator[tuple[str, str, str]]:
     for found in summarise(results):
         if not found.is_dsdb:
             continue
-        peers: dict[str, float] = {}
+        peers: dict[str, Ratio] = {}
         for ratio in ratios(results):
             if ratio.dsdb == found.contender:
-                peers.setdefault(ratio.peer.partition(",")[0], ratio.median)
+                peers.setdefault(ratio.peer.partition(",")[0], ratio)
         clients = f"{results[0].clients} client{'s' if results[0].clients > 1 else ''}"
         variant = found.contender.removeprefix("dsdb")
-        yield f"{results[0].workload}, {clients}{variant}", _rate(found), ", ".join(f"{value:.2g}× {peer}" for peer, value in peers.items())
+        compared = [f"{ratio.median:.2g}× {peer}" + (f" (CPU {ratio.cpu:.2g})" if ratio.cpu else "") for peer, ratio in peers.items()]
+        yield f"{results[0].workload}, {clients}{variant}", _rate(found), ", ".join(compared)
 
 
 def _details(found: Summary) -> str:
@@ -58,7 +59,7 @@ def _rate(found: Summary) -> str:
 
 
 def _ratio(found: Ratio) -> str:
-    return f"{found.median:.3g} ({found.lowest:.3g}–{found.highest:.3g})"
+    return f"{found.median:.3g} ({found.lowest:.3g}–{found.highest:.3g})" + (f", CPU {found.cpu:.2f}" if found.cpu else "")
 
 
 def _meanwhile(results: Sequence[SliceResult]) -> str:

@@ -75,6 +75,8 @@ class Ratio(msgspec.Struct, frozen=True, kw_only=True):
     median: float
     lowest: float
     highest: float
+    cpu: float
+    """The median ratio of processor time per unit, of servers and clients together."""
 
 
 def summarise(results: Sequence[SliceResult]) -> list[Summary]:
@@ -90,7 +92,7 @@ def summarise(results: Sequence[SliceResult]) -> list[Summary]:
             rate=statistics.median(turn.rate for turn in turns),
             p50_ms=statistics.median(turn.p50_ms for turn in turns),
             p99_ms=statistics.median(turn.p99_ms for turn in turns),
-            cpu_us=statistics.median(turn.server_cpu_us + turn.client_cpu_us for turn in turns),
+            cpu_us=statistics.median(map(_cpu_us, turns)),
             client_cpu_us=statistics.median(turn.client_cpu_us for turn in turns),
             failures=sum(turn.failures for turn in turns),
             aborts=sum(turn.aborts for turn in turns),
@@ -102,19 +104,30 @@ def summarise(results: Sequence[SliceResult]) -> list[Summary]:
 
 def ratios(results: Sequence[SliceResult]) -> list[Ratio]:
     """Compare each of dsdb's contenders in one workload with each peer's, turn by turn."""
-    rates: dict[str, dict[int, float]] = {}
-    dsdb_names: dict[str, None] = {}
+    turns: dict[str, dict[int, SliceResult]] = {}
     for result in results:
-        rates.setdefault(result.contender, {})[result.turn] = result.rate
-        if result.is_dsdb:
-            dsdb_names[result.contender] = None
+        turns.setdefault(result.contender, {})[result.turn] = result
+    dsdb_names = list(dict.fromkeys(result.contender for result in results if result.is_dsdb))
     found = []
     for ours in dsdb_names:
-        for peer in (name for name in rates if name not in dsdb_names):
-            values = [rate / rates[peer][turn] for turn, rate in rates[ours].items() if rates[peer].get(turn)]
-            if values:
-                found.append(Ratio(dsdb=ours, peer=peer, median=statistics.median(values), lowest=min(values), highest=max(values)))
+        for peer in (name for name in turns if name not in dsdb_names and _is_comparable(ours, name)):
+            pairs = [(one, other) for turn, one in turns[ours].items() if (other := turns[peer].get(turn)) and other.rate]
+            if pairs:
+                values = [one.rate / other.rate for one, other in pairs]
+                cpu = statistics.median(_cpu_us(one) / _cpu_us(other) if _cpu_us(other) else 0.0 for one, other in pairs)
+                found.append(
+                    Ratio(dsdb=ours, peer=peer, median=statistics.median(values), lowest=min(values), highest=max(values), cpu=cpu)
+                )
     return found
+
+
+def _is_comparable(ours: str, peer: str) -> bool:
+    """Another commit of dsdb is compared only with the same place of the oracle."""
+    return ", oracle" not in peer or ours.partition(",")[2] == peer.partition(",")[2]
+
+
+def _cpu_us(result: SliceResult) -> float:
+    return result.server_cpu_us + result.client_cpu_us
 
 
 def quantile(ordered: Sequence[float], share: float) -> float:

@@ -6,13 +6,14 @@ import tempfile
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import msgspec
 
 from bench import bank
 from bench.ddl import measure_ddl
-from bench.machine import filesystem_of
+from bench.machine import busy_processes, filesystem_of
 from bench.report import figures, idle_text, screen_text
 from bench.results import SliceResult
 from bench.rows import BULK_ROWS, KV_ROWS, WIDE_ROWS
@@ -69,6 +70,10 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     idle_s: float
     """Length of the idle measurement."""
     directory: Path
+    against: str | None = None
+    """Another commit of dsdb, which takes part as a peer."""
+    busy: int = 0
+    """Processes that take a core each during the turns."""
 
 
 def install_peers(names: Sequence[str], say: Callable[[str], None]) -> None:
@@ -98,7 +103,8 @@ def run_benchmarks(options: Options, say: Callable[[str], None] = print) -> None
         filesystem = filesystem_of(directory)
         if filesystem in ("tmpfs", "ramfs"):
             say(f"{directory} is on {filesystem}: nothing is durable there; choose a disk with --directory")
-        _run_turns(options, sides, say)
+        with busy_processes(options.busy):
+            _run_turns(options, sides, say)
         _run_others(options, sides, say)
 
 
@@ -106,8 +112,11 @@ def _start_sides(options: Options, directory: Path, stack: ExitStack, say: Calla
     sides: list[Side] = []
     kv_rows, wide_rows = _scaled(options)
     chosen = [name for name in options.sides if options.work != (DDL,) or name in DDL_SIDES]
-    for name in chosen:
-        side = SIDES[name](directory, kv_rows=kv_rows, wide_rows=wide_rows)
+    makers = {name: SIDES[name] for name in chosen}
+    if options.against is not None and options.work != (DDL,):
+        makers[options.against] = partial(DsdbSide, commit=options.against)
+    for name, make in makers.items():
+        side = make(directory, kv_rows=kv_rows, wide_rows=wide_rows)
         stack.callback(side.close)
         begun = time.monotonic()
         try:
@@ -146,7 +155,7 @@ def _run_turns(options: Options, sides: Sequence[Side], say: Callable[[str], Non
 
 
 def _keep(options: Options, results: Sequence[SliceResult]) -> None:
-    if options.scale == 1 and options.turns >= KEPT_TURNS_MIN:
+    if options.scale == 1 and not options.busy and options.turns >= KEPT_TURNS_MIN:
         for name, rate, compared in figures(results):
             keep(name, rate, compared)
 

@@ -36,6 +36,14 @@ class Figure(msgspec.Struct, frozen=True, kw_only=True):
     cores: int
 
 
+def check_out(commit: str, target: Path) -> Path:
+    """Write the files of a commit to a directory, and return it."""
+    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, capture_output=True).stdout
+    target.mkdir(parents=True)
+    subprocess.run(["tar", "-x", "-C", target], input=archive, check=True)
+    return target
+
+
 def read_figures(path: Path = FIGURES) -> dict[str, Figure]:
     """Return the latest figures by name."""
     return msgspec.json.decode(path.read_bytes(), type=dict[str, Figure])

@@ -14,7 +14,6 @@ With --against, a cluster of another commit takes turns with this one, so that o
 
 import shutil
 import statistics
-import subprocess
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
@@ -23,19 +22,11 @@ import click
 
 from bench.ledger.contender import STATIONS, Contender, Slice
 from bench.sides.port import end_servers_on_sigterm
-from bench.table import ROOT
+from bench.table import ROOT, check_out
 
 WORK = ("point read", "insert", "update", "transfer")
 COUNTS = ("messages", "commands", "writes", "syncs", "wake-ups", "switches", "system calls", "allocations")
 WARM_UP_S = 1.0
-
-
-def check_out(commit: str, target: Path) -> Path:
-    """Write the files of a commit to a directory, and return it."""
-    archive = subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, capture_output=True).stdout
-    target.mkdir(parents=True)
-    subprocess.run(["tar", "-x", "-C", target], input=archive, check=True)
-    return target
 
 
 def report(work: str, contenders: list[Contender], slices: dict[str, list[Slice]]) -> None:

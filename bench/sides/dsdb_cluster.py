@@ -9,7 +9,8 @@ from pathlib import Path
 import dsdb
 from bench import bank, rows
 from bench.sides.port import ClientSpec, Contender, timed_in_interpreter
-from dsdb.cli.processes import NodeProcess, ProcessCluster
+from bench.table import check_out
+from dsdb.cli.processes import LAUNCHER, NodeProcess, ProcessCluster
 from dsdb.driver.connection import Connection
 
 NODES = 3
@@ -32,10 +33,11 @@ _TABLES = {
 class DsdbSide:
     """A cluster whose stores are below a directory."""
 
-    name = "dsdb"
-
-    def __init__(self, directory: Path, *, kv_rows: int, wide_rows: int, http: bool = False) -> None:
-        self._directory = directory / "dsdb"
+    def __init__(self, directory: Path, *, kv_rows: int, wide_rows: int, http: bool = False, commit: str | None = None) -> None:
+        """commit: run the nodes of another commit, as a peer.  Its clients use this driver."""
+        self.name = commit or "dsdb"
+        self._commit = commit
+        self._directory = directory / self.name.replace("/", "-")
         self._kv_rows, self._wide_rows = kv_rows, wide_rows
         self._http = http
         self._cluster: ProcessCluster | None = None
@@ -58,7 +60,11 @@ class DsdbSide:
     def start(self) -> None:
         """Start a cluster and wait until every range has three replicas."""
         self._directory.mkdir(parents=True)
-        self._cluster = ProcessCluster(self._directory, nodes=NODES, http=self._http)
+        launcher: tuple[str, ...] = LAUNCHER
+        if self._commit is not None:
+            # -P keeps the current directory out of the path.
+            launcher = ("env", f"PYTHONPATH={check_out(self._commit, self._directory / 'tree')}", LAUNCHER[0], "-P", *LAUNCHER[1:])
+        self._cluster = ProcessCluster(self._directory, nodes=NODES, http=self._http, launcher=launcher)
         self._cluster.wait_replicated(NODES)
 
     def servers(self) -> list[int]:
@@ -174,16 +180,18 @@ class DsdbSide:
         here = [node for node in self.nodes if node.node_id == oracle] or self.nodes[:1]
         elsewhere = [node for node in self.nodes if node not in here]
         if clients > 1:
-            return [self._contender("dsdb", [self.nodes[number % NODES] for number in range(clients)], placement)]
+            return [self._contender(self.name, [self.nodes[number % NODES] for number in range(clients)], placement)]
         if workload in ("read", "insert"):
             # Prefer a node that does not lead the rows either: then both the timestamp and the row need a message.
             elsewhere.sort(key=lambda node: node.node_id in data)
-            far = self._contender("dsdb, oracle elsewhere", elsewhere[:1], placement)
-            return [self._contender("dsdb, oracle here", here, placement), far]
-        return [self._contender("dsdb", here, placement)]
+            far = self._contender(f"{self.name}, oracle elsewhere", elsewhere[:1], placement)
+            return [self._contender(f"{self.name}, oracle here", here, placement), far]
+        return [self._contender(self.name, here, placement)]
 
     def starts(self) -> dict[str, Callable[[], float]]:
         """Return the first start of a node, its restart, and the start of an embedded node."""
+        if self._commit is not None:
+            return {}
         return {
             "dsdb, founding": self._found,
             "dsdb, again": self._start_again,
@@ -210,7 +218,11 @@ class DsdbSide:
         specs = tuple(ClientSpec(module="dsdb_cluster", address=f"dsdb://{node.address}") for node in nodes)
         at = ", ".join(str(number) for number in sorted({node.node_id for node in nodes}))
         return Contender(
-            label=label, is_dsdb=True, specs=specs, servers=tuple(self.servers()), placement=f"{placement}, clients at node {at}"
+            label=label,
+            is_dsdb=self._commit is None,
+            specs=specs,
+            servers=tuple(self.servers()),
+            placement=f"{placement}, clients at node {at}",
         )
 
 

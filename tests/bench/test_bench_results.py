@@ -62,7 +62,7 @@ def test_a_turn_without_a_result_of_one_side_is_left_out() -> None:
 
 def test_a_row_of_the_table_has_one_ratio_for_each_peer() -> None:
     lines = [line("dsdb, oracle here", 0, 1000), line("etcd, at the leader", 0, 500), line("etcd, at a follower", 0, 250)]
-    assert list(figures(lines)) == [("read, 1 client, oracle here", "1,000/s", "2× etcd")]
+    assert list(figures(lines)) == [("read, 1 client, oracle here", "1,000/s", "2× etcd (CPU 1)")]
 
 
 def test_cpu_time_of_an_ended_child_counts_once_and_only_for_its_parent() -> None:
