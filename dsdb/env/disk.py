@@ -5,11 +5,11 @@
 It replaces trio's thread pool, because a switch costs 37 µs instead of 74 (measured) and calls run in order.  On systems with event files,
 a single waiting task waits on such a file.  Trio's own way back from a thread needs one more turn of the loop and three more system calls.
 
-If the disk has answered within PROMPT_S for some time, the switch to the thread costs more than the call.  `try_run_inline` then runs the
+If the disk answers within PROMPT_S on average, the switch to the thread costs more than the call.  `try_run_inline` then runs the
 call in the event loop.
 
 Invariants:
-- At most one slow call blocks the loop.  The next calls go to the thread until the disk has been fast for some time.
+- At most one call that stalls blocks the loop.  The next calls go to the thread until the disk has been fast for some time.
 - At most one task waits on the event file, and it reads the file after its call has ended.
 """
 
@@ -64,9 +64,13 @@ class InlineDisk:
 
 
 PROMPT_S = 0.002
-"""A call counts as fast if it takes no longer than this."""
+"""The disk counts as fast while calls take no longer than this on average."""
+AVERAGE_SHARE = 1 / 32
+"""Weight of the latest call in that average.  On a busy machine single calls wait some milliseconds for a processor, not for the disk."""
+STALL_S = 0.025
+"""A call that takes longer has stalled."""
 PROMPT_CALLS_MIN = 32
-"""Number of consecutive fast calls before one may run in the loop.  The count starts again after each slow one."""
+"""Number of consecutive calls without a stall before one may run in the loop."""
 
 
 class _Job:
@@ -88,7 +92,8 @@ class DiskThread:
         self._queue: queue.SimpleQueue[_Job | None] = queue.SimpleQueue()
         self._in_flight = 0
         self._prompt_calls = 0
-        """Number of consecutive fast calls."""
+        """Number of consecutive calls without a stall."""
+        self._average_s = 0.0
         self._event_file = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC) if _HAS_EVENT_FILES else -1
         self._is_event_file_free = self._event_file >= 0
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
@@ -124,7 +129,7 @@ class DiskThread:
 
         A call through the thread costs about eight switches on both sides, 100 to 200 µs of CPU, as much as the sync of a small write.
         """
-        if self._in_flight or self._prompt_calls < PROMPT_CALLS_MIN:
+        if self._in_flight or self._prompt_calls < PROMPT_CALLS_MIN or self._average_s > PROMPT_S:
             return False
         self._time(call)
         return True
@@ -134,7 +139,9 @@ class DiskThread:
         try:
             return call()
         finally:
-            self._prompt_calls = self._prompt_calls + 1 if time.perf_counter() - began <= PROMPT_S else 0
+            took_s = time.perf_counter() - began
+            self._average_s += AVERAGE_SHARE * (min(took_s, STALL_S) - self._average_s)
+            self._prompt_calls = self._prompt_calls + 1 if took_s <= STALL_S else 0
 
     async def _wait_event_file(self) -> None:
         try:

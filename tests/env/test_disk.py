@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from dsdb.env import DiskThread
-from dsdb.env.disk import PROMPT_CALLS_MIN, PROMPT_S
+from dsdb.env.disk import PROMPT_CALLS_MIN, PROMPT_S, STALL_S
 
 
 @pytest.fixture
@@ -113,13 +113,25 @@ def test_fast_calls_run_in_the_event_loop_until_one_is_slow(disk: DiskThread) ->
         assert disk.try_run_inline(call)
         assert ran_in[-1] == here
 
-        assert disk.try_run_inline(lambda: time.sleep(2 * PROMPT_S))
+        assert disk.try_run_inline(lambda: time.sleep(2 * STALL_S))
         assert not disk.try_run_inline(call), "the last call was slow"
 
         for _ in range(PROMPT_CALLS_MIN):
             await disk.run(call)
         with pytest.raises(ZeroDivisionError):
             disk.try_run_inline(lambda: 1 // 0)
+
+    trio.run(main)
+
+
+def test_calls_leave_the_loop_if_they_are_slow_on_average(disk: DiskThread) -> None:
+    async def main() -> None:
+        for _ in range(PROMPT_CALLS_MIN):
+            await disk.run(lambda: None)
+        slow = 0
+        while disk.try_run_inline(lambda: time.sleep(2 * PROMPT_S)):
+            slow += 1
+            assert slow < PROMPT_CALLS_MIN
 
     trio.run(main)
 
