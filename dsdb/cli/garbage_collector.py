@@ -21,6 +21,8 @@ from typing import Any, NoReturn
 
 import trio
 
+from dsdb.env.beats import sleep_to_beat
+
 log = logging.getLogger("dsdb.node")
 
 LONG_S = 0.02
@@ -54,7 +56,7 @@ class SettledHeap:
         gc.callbacks.append(self._watch)
         try:
             while True:
-                await trio.sleep(self._look_s)
+                await sleep_to_beat(self._look_s)
                 if self._is_due:
                     self._announce()
                     await trio.sleep(SENT_S)

@@ -22,6 +22,7 @@ from dsdb.coordinator.desired_state import read_range_settings
 from dsdb.coordinator.events import EventSink
 from dsdb.coordinator.merging import RangeMerges
 from dsdb.coordinator.placement import Placements
+from dsdb.env.beats import sleep_to_beat
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
@@ -75,7 +76,7 @@ class Merger:
         """Merge ranges until cancelled."""
         task_status.started()
         while True:
-            await trio.sleep(INTERVAL_S)
+            await sleep_to_beat(INTERVAL_S)
             if self._is_possible():
                 await self.merge_cold()
 

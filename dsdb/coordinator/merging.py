@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 
 import trio
 
+from dsdb.env.beats import sleep_to_beat
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import RangeId
@@ -152,7 +153,7 @@ class RangeMerges:
         """End attempts that nobody pursues, until cancelled."""
         task_status.started()
         while True:
-            await trio.sleep(LOOK_S)
+            await sleep_to_beat(LOOK_S)
             now = self._router.clock.now()
             self._seen_at = {found: self._seen_at.get(found, now) for found in self._unfinished()}
             for (range_id, attempt), since in list(self._seen_at.items()):

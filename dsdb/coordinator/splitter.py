@@ -19,6 +19,7 @@ import trio
 from dsdb.coordinator.desired_state import read_range_settings
 from dsdb.coordinator.events import EventSink
 from dsdb.env import Clock
+from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
@@ -69,7 +70,7 @@ class Splitter:
         async with trio.open_nursery() as nursery:
             task_status.started()
             while True:
-                await trio.sleep(INTERVAL_S)
+                await sleep_to_beat(INTERVAL_S)
                 await self._read_settings()
                 for candidate in self._loads.split_candidates():
                     if len(self._underway) >= SPLITS_MAX:

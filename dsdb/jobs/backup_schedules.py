@@ -18,6 +18,7 @@ import trio
 
 from dsdb.driver.files.locations import inside
 from dsdb.env import Clock
+from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.takeovers import BEAT_S, LastBeats
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
@@ -81,7 +82,7 @@ class BackupSchedules:
         async with trio.open_nursery() as nursery:
             task_status.started()
             while True:
-                await trio.sleep(INTERVAL_S)
+                await sleep_to_beat(INTERVAL_S)
                 if self._is_leader():
                     await self._tasks.attempt(TASK, "list", self._step, nursery, expected=(PortError, SqlError))
 

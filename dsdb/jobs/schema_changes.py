@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from dsdb.env import Clock
+from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError
 from dsdb.sql.catalog.schema_jobs import SchemaJob, delete_old_jobs, put_job, schema_job, schema_jobs
@@ -51,7 +52,7 @@ class SchemaChanges:
         async with trio.open_nursery() as nursery:
             task_status.started()
             while True:
-                await trio.sleep(INTERVAL_S)
+                await sleep_to_beat(INTERVAL_S)
                 if self._is_leader():
                     await self._tasks.attempt(TASK, "list", self._step, nursery, expected=EXPECTED)
                 else:

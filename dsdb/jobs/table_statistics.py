@@ -26,6 +26,7 @@ import msgspec
 import trio
 
 from dsdb.env import Clock, Offload
+from dsdb.env.beats import sleep_to_beat
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.kv.requests import ScanReply, ScanRequest
@@ -209,7 +210,7 @@ class Statistics:
         task_status.started()
         wished_at = self._clock.now()
         while True:
-            await trio.sleep(REFRESH_S)
+            await sleep_to_beat(REFRESH_S)
             try:
                 await self._refresh()
                 if self._clock.now() - wished_at >= self._request_s:

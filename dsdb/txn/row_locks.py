@@ -18,6 +18,7 @@ from collections.abc import Sequence
 
 import trio
 
+from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, LockNotAvailable, RangeKeyMismatch
@@ -66,7 +67,7 @@ class LockHeartbeats:
             task_status.started()
             try:
                 while True:
-                    await trio.sleep(HEARTBEAT_INTERVAL_S)
+                    await sleep_to_beat(HEARTBEAT_INTERVAL_S)
                     await self._send_heartbeats()
             finally:
                 self._nursery = None

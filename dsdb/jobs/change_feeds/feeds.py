@@ -14,6 +14,7 @@ from collections.abc import Callable
 import trio
 
 from dsdb.env import Clock
+from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.change_feeds.feed_run import FeedRun
 from dsdb.jobs.takeovers import LastBeats
@@ -47,7 +48,7 @@ class ChangeFeeds:
         async with trio.open_nursery() as nursery:
             task_status.started()
             while True:
-                await trio.sleep(INTERVAL_S)
+                await sleep_to_beat(INTERVAL_S)
                 if self._is_leader():
                     await self._tasks.attempt(TASK, "list", self._step, nursery, expected=(PortError, SqlError))
 

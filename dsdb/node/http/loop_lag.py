@@ -7,6 +7,8 @@ from collections import deque
 
 import trio
 
+from dsdb.env.beats import beat_after
+
 INTERVAL_S = 0.25
 """Time between two samples."""
 SAMPLES_MAX = 240
@@ -25,7 +27,7 @@ class LoopLag:
         """Take samples until cancelled."""
         task_status.started()
         while True:
-            asked = trio.current_time() + INTERVAL_S
+            asked = beat_after(INTERVAL_S)
             await trio.sleep_until(asked)
             self.checked_at = trio.current_time()
             lag = self.checked_at - asked

@@ -20,6 +20,7 @@ from collections.abc import Iterator
 import msgspec
 import trio
 
+from dsdb.env.beats import sleep_to_beat
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
@@ -87,7 +88,7 @@ class LoadWatch:
     async def run(self) -> None:
         """Measure until cancelled."""
         while True:
-            await trio.sleep(LOOK_S)
+            await sleep_to_beat(LOOK_S)
             for _ in self._steps():
                 await trio.lowlevel.checkpoint()
 

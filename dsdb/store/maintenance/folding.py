@@ -23,6 +23,7 @@ from typing import NamedTuple, NoReturn, Protocol, TypeVar
 
 import trio
 
+from dsdb.env.beats import sleep_to_beat
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.storage.columnar.blocks.block import Blocks
@@ -156,7 +157,7 @@ class Folding:
         """Fold, until cancelled."""
         self._context.to_fold.update(self._replicas)
         while True:
-            await trio.sleep(self._context.config.fold_look_s)
+            await sleep_to_beat(self._context.config.fold_look_s)
             self._note_changed()
             if self.is_on and self.share > 0:
                 for range_id, at_rest in self._due():

@@ -1,0 +1,20 @@
+"""Lets the periodic tasks of a node wake together.
+
+Waking an idle process costs several times as much as the check that such a task makes, so their timers end at common moments, the beats.
+"""
+
+import trio
+
+BEAT_S = 0.25
+"""Time between two beats."""
+
+
+def beat_after(seconds: float) -> float:
+    """Return the time of the beat that is about so far ahead, in trio's time.  A shorter time than BEAT_S is kept exactly."""
+    due = trio.current_time() + seconds
+    return due if seconds < BEAT_S else round(due / BEAT_S) * BEAT_S
+
+
+async def sleep_to_beat(seconds: float) -> None:
+    """Sleep for about so long, give or take half of BEAT_S."""
+    await trio.sleep_until(beat_after(seconds))
