@@ -16,6 +16,7 @@ Not here: which steps a change has (`catalog.transition`), and their work (`tabl
 import logging
 import math
 from collections.abc import Callable
+from contextlib import suppress
 
 import msgspec
 import trio
@@ -181,6 +182,8 @@ class OnlineChange:
                     for work in position.work:
                         await self._do(work, position.table)
                         self._done.add(work)
+                    if position.work:
+                        await self._look_for_cancel()
             except ChangeGoneError:
                 self._done.clear()
             except SqlError as error:
@@ -301,6 +304,13 @@ class OnlineChange:
                     await self._write_beat()
                 except (PortError, SqlError):
                     continue  # it is written with the next one
+
+    async def _look_for_cancel(self) -> None:
+        """Notice a CANCEL JOB since the last heartbeat.  Otherwise a change that ends before the next one would ignore it."""
+        with suppress(PortError):
+            stored = await schema_job(self._services.begin(), self._job.job_id)
+            if stored is not None and stored.is_cancelled and self._failure is None:
+                self._failure, self._has_row = _cancelled_by_job(), True
 
     async def _ask_to_undo(self) -> None:
         """Note in the job's row that the change is to be undone, so that another node does so if this one is too slow."""
