@@ -29,7 +29,10 @@ def test_a_cluster_recovers_after_the_loss_of_two_of_three_disks(tmp_path: Path)
             lost.kill()
             shutil.rmtree(lost.store)
         wait_until(lambda: _recover(one, answer="n\n")[0] == 1)
-        code, said = _recover(one, "--yes")
+        # For some time after their death, the nodes still count as reachable.
+        answers = []
+        wait_until(lambda: answers.append(_recover(one, "--yes")) or "can reach it" not in answers[-1][1])
+        code, said = answers[-1]
         assert (code, "are served again" in said, "accounts" in said) == (0, True, True), said
         assert ask(url, "SELECT count(*), sum(amount) FROM accounts") == [(500, 50_000)]
         assert ask(url, "INSERT INTO accounts VALUES (501, 1) RETURNING id") == [(501,)]
