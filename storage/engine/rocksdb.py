@@ -164,6 +164,8 @@ class _State:
         """Number of open snapshots of this state."""
         self._frozen: dict[Family, rocksdict.RdictIter] | None = None
         """One iterator for each family, created before the write that ended this state; None while the state is live."""
+        self.is_used = False
+        """Whether it has had an iterator, a scan or a snapshot.  If not, it may stand for the state after the next write, too."""
         self._frozen_lock = threading.Lock()
         """Held while a frozen iterator is used, because all readers share it."""
         self._idle: list[rocksdict.RdictIter] = []
@@ -264,6 +266,7 @@ class _State:
     def _live_iterator(self, family: Family, options: ReadOptions) -> rocksdict.RdictIter | None:
         """Return a new iterator of this state, or None if it is frozen."""
         with self._write_lock:
+            self.is_used = True
             return self._families[family].iter(options) if self._frozen is None else None
 
     def _frozen_iterator(self, family: Family) -> rocksdict.RdictIter:
@@ -441,6 +444,7 @@ class RocksEngine:
     ) -> Iterator[KeysAndValues]:
         """Read a span in chunks, in its current state."""
         self._open_database()
+        self._current.is_used = True
         return self._scans.add(self._current.scan(family, start, end, reverse, chunk_rows)) if start < end else iter(())
 
     def first(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
@@ -478,17 +482,20 @@ class RocksEngine:
                 rocks_batch.delete_range(key, value, handles[family])
         try:
             with self._write_lock, self._write_observer(batch):
-                if self._current.open_snapshots:
-                    self._current.freeze()
-                database.write(rocks_batch, self._write_options)
+                state = self._current
+                try:
+                    if state.open_snapshots:
+                        state.freeze()
+                    database.write(rocks_batch, self._write_options)
+                finally:
+                    # Also after a failed write: the old state may be frozen, and pooled iterators are cheap to replace.
+                    if state.is_used:
+                        self._current = _State(self._families, self._write_lock)
         except Exception as error:  # rocksdict raises bare Exception
             failure = classify(error)
             if isinstance(failure, WriteStallError):
                 self._stalls += 1
             raise failure from None
-        finally:
-            # Also after a failed write: the old state may be frozen, and pooled iterators are cheap to replace.
-            self._current = _State(self._families, self._write_lock)
         batch.is_written = True
 
     def sync(self) -> None:
@@ -526,6 +533,7 @@ class RocksEngine:
         self._open_database()
         with self._write_lock:
             self._current.open_snapshots += 1
+            self._current.is_used = True
             snapshot = RocksSnapshot(self._current, self._write_lock)
         self._snapshots.add(snapshot)
         return snapshot
