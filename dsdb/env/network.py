@@ -125,7 +125,10 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
         bytes_max = max_bytes or (RECEIVE_BYTES if self._is_drained else RECEIVE_BYTES_MORE)
         while True:
             if self._is_drained:
-                await self._wait(trio.lowlevel.wait_readable)
+                file = self._sock.fileno()
+                if file == -1:
+                    raise trio.ClosedResourceError("this connection was already closed")
+                await trio.lowlevel.wait_readable(file)
             try:
                 data = self._sock.recv(bytes_max)
             except (BlockingIOError, InterruptedError):

@@ -57,11 +57,17 @@ class RangeDescriptor(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     def replica_on(self, store_id: StoreId) -> ReplicaDescriptor | None:
         """Return the replica on a store, or None."""
-        return next((replica for replica in self.replicas if replica.store_id == store_id), None)
+        for replica in self.replicas:
+            if replica.store_id == store_id:
+                return replica
+        return None
 
     def replica(self, replica_id: ReplicaId) -> ReplicaDescriptor | None:
         """Return the replica with an id, or None."""
-        return next((replica for replica in self.replicas if replica.replica_id == replica_id), None)
+        for replica in self.replicas:
+            if replica.replica_id == replica_id:
+                return replica
+        return None
 
     def has_quorum(self, is_live: Callable[[NodeId], bool]) -> bool:
         """Tell whether live nodes hold a majority of the voters; in a joint configuration, a majority of each half."""

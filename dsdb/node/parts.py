@@ -71,7 +71,8 @@ from dsdb.node.statistics_service import NodeStatistics
 from dsdb.node.store_directory import capacity_bytes
 from dsdb.node.timestamps import DeferredTimestamps, SystemRange
 from dsdb.node.transport import FRAME, SNAPSHOT, RpcTransport, SnapshotInstalled
-from dsdb.oracle import ISSUE, Issuer, IssueReply, IssueRequest, OracleClient
+from dsdb.oracle import Issuer, OracleClient
+from dsdb.oracle.server import serve_timestamps
 from dsdb.ranges import CHANGES_CALL, KV_CALL, Router
 from dsdb.rpc import Declined, Peers, Registry, RpcError, RpcServer
 from dsdb.rpc.server import Hello
@@ -92,6 +93,7 @@ from dsdb.store.store_config import ROWS_CACHE_BYTES, StoreConfig
 from dsdb.store.store_messages import SnapshotHeader, StoreFrame, TransportError
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
+from dsdb.txn.after_commit import HURRY
 
 log = logging.getLogger("dsdb.node")
 
@@ -171,9 +173,9 @@ class NodeParts:
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
         self._timestamps.source = self.oracle
         self.txn_counters = TxnCounters()
-        self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks)
+        self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers)
         self.lock_heartbeats = LockHeartbeats(self.router, self.oracle, self.tasks)
-        resolver = ConflictResolver(self.router, self.oracle, self.txn_counters)
+        resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner.hurry)
         self.store.use_pusher(resolver)
         self.janitor = Janitor(self.store.abandoned_txns, self.router, self.oracle, resolver, self.cleaner, self.txn_counters, self.tasks)
         self.transactions = TransactionFactory(
@@ -495,9 +497,10 @@ class NodeParts:
 
     def _registry(self) -> Registry:
         registry = Registry()
-        registry.serve_calls(KV_CALL, self.store.serve, self.store.try_serve)
+        registry.serve_calls(KV_CALL, self.store.serve, self.store.try_start)
         registry.serve_calls(CHANGES_CALL, self.store.serve)
-        registry.serve_calls(ISSUE, self._issue, self._issue_fast)
+        registry.serve_oneway(HURRY, self.cleaner.serve_hurry)
+        serve_timestamps(registry, self.issuer)
         registry.serve_downloads(FRAGMENT, self.fragments.serve)
         registry.serve_downloads(PART, self.exchange_buffers.serve)
         registry.serve_downloads(JOIN_PARTS, self.joiner.serve)
@@ -531,13 +534,6 @@ class NodeParts:
         except TransportError as error:
             raise Declined(str(error)) from error
         return SnapshotInstalled()
-
-    def _issue_fast(self, request: IssueRequest) -> IssueReply | None:
-        first = self.issuer.issue_nowait(request.count)
-        return None if first is None else IssueReply(first, self.issuer.line())
-
-    async def _issue(self, request: IssueRequest) -> IssueReply:
-        return IssueReply(await self.issuer.issue(request.count, timeout_s=1.0), self.issuer.line())
 
     async def _renew_catalog(self, request: CatalogRenewRequest) -> CatalogRenewReply:
         await self.leases.renew_to(request.version)

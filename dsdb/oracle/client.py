@@ -167,6 +167,7 @@ class OracleClient:
                 if target is not None:
                     reply = await self._peers.call(target, ISSUE, IssueRequest(count), timeout_s=timeout_s)
                     self._line = reply.line
+                    self._note_leaseholder(target)
                     return reply.first
             except KvError as error:
                 self._learn(error)
@@ -213,6 +214,11 @@ class OracleClient:
                 entry.leaseholder = leaseholder if leaseholder != entry.leaseholder else None
             case RangeNotFound():
                 entry.leaseholder = None
+
+    def _note_leaseholder(self, node_id: NodeId) -> None:
+        entry = self._cache.by_id(SYSTEM_RANGE)
+        if entry is not None and entry.leaseholder is None:
+            entry.leaseholder = next((replica.store_id for replica in entry.desc.replicas if replica.node_id == node_id), None)
 
     def _forget_leaseholder(self) -> None:
         if entry := self._cache.by_id(SYSTEM_RANGE):

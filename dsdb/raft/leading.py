@@ -6,10 +6,11 @@ Invariants:
 - A majority commits only entries of the leader's own term (Raft paper, section 5.4.2).  Earlier entries commit with them.
 - The leader counts its own log only up to the last durable entry, and only while it is a voter.
 - Learners receive all entries and never count towards a quorum.
+- Deferring only delays messages.  No Append is deferred during a membership change or a transfer of leadership.
 - Only replies of this term to heartbeats sent after a read request confirm that read.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from dsdb.raft.following import Following
 from dsdb.raft.joint_consensus import apply_change
@@ -46,6 +47,10 @@ class Leading(Following):
         self.log.append((Entry(index=index, term=self.term, kind=kind, data=data),))
         self._uncommitted_bytes += len(data)
         self._appends_due = True
+        if self._deferred_commit is not None:
+            self._deferred_bytes += len(data)
+            if kind is EntryKind.CONFIG or self._deferred_bytes > self.config.deferred_bytes_max:
+                self.release_appends()
         return index, self.term
 
     def _track_members(self) -> None:
@@ -80,7 +85,8 @@ class Leading(Following):
             index = min(index, majority_value([progress.match for progress in self._outgoing]))
         if index > self.log.commit and self._is_own_term(index):
             self.log.commit_to(index)
-            self._appends_due = True
+            if self._deferred_commit is None:
+                self._appends_due = True
             if self._reads_waiting:
                 waiting, self._reads_waiting = self._reads_waiting, ()
                 for context in waiting:
@@ -98,6 +104,8 @@ class Leading(Following):
         log = self.log
         for progress in self._peers:
             if progress.state is ProgressState.REPLICATE:
+                if progress.is_deferred:
+                    continue
                 while progress.next <= log.last_index and not self._is_full(progress):
                     if not self._send_append(progress):
                         break
@@ -114,7 +122,36 @@ class Leading(Following):
         """Send a follower the commit index with the next Ready, unless it knows it.  A read waits for it there."""
         progress = self._progress.get(to)
         if progress is not None and progress.known_commit < self.log.commit:
+            self.release_appends()
             progress.is_commit_wanted = self._appends_due = True
+
+    def defer_appends(self, quickest: Sequence[ReplicaId]) -> bool:
+        """Send new entries only to as many followers as a quorum needs, until `release_appends`.  Return whether any are deferred.
+
+        quickest: the other voters, the preferred ones first.  Meanwhile Appends announce no new commit index, so that the preferred
+        followers too apply entries in batches.  The caller must release soon, because a preferred follower may have failed.
+        """
+        if self.role is not Role.LEADER or self._transfer_to != NO_REPLICA or self._is_departing or self._outgoing:
+            return False
+        if self.log.applied < self._pending_membership:
+            return False
+        if any(progress.state is not ProgressState.REPLICATE or not progress.is_acknowledged for progress in self._peers):
+            return False
+        self.release_appends()
+        later = quickest[len(self._incoming) // 2 :]
+        for replica in later:
+            self._progress[replica].is_deferred = True
+        if later:
+            self._deferred_commit, self._deferred_bytes, self._has_deferred = self.log.commit, 0, True
+        return bool(later)
+
+    def release_appends(self) -> None:
+        """Send the deferred entries with the next Ready, and defer no more."""
+        if self._deferred_commit is not None:
+            self._deferred_commit = None
+            self._appends_due = True
+            for progress in self._peers:
+                progress.is_deferred = False
 
     def _is_full(self, progress: Progress) -> bool:
         return len(progress.inflight) >= self.config.inflight_messages_max or progress.inflight_bytes >= self.config.inflight_bytes_max
@@ -131,7 +168,7 @@ class Leading(Following):
         if not is_empty and last < log.last_index:
             entries = log.entries(progress.next, log.last_index + 1, self.config.append_bytes_max)
             last = entries[-1].index
-        commit = log.commit
+        commit = log.commit if self._deferred_commit is None else self._deferred_commit
         self._messages += (
             Append(
                 to=progress.replica,
@@ -170,12 +207,13 @@ class Leading(Following):
             if message.hint_term and self.log.base_index <= hint_index:
                 hint_index, _ = self.log.conflict_hint(hint_index, message.hint_term)
             if progress.rejected(message.index, hint_index):
+                self.release_appends()
                 self._appends_due = True
             return
         is_news = progress.accepted(message.index)
         if progress.state is not ProgressState.REPLICATE:
             self._caught_up(progress, message.index)
-        elif progress.next <= self.log.last_index:
+        elif progress.next <= self.log.last_index and not progress.is_deferred:
             self._appends_due = True
         if is_news and message.index > self.log.commit:
             self._advance_commit()
@@ -197,6 +235,15 @@ class Leading(Following):
         for progress in self._peers:
             progress.is_heartbeat_due = True
         self._heartbeats_due = True
+
+    def _heartbeat_idle(self) -> None:
+        """Mark a heartbeat as due to every member, unless a stream of Appends has done the same work."""
+        is_streaming, self._has_deferred = self._has_deferred and not self._reads, False
+        self._heartbeats_due = True
+        for progress in self._peers:
+            if not (is_streaming and progress.has_accepted and progress.is_acknowledged):
+                progress.is_heartbeat_due = True
+            progress.has_accepted = False
 
     def _send_heartbeats(self) -> None:
         self._heartbeats_due = False
@@ -255,7 +302,7 @@ class Leading(Following):
         return self.log.applied < self._pending_membership <= self.log.commit
 
     def followers_up_to_date(self, lag_max: int, lag_bytes_max: int) -> list[ReplicaId]:
-        """Return the members that were sent all committed entries, and have yet to confirm at most so many entries and bytes."""
+        """Return the members that get all committed entries, and have yet to confirm at most so many entries and bytes."""
         commit = self.log.commit
         least = max(commit - lag_max, self.log.base_index)
         return [
@@ -264,7 +311,7 @@ class Leading(Following):
             if progress.state is ProgressState.REPLICATE
             and progress.is_acknowledged
             and progress.match >= least
-            and progress.next > commit
+            and (progress.next > commit or progress.is_deferred)
             and progress.inflight_bytes <= lag_bytes_max
         ]
 
@@ -312,6 +359,7 @@ class Leading(Following):
 
     def _adopt(self, membership: Membership) -> None:
         """Adopt a membership.  A leader then tracks the new members, and may commit more entries if the quorum became smaller."""
+        self.release_appends()
         self.membership = membership
         if self.followed != self.replica and not self.membership.is_voter(self.followed):
             self._unfollow()

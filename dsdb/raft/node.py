@@ -76,7 +76,7 @@ class RaftNode(Election):
                 if kind is not TimeoutNow:
                     return
         getattr(self, _HANDLERS[kind])(message)
-        if self.role is Role.LEADER and (self._transfer_to != NO_REPLICA or self._is_departing):
+        if (self._transfer_to != NO_REPLICA or self._is_departing) and self.role is Role.LEADER:
             self._hand_over_when_due()
 
     def tick(self) -> None:
@@ -105,7 +105,7 @@ class RaftNode(Election):
             self._leave_joint_when_due()
         if self._heartbeat_elapsed >= self.config.heartbeat_ticks:
             self._heartbeat_elapsed = 0
-            self._heartbeat_all()
+            self._heartbeat_idle()
 
     def _seek_leader(self) -> None:
         """Send pre-votes only to find the current leader, from a replica that knows none and may not campaign.
@@ -195,6 +195,7 @@ class RaftNode(Election):
         """
         if self.role is not Role.LEADER or to == self.replica or to not in self.membership.voters:
             return False
+        self.release_appends()
         self._transfer_to = to
         self._elapsed = 0
         self._hand_over_when_due()
@@ -319,6 +320,7 @@ class RaftNode(Election):
         progress = self._progress.get(replica)
         if progress is not None and replica != self.replica and progress.state is ProgressState.REPLICATE:
             progress.become_probe()
+            self.release_appends()
 
     def report_snapshot(self, replica: ReplicaId, ok: bool) -> None:
         """Report the end of the snapshot stream that an InstallSnapshot started.  After a failure, a later tick requests another one."""

@@ -19,10 +19,12 @@ class Progress:
 
     __slots__ = (
         "acked_round",
+        "has_accepted",
         "inflight",
         "inflight_bytes",
         "is_acknowledged",
         "is_commit_wanted",
+        "is_deferred",
         "is_heartbeat_due",
         "is_learner",
         "is_paused",
@@ -47,9 +49,11 @@ class Progress:
         self.pending_snapshot = 0  # index of the snapshot in flight, or 0
         self.inflight: list[tuple[int, int]] = []  # (last index, bytes) of the Appends in flight while replicating, in order
         self.inflight_bytes = 0
+        self.is_deferred = False  # new entries wait for `release_appends`
         self.is_commit_wanted = False  # a read at the member waits for the commit index
         self.sent_commit = 0  # the highest commit index sent that the member can use
         self.known_commit = 0  # the member's last reported commit index
+        self.has_accepted = False  # new entries, since heartbeats were last due
         self.acked_round = 0  # the last heartbeat round that the member answered
         self.renewed_round = 0  # replies to earlier rounds do not acknowledge the leader; 0: every reply does
         self.is_acknowledged = False
@@ -94,6 +98,7 @@ class Progress:
         if index <= self.match:
             return False
         self.match = index
+        self.has_accepted = True
         if self.next <= index:
             self.next = index + 1
         return True

@@ -59,6 +59,9 @@ class RaftState:
         self._first_own_index = 0  # index of the first entry of the leader's own term
         self._pending_membership = 0  # no change is proposed before this index is applied
         self._uncommitted_bytes = 0  # of own proposals
+        self._deferred_commit: int | None = None  # the commit index when Appends were deferred; None while none are
+        self._has_deferred = False  # since heartbeats were last due
+        self._deferred_bytes = 0  # of the entries proposed since then
         self._transfer_to = NO_REPLICA
         self._is_departing = False  # this leader is no longer a voter, but not all voters know it yet
         self._heartbeat_elapsed = 0  # ticks
@@ -147,6 +150,7 @@ class RaftState:
         self._peers = ()
         self._incoming = ()
         self._outgoing = ()
+        self._deferred_commit = None
         self._transfer_to = NO_REPLICA
         self._is_departing = False
         self._appends_due = False

@@ -4,6 +4,6 @@ Start with `router`, which sends requests and retries them.  `cache` keeps the r
 """
 
 from dsdb.ranges.cache import CachedRange, RangeCache
-from dsdb.ranges.router import CHANGES_CALL, KV_CALL, LocalStore, Router, SentCopies
+from dsdb.ranges.router import CHANGES_CALL, KV_CALL, FirstTry, LocalStore, Router, SentCopies
 
-__all__ = ["CHANGES_CALL", "KV_CALL", "CachedRange", "LocalStore", "RangeCache", "Router", "SentCopies"]
+__all__ = ["CHANGES_CALL", "KV_CALL", "CachedRange", "FirstTry", "LocalStore", "RangeCache", "Router", "SentCopies"]

@@ -7,6 +7,9 @@
                           ◀── no connection: try the next replica
                           ◀── a lost reply: send again, if the request allows it
 
+The first try goes straight to the cached leaseholder, and needs no task or cancel scope.  `begin` makes that try without waiting, so that
+one task can have several requests under way.
+
 Invariants:
 - After a lost reply, a request with effects is sent again only where a second copy does no harm.  Commits and refusals carry an attempt id
   (`kv.requests`), and their first outcome stands.  Intents and transaction records decide about the requests that concern them, whatever
@@ -28,6 +31,7 @@ import msgspec
 import trio
 
 from dsdb.env import Clock
+from dsdb.env.pending import Pending
 from dsdb.kv.change_requests import ChangesRequest
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.errors import (
@@ -45,7 +49,7 @@ from dsdb.kv.errors import (
 )
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, StoreId
 from dsdb.kv.intent_requests import IntentRequest
-from dsdb.kv.lock_requests import LockRequest
+from dsdb.kv.lock_requests import KeepLocksRequest, LockRequest, UnlockRequest
 from dsdb.kv.merge_requests import MergeRequest, MergeStepRequest, ReadFrozenRequest
 from dsdb.kv.requests import (
     CommitRequest,
@@ -82,9 +86,14 @@ CALL_TIMEOUT_S = 4.0
 """Limit for the first try of a request.  A store reports its own errors much sooner."""
 PAUSE_MIN_S, PAUSE_MAX_S = 0.005, 0.2
 """Bounds of the back-off between tries while a range has no leaseholder.  It doubles each time."""
+LOCAL_WRITE_S_MAX = 6.0
+"""A store answers a proposed write within this time.  A request with less time needs a cancel scope."""
 META_PREFETCH_ROWS = 16
 """Descriptors read by one look-up, because requests often need the neighbouring ranges next."""
 
+_Read = ReadRequest | ScanRequest
+_WithoutLease = DescribeRequest | KeepLocksRequest | LaterRequest | UnlockRequest
+"""Requests whose reply does not show that a replica holds the lease."""
 _Commit = CommitRequest | RefuseRequest
 _Repeatable = _Commit | IntentRequest
 """Requests with effects that may be sent again after a lost reply."""
@@ -101,6 +110,9 @@ class LocalStore(Protocol):
     def try_serve(self, request: Request) -> Reply | None:
         """Serve the request without waiting, or return None if it must wait.  Raises KvError."""
 
+    def try_start(self, request: Request) -> Reply | Pending[Reply] | None:
+        """Do the same, or propose a write and return its reply to come, within LOCAL_WRITE_S_MAX.  Raises KvError."""
+
     async def serve(self, request: Request) -> Reply:
         """Serve the request.  Raises KvError."""
 
@@ -113,6 +125,18 @@ class SentCopies:
     def __init__(self) -> None:
         self.in_doubt = False
         """A copy got no answer.  It may have taken effect, or may still do so, whatever later copies return."""
+
+
+class FirstTry(msgspec.Struct, frozen=True):
+    """A request that was sent to the cached leaseholder of its range."""
+
+    entry: CachedRange
+    target: ReplicaDescriptor
+    request: Request
+    answer: Reply | Pending[Reply]
+    began: float
+    deadline: float
+    """Of all tries.  Both times are by this node's clock."""
 
 
 class Router:
@@ -145,6 +169,36 @@ class Router:
                 return None
             raise
 
+    def begin(self, key: bytes, make: Callable[[RangeDescriptor], Request], deadline_s: float, *, is_held: bool = True) -> FirstTry | None:
+        """Make the first try of `send` without waiting; pass the result to `send`.  Return None, without an effect, if that needs a wait.
+
+        is_held: a request to another node leaves with the next `send`, together with others that were begun.
+        """
+        entry = self.cache.lookup(key)
+        target = None if entry is None or entry.leaseholder is None else entry.desc.replica_on(entry.leaseholder)
+        if entry is None or target is None:
+            return None
+        try:
+            request = make(entry.desc)
+        except KvError:
+            return None
+        if request.range_id != entry.desc.range_id or isinstance(request, LaterRequest) or _is_for_any_replica(request):
+            return None
+        now = self.clock.now()
+        answer: Reply | Pending[Reply] | None
+        try:
+            if target.node_id != self.node_id:
+                deadline = now + min(CALL_TIMEOUT_S, deadline_s)
+                answer = self._peers.begin_call(target.node_id, KV_CALL, request, deadline=deadline, is_held=is_held)
+            elif deadline_s >= LOCAL_WRITE_S_MAX:
+                answer = self._local.try_start(request)
+            else:
+                answer = self._local.try_serve(request)
+        except (KvError, RpcError) as error:
+            answer = Pending()
+            answer.reject(error)
+        return None if answer is None else FirstTry(entry, target, request, answer, now, now + deadline_s)
+
     async def send(
         self,
         key: bytes,
@@ -152,15 +206,27 @@ class Router:
         *,
         deadline_s: float = DEADLINE_S,
         copies: SentCopies | None = None,
+        first: FirstTry | None = None,
     ) -> Reply:
         """Return the reply of the range that holds `key`.  `make` builds the request for a descriptor; each try calls it again.
 
-        copies: records whether a copy stays unanswered.  Pass the same object to every `send` of one commit.
+        copies: records whether a copy stays unanswered.  Pass the same object to every `send` of one commit.  first: from `begin`.
         Raises KvError: the range's own error, Unavailable, AmbiguousResult, or RangeKeyMismatch if the request does not fit the current
         range.  After a mismatch the caller must split the request again.
         """
-        search = _Search(self.clock.now() + deadline_s, SentCopies() if copies is None else copies)
+        first = first or self.begin(key, make, deadline_s, is_held=False)
+        self._peers.flush()
+        failure = None
+        if first is not None:
+            try:
+                return await first.answer.wait() if isinstance(first.answer, Pending) else first.answer
+            except (KvError, RpcError) as error:
+                failure = error
+        search = _Search(self.clock.now() + deadline_s if first is None else first.deadline, SentCopies() if copies is None else copies)
         try:
+            if first is not None and failure is not None:
+                search.note_try(first.target, first.request)
+                await self._recover(failure, first.entry, first.target, first.request, search)
             return await self._send(key, make, search)
         except KvError as error:
             if search.is_ambiguous and not isinstance(error.detail, _FINAL | RangeKeyMismatch):
@@ -175,32 +241,42 @@ class Router:
             request = make(entry.desc)
             if request.range_id != entry.desc.range_id:
                 raise KvError(RangeKeyMismatch((entry.desc,)))
-            search.is_commit = isinstance(request, _Commit)
             near = self._local_replica(entry, request, search)
             target = near or search.next_replica(entry)
+            if near is None:
+                search.note_try(target, request)
             try:
-                return await self._ask(target, request, search)
-            except KvError as error:
-                if near is not None and isinstance(error.detail, NotLeaseholder | RangeNotFound):
-                    continue  # not resolved here yet: ask the leaseholder, which the cache may know better than this replica
-                await self._learn_or_raise(error, entry, request, search)
-            except NotSent as error:
-                search.note(f"range {entry.desc.range_id}: {error}")
-                entry.leaseholder = None
-                await self._pause(search, entry.desc)
-            except UnknownMethod as error:
-                raise KvError(InvalidRequest(f"node {target.node_id} runs an older version of dsdb: upgrade it first")) from error
-            except (ReplyLost, CallFailed) as error:
-                is_lost = isinstance(error, ReplyLost)
-                # A busy store would need as long again, for instance for a large commit.  Connections to silent nodes end sooner.
-                search.call_timeout_s = DEADLINE_S
-                search.note(f"range {entry.desc.range_id}: {error}", in_doubt=is_lost and isinstance(request, _Repeatable))
-                entry.leaseholder = None
-                await self._pause(search, entry.desc)
+                reply = await self._ask(target, request, search)
+            except (KvError, RpcError) as error:
+                # If the past is not resolved here yet, ask the leaseholder, which the cache may know better than this replica.
+                if near is None or not (isinstance(error, KvError) and isinstance(error.detail, NotLeaseholder | RangeNotFound)):
+                    await self._recover(error, entry, target, request, search)
+                continue
+            if entry.leaseholder is None and not isinstance(request, _WithoutLease) and not _is_for_any_replica(request):
+                entry.leaseholder = target.store_id
+            return reply
+
+    async def _recover(
+        self, error: KvError | RpcError, entry: CachedRange, target: ReplicaDescriptor, request: Request, search: "_Search"
+    ) -> None:
+        """Prepare the next try after one has failed.  Raises KvError if there is to be none."""
+        if isinstance(error, KvError):
+            await self._learn_or_raise(error, entry, request, search)
+            return
+        if isinstance(error, UnknownMethod):
+            raise KvError(InvalidRequest(f"node {target.node_id} runs an older version of dsdb: upgrade it first")) from error
+        if not isinstance(error, NotSent | ReplyLost | CallFailed):
+            raise error
+        if not isinstance(error, NotSent):
+            # A busy store would need as long again, for instance for a large commit.  Connections to silent nodes end sooner.
+            search.call_timeout_s = DEADLINE_S
+        search.note(f"range {entry.desc.range_id}: {error}", in_doubt=isinstance(error, ReplyLost) and isinstance(request, _Repeatable))
+        entry.leaseholder = None
+        await self._pause(search, entry.desc)
 
     def _local_replica(self, entry: CachedRange, request: Request, search: "_Search") -> ReplicaDescriptor | None:
         """Return this node's own replica for a read that any replica may serve (rule 23), once per search."""
-        if search.tried_local or not isinstance(request, ReadRequest | ScanRequest) or not request.any_replica:
+        if search.tried_local or not _is_for_any_replica(request):
             return None
         search.tried_local = True
         return next((replica for replica in entry.desc.replicas if replica.node_id == self.node_id), None)
@@ -348,6 +424,10 @@ class Router:
             self.cache.update(_DECODE_DESCRIPTOR(value))
 
 
+def _is_for_any_replica(request: Request) -> bool:
+    return isinstance(request, _Read) and request.any_replica
+
+
 class _Search:
     """The state of one `send`."""
 
@@ -367,14 +447,18 @@ class _Search:
 
     def next_replica(self, entry: CachedRange) -> ReplicaDescriptor:
         """Return the replica to ask: the leaseholder if it is known, else the voters in turn."""
-        self.tries_without_update += 1
         replica = entry.desc.replica_on(entry.leaseholder) if entry.leaseholder is not None else None
         if replica is None:
             voters = entry.desc.voters
             replica = voters[self._turn % len(voters)]
             self._turn += 1
-        self._asked = replica.store_id
         return replica
+
+    def note_try(self, replica: ReplicaDescriptor, request: Request) -> None:
+        """Record that a replica is asked."""
+        self.tries_without_update += 1
+        self._asked = replica.store_id
+        self.is_commit = isinstance(request, _Commit)
 
     def has_fresh_hint(self, entry: CachedRange) -> bool:
         """Return whether the cache now names another leaseholder than the replica just asked, so that no pause is needed."""

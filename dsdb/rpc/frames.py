@@ -13,7 +13,8 @@ Invariants:
 
 import enum
 import struct
-from typing import NamedTuple
+
+import msgspec
 
 from dsdb.rpc.errors import FrameError
 from dsdb.storage import formats
@@ -25,7 +26,8 @@ FRAME_BYTES_MAX = 64 * 1024 * 1024
 """Largest body.  A chunk of a stream has about 1 MiB and a commit at most 8 MiB, so this leaves room."""
 
 _HEADER = struct.Struct("<IBHI")
-_BODY_OVERHEAD = _HEADER.size - 4
+_HEADER_BYTES = _HEADER.size
+_BODY_OVERHEAD = _HEADER_BYTES - 4
 
 
 class FrameKind(enum.IntEnum):
@@ -43,13 +45,18 @@ class FrameKind(enum.IntEnum):
     PONG = 10
 
 
-class Frame(NamedTuple):
+# Plain names for the frequent kinds, because a look-up of an Enum member costs as much as a call.
+REQUEST, REPLY, ONEWAY = FrameKind.REQUEST, FrameKind.REPLY, FrameKind.ONEWAY
+_KIND_MIN, _KIND_MAX = int(min(FrameKind)), int(max(FrameKind))
+
+
+class Frame(msgspec.Struct, frozen=True, gc=False):
     """A parsed frame."""
 
     kind: int
     method_id: int
     call_id: int
-    payload: memoryview | bytes
+    payload: bytes
 
 
 def encode_frame(kind: FrameKind, method_id: int, call_id: int, payload: bytes) -> bytes:
@@ -80,18 +87,19 @@ class FrameReader:
         else:
             source = data
         offset, size = 0, len(source)
-        while size - offset >= _HEADER.size:
+        while size - offset >= _HEADER_BYTES:
             length, kind, method_id, call_id = _HEADER.unpack_from(source, offset)
-            if not _BODY_OVERHEAD <= length <= FRAME_BYTES_MAX or not FrameKind.HELLO <= kind <= FrameKind.PONG:
+            if not _BODY_OVERHEAD <= length <= FRAME_BYTES_MAX or not _KIND_MIN <= kind <= _KIND_MAX:
                 raise FrameError(f"not a frame: length {length}, kind {kind}")
             end = offset + 4 + length
             if end > size:
                 break
-            payload = bytes(memoryview(source)[offset + _HEADER.size : end])
+            begin = offset + _HEADER_BYTES
+            payload = source[begin:end] if type(source) is bytes else bytes(memoryview(source)[begin:end])
             offset = end
             frames.append(Frame(kind, method_id, call_id, payload))
         if source is self._buffer:
             del self._buffer[:offset]
-        else:
+        elif offset < size:
             self._buffer += memoryview(source)[offset:]
         return frames

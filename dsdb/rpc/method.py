@@ -11,6 +11,7 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
+from dsdb.env.pending import Pending
 from dsdb.kv.ids import NodeId
 
 RequestT = TypeVar("RequestT")
@@ -85,9 +86,12 @@ class Registry:
         self,
         method: Method[RequestT, ReplyT],
         handle: Callable[[RequestT], Awaitable[ReplyT]],
-        try_fast: Callable[[RequestT], ReplyT | None] | None = None,
+        try_fast: Callable[[RequestT], ReplyT | Pending[ReplyT] | None] | None = None,
     ) -> None:
-        """Serve a CALL.  If `try_fast` is missing or returns None, `handle` runs in its own task."""
+        """Serve a CALL.  If `try_fast` is missing or returns None, `handle` runs in its own task.
+
+        `try_fast` may also return a Pending, which must be settled within a time limit.
+        """
         handler = self._add(method, MethodKind.CALL)
         handler.handle, handler.try_fast = handle, try_fast
 

@@ -1,6 +1,6 @@
 """The calling side of node RPC: one control connection per peer, opened on first use, and a few connections for bulk data.
 
-    call ──▶ frame ──▶ … ──▶ reader ──▶ wakes the caller's task
+    call, begin_call ──▶ frame ──▶ … ──▶ reader ──▶ wakes the task that waits for the reply
     send (one-way) ──▶ frame, or nothing without a connection
 
 Invariants:
@@ -18,14 +18,14 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from typing import Any
 
 import msgspec
-import outcome
 import trio
 
 from dsdb.env import Address, Clock, Network, NodeStream, TlsNetwork, UntrustedError
+from dsdb.env.pending import Pending
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.ids import NodeId
 from dsdb.rpc.errors import CallFailed, FrameError, NotSent, NotTrusted, Refused, ReplyLost, RpcError, UnknownMethod
-from dsdb.rpc.frames import RPC_MAGIC, Frame, FrameKind, FrameReader, encode_frame, encode_header
+from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, RPC_MAGIC, Frame, FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.method import Method, ReplyT, RequestT
 from dsdb.rpc.send_queue import SendQueue
 from dsdb.rpc.server import NO_METHOD, UNTYPED_ERROR, ErrorReply, Hello
@@ -61,11 +61,18 @@ _CONNECT_ERRORS = (OSError, trio.TooSlowError, trio.BrokenResourceError, trio.Cl
 """Errors that can occur before a connection is ready."""
 
 
-class _Call:
-    __slots__ = ("deadline", "method", "task")
+class _Call(Pending[ReplyT]):
+    """A call that was sent.  Cancelling the task that waits for it notifies the other node."""
 
-    def __init__(self, method: Method[Any, Any], task: trio.lowlevel.Task, deadline: float) -> None:
-        self.method, self.task, self.deadline = method, task, deadline
+    __slots__ = ("call_id", "connection", "deadline", "method")
+
+    def __init__(self, connection: "_Connection", call_id: int, method: Method[Any, ReplyT], deadline: float) -> None:
+        Pending.__init__(self)
+        self.connection, self.call_id, self.method, self.deadline = connection, call_id, method, deadline
+
+    def _abort(self, raise_cancel: object) -> trio.lowlevel.Abort:
+        self.connection.cancel(self)
+        return super()._abort(raise_cancel)
 
 
 class Peers:
@@ -82,6 +89,8 @@ class Peers:
         self._nursery: trio.Nursery | None = None
         self._sweep_wanted: trio.Event | None = None
         """Wakes the sweeper, which sleeps while no call waits for an answer."""
+        self._holding: list[SendQueue] = []
+        """Connections with calls that wait for `flush`."""
         self.hello = Hello("", NodeId(0))
         """Identifies this node when it connects; set once its identity is known."""
         self.on_refusal: Callable[[str], None] = lambda _: None
@@ -117,11 +126,37 @@ class Peers:
         """
         connection = await self._peer(node_id).connected()
         self._wake_sweeper()
-        return await connection.call(method, request, self._clock.now() + timeout_s)
+        return await connection.begin_call(method, request, self._clock.now() + timeout_s, is_held=False).wait()
+
+    def begin_call(
+        self, node_id: NodeId, method: Method[RequestT, ReplyT], request: RequestT, *, deadline: float, is_held: bool = False
+    ) -> Pending[ReplyT] | None:
+        """Begin a call without waiting, and return its reply to come.  Return None, and send nothing, if there is no connection yet.
+
+        deadline: by this node's clock.  is_held: send it with the next `flush`, in one system call with others to the same node.
+        """
+        peer = self._peers.get(node_id)
+        connection = None if peer is None else peer.connection
+        if connection is None:
+            return None
+        if self._sweep_wanted is not None:
+            self._wake_sweeper()
+        if is_held:
+            self._holding.append(connection.send_queue)
+        return connection.begin_call(method, request, deadline, is_held=is_held)
+
+    def flush(self) -> None:
+        """Send the calls that were held."""
+        while self._holding:
+            self._holding.pop().flush()
 
     def send(self, node_id: NodeId, method: Method[RequestT, None], message: RequestT) -> bool:
         """Send a one-way message if there is a connection, else start to connect.  Return whether it was sent."""
-        return self._peer(node_id).send(method, message)
+        peer = self._peers.get(node_id) or self._peer(node_id)
+        if peer.connection is None:
+            peer.start_connecting()
+            return False
+        return peer.connection.send_oneway(method, message)
 
     def is_connected(self, node_id: NodeId) -> bool:
         """Return whether there is a control connection."""
@@ -155,7 +190,7 @@ class Peers:
                         if frame.kind == FrameKind.ERROR:
                             is_clean = True
                             raise _error_of(method, frame)
-                        yield bytes(frame.payload)
+                        yield frame.payload
             except (trio.BrokenResourceError, trio.ClosedResourceError, FrameError) as error:
                 raise ReplyLost(f"the stream from node {node_id} broke: {error}") from error
             raise ReplyLost(f"the stream from node {node_id} ended early")
@@ -178,7 +213,7 @@ class Peers:
                 for frame in frames.feed(data):
                     if frame.kind == FrameKind.ERROR:
                         raise _error_of(method, frame)
-                    return method.decode_reply(bytes(frame.payload))
+                    return method.decode_reply(frame.payload)
         except (trio.BrokenResourceError, trio.ClosedResourceError, FrameError) as error:
             raise ReplyLost(f"the stream to node {node_id} broke: {error}") from error
         finally:
@@ -233,7 +268,7 @@ class _Peer:
     async def connected(self) -> "_Connection":
         if self.connection is not None:
             return self.connection
-        self._start_connecting()
+        self.start_connecting()
         if self._connecting is not None and not self._is_unreachable:
             await self._connecting.wait()
         connection: _Connection | None = self.connection  # the event may also mean that connecting failed
@@ -270,12 +305,6 @@ class _Peer:
             known = f"node {self._node_id}" if self._node_id > 0 else "another node"
             REFUSALS.error('%s runs, but it and this node refuse each other: "%s"', known, message)
 
-    def send(self, method: Method[Any, None], message: Any) -> bool:
-        if self.connection is None:
-            self._start_connecting()
-            return False
-        return self.connection.send_oneway(method, message)
-
     def reset_connection(self) -> None:
         self._is_unreachable, self._retry_at = False, 0.0
         self.drop()
@@ -298,7 +327,7 @@ class _Peer:
 
     async def open_bulk(self) -> tuple[NodeStream, FrameReader]:
         if self.connection is None:
-            self._start_connecting()  # only the control connection shows whether the peer is alive
+            self.start_connecting()  # only the control connection shows whether the peer is alive
         if self._idle_bulk:
             stream, frames = self._idle_bulk.pop()
         else:
@@ -317,7 +346,7 @@ class _Peer:
         else:
             await stream.aclose()
 
-    def _start_connecting(self) -> None:
+    def start_connecting(self) -> None:
         if self._connecting is None and self._clock.now() >= self._retry_at:
             if not self._peers.is_running:
                 self._error = "this node is stopping"
@@ -347,7 +376,7 @@ class _Peer:
         while data := await stream.receive_some():
             for frame in frames.feed(data):
                 if frame.kind == FrameKind.ERROR:
-                    reason = _DECODE_ERROR(bytes(frame.payload)).message
+                    reason = _DECODE_ERROR(frame.payload).message
                     raise Refused(reason, reason)
                 if frame.kind == FrameKind.PONG:
                     return frames
@@ -409,34 +438,33 @@ class _Connection:
         self._node_id = node_id
         self.stream = stream
         self.send_queue = SendQueue(stream, buffer_bytes_max=SEND_QUEUE_BYTES_MAX)
-        self._calls: dict[int, _Call] = {}
+        self._calls: dict[int, _Call[Any]] = {}
         self._next_call_id = 1
         self._is_closed = False
         self._was_heard = True  # the peer sent something since the last sweep
         self._silent_since: float | None = None  # start of the silence by this node's clock, while the peer owes answers
 
-    async def call(self, method: Method[RequestT, ReplyT], request: RequestT, deadline: float) -> ReplyT:
+    def begin_call(self, method: Method[RequestT, ReplyT], request: RequestT, deadline: float, *, is_held: bool) -> _Call[ReplyT]:
         if self._is_closed:
             raise NotSent(f"the connection to node {self._node_id} has just closed")
         call_id = self._next_call_id
-        self._next_call_id = (call_id + 1) & 0xFFFFFFFF
-        frame = encode_frame(FrameKind.REQUEST, method.number, call_id, method.encode(request))
-        self._calls[call_id] = _Call(method, trio.lowlevel.current_task(), deadline)
-        self.send_queue.send(frame)
+        self._next_call_id = (call_id + 1) & 0xFFFFFFFF or 1
+        frame = encode_frame(REQUEST, method.number, call_id, method.encode(request))
+        call = self._calls[call_id] = _Call(self, call_id, method, deadline)
+        if is_held:
+            self.send_queue.hold(frame)
+        else:
+            self.send_queue.send(frame)
+        return call
 
-        def abort(_: Any) -> trio.lowlevel.Abort:
-            # Remove the call before the task wakes, because rescheduling a task twice would end the whole run.
-            del self._calls[call_id]
-            self.send_queue.send(encode_frame(FrameKind.CANCEL, method.number, call_id, b""))
-            return trio.lowlevel.Abort.SUCCEEDED
-
-        reply: ReplyT = await trio.lowlevel.wait_task_rescheduled(abort)
-        return reply
+    def cancel(self, call: _Call[Any]) -> None:
+        del self._calls[call.call_id]
+        self.send_queue.send(encode_frame(FrameKind.CANCEL, call.method.number, call.call_id, b""))
 
     def send_oneway(self, method: Method[Any, None], message: Any) -> bool:
         if self._is_closed or self.send_queue.is_full:
             return False
-        self.send_queue.send(encode_frame(FrameKind.ONEWAY, method.number, 0, method.encode(message)))
+        self.send_queue.send(encode_frame(ONEWAY, method.number, 0, method.encode(message)))
         return True
 
     async def read(self, frames: FrameReader) -> None:
@@ -455,8 +483,7 @@ class _Connection:
         late = [call_id for call_id, call in self._calls.items() if call.deadline < now]
         for call_id in late:
             call = self._calls.pop(call_id)
-            error = ReplyLost(f"node {self._node_id} did not answer {call.method.name} in time")
-            trio.lowlevel.reschedule(call.task, outcome.Error(error))
+            call.reject(ReplyLost(f"node {self._node_id} did not answer {call.method.name} in time"))
             self.send_queue.send(encode_frame(FrameKind.CANCEL, call.method.number, call_id, b""))
 
     @property
@@ -479,26 +506,26 @@ class _Connection:
         self._is_closed = True
         calls, self._calls = self._calls, {}
         for call in calls.values():
-            error = ReplyLost(f"the connection to node {self._node_id} broke before {call.method.name} was answered")
-            trio.lowlevel.reschedule(call.task, outcome.Error(error))
+            call.reject(ReplyLost(f"the connection to node {self._node_id} broke before {call.method.name} was answered"))
 
     def _handle(self, frame: Frame) -> None:
         call = self._calls.pop(frame.call_id, None)
         if call is None:
             return  # cancelled or timed out before the reply arrived
-        result: outcome.Outcome[Any]
-        if frame.kind == FrameKind.REPLY:
-            result = outcome.capture(call.method.decode_reply, bytes(frame.payload))
-        else:
-            result = outcome.Error(_error_of(call.method, frame))
-        trio.lowlevel.reschedule(call.task, result)
+        try:
+            if frame.kind == REPLY:
+                call.settle(call.method.decode_reply(frame.payload))
+            else:
+                call.reject(_error_of(call.method, frame))
+        except (msgspec.DecodeError, RecursionError, ValueError) as error:
+            call.reject(ReplyLost(f"the answer of node {self._node_id} to {call.method.name} cannot be read: {error}"))
 
 
 def _error_of(method: Method[Any, Any], frame: Frame) -> Exception:
     if frame.method_id == UNTYPED_ERROR or method.decode_error is None:
-        message = _DECODE_ERROR(bytes(frame.payload)).message
+        message = _DECODE_ERROR(frame.payload).message
         return (UnknownMethod if message.startswith(NO_METHOD) else CallFailed)(message)
-    detail = method.decode_error(bytes(frame.payload))
+    detail = method.decode_error(frame.payload)
     return CallFailed(detail) if method.error_exception is None else method.error_exception(detail)
 
 

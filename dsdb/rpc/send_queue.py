@@ -76,6 +76,16 @@ class SendQueue:
         if task is not None:
             trio.lowlevel.reschedule(task)
 
+    def hold(self, data: bytes) -> None:
+        """Queue bytes that further ones follow at once.  The caller calls `flush` before it waits."""
+        self._buffer += data
+
+    def flush(self) -> None:
+        """Send the bytes that were held, as `send` does."""
+        if self._buffer:
+            data, self._buffer = bytes(self._buffer), bytearray()
+            self.send(data)
+
     async def run(self) -> None:
         """Send queued bytes until the connection breaks."""
         while True:

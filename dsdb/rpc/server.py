@@ -1,6 +1,6 @@
 """The serving side of node RPC: one reader per connection, which answers simple calls without starting a task.
 
-    reader ── try_fast ──▶ reply in the same turn
+    reader ── try_fast ──▶ reply in the same turn, or as soon as the Pending that it returned is settled
            └─ else: a task in the connection's nursery ──▶ reply when it ends; CANCEL stops it
 
 Invariants:
@@ -11,15 +11,17 @@ Invariants:
 
 import logging
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Any
 
 import msgspec
 import trio
 
 from dsdb.env import NodeStream
+from dsdb.env.pending import Pending
 from dsdb.kv.ids import NodeId
 from dsdb.rpc.errors import Declined, FrameError
-from dsdb.rpc.frames import Frame, FrameKind, FrameReader, encode_frame, encode_header
+from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, Frame, FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.method import Handler, MethodKind, Registry
 from dsdb.rpc.send_queue import SendQueue
 
@@ -57,6 +59,7 @@ _ENCODE = msgspec.msgpack.Encoder().encode
 _DECODE_HELLO = msgspec.msgpack.Decoder(Hello).decode
 # Besides its own errors, the decoder raises RecursionError for deeply nested arrays, and subclasses of ValueError for invalid UTF-8.
 _DECODE_ERRORS = (msgspec.DecodeError, RecursionError, ValueError)
+_OF_METHODS = frozenset({REQUEST, ONEWAY})
 NO_METHOD = "this node has no method"
 """How the refusal of an unknown method begins, in all versions."""
 UNTYPED_ERROR = 1
@@ -143,39 +146,43 @@ class _Connection:
         frames = FrameReader()
         while data := await self._stream.receive_some():
             for frame in frames.feed(data):
-                if frame.kind == FrameKind.CHUNK:
+                if frame.kind in _OF_METHODS:
+                    self._handle(frame, nursery)
+                elif frame.kind == FrameKind.CHUNK:
                     await self._handle_chunk(frame)
                 else:
-                    self._handle(frame, nursery)
+                    self._handle_control(frame)
             if self._send_queue.is_full:
                 raise FrameError("the peer does not read its replies")
 
-    def _handle(self, frame: Frame, nursery: trio.Nursery) -> None:
+    def _handle_control(self, frame: Frame) -> None:
         if frame.kind == FrameKind.HELLO:
             self._handle_hello(frame)
-            return
-        if frame.kind == FrameKind.PING:
+        elif frame.kind == FrameKind.PING:
             self._send_queue.send(encode_frame(FrameKind.PONG, 0, 0, b""))
-            return
-        if frame.kind == FrameKind.CANCEL:
+        elif frame.kind == FrameKind.CANCEL:
             if scope := self._calls.get(frame.call_id):
                 scope.cancel()
-            return
-        if frame.kind == FrameKind.END:
-            if self._upload is not None:
-                self._upload.close()
-                self._upload = None
-            return
-        handler = self.registry.get(frame.method_id)
+        elif frame.kind != FrameKind.END:
+            raise FrameError(f"a frame of kind {frame.kind} is an answer, but nothing was asked")
+        elif self._upload is not None:
+            self._upload.close()
+            self._upload = None
+
+    def _handle(self, frame: Frame, nursery: trio.Nursery) -> None:
+        handler = self.registry.handlers.get(frame.method_id)
         if handler is None:
             self._refuse(frame.call_id, f"{NO_METHOD} {frame.method_id}: is it of an older version?")
             return
-        request = _decode_request(handler, frame)
-        if handler.method.kind in (MethodKind.ONEWAY, MethodKind.UPLOAD) and not self._is_member:
+        try:
+            request = handler.method.decode_request(frame.payload)
+        except _DECODE_ERRORS as error:
+            raise FrameError(f"not a request of {handler.method.name}: {error}") from None
+        if not self._is_member and handler.method.kind in (MethodKind.ONEWAY, MethodKind.UPLOAD):
             raise FrameError(f"{handler.method.name} from a node that is not a member of this cluster")
-        if frame.kind == FrameKind.ONEWAY and handler.oneway is not None:
+        if handler.oneway is not None and frame.kind == ONEWAY:
             handler.oneway(self._sender, request)
-        elif handler.method.kind is MethodKind.CALL:
+        elif handler.handle is not None:
             self._call(handler, request, frame.call_id, nursery)
         elif handler.method.kind is MethodKind.DOWNLOAD:
             nursery.start_soon(self._serve_download, handler, request, frame.call_id)
@@ -187,7 +194,7 @@ class _Connection:
 
     def _handle_hello(self, frame: Frame) -> None:
         try:
-            hello = _DECODE_HELLO(bytes(frame.payload))
+            hello = _DECODE_HELLO(frame.payload)
         except _DECODE_ERRORS as error:
             raise FrameError(f"not a Hello: {error}") from None
         if (refusal := self._server.refusal_of(hello)) is not None:
@@ -205,11 +212,21 @@ class _Connection:
             except Exception as error:  # the root of a task: every error is returned to the caller, and logged if it is a bug
                 self._answer_error(handler, error, call_id)
                 return
+            if isinstance(reply, Pending):
+                # It has a time limit of its own, and a CANCEL could not undo it.
+                reply.when_settled(partial(self._answer_settled, handler, call_id))
+                return
             if reply is not None:
                 self._reply(handler, reply, call_id)
                 return
         scope = self._calls[call_id] = trio.CancelScope()
         nursery.start_soon(self._serve_call, handler, request, call_id, scope)
+
+    def _answer_settled(self, handler: Handler, call_id: int, pending: Pending[Any]) -> None:
+        try:
+            self._reply(handler, pending.result(), call_id)
+        except Exception as error:  # a task's root, as above
+            self._answer_error(handler, error, call_id)
 
     async def _serve_call(self, handler: Handler, request: Any, call_id: int, scope: trio.CancelScope) -> None:
         assert handler.handle is not None
@@ -252,12 +269,12 @@ class _Connection:
         if self._upload is None:
             return  # the consumer failed, and its error is on the way to the caller
         try:
-            await self._upload.send(bytes(frame.payload))
+            await self._upload.send(frame.payload)
         except trio.BrokenResourceError:
             self._upload = None
 
     def _reply(self, handler: Handler, reply: Any, call_id: int) -> None:
-        self._send_queue.send(encode_frame(FrameKind.REPLY, 0, call_id, handler.method.encode(reply)))
+        self._send_queue.send(encode_frame(REPLY, 0, call_id, handler.method.encode(reply)))
 
     def _answer_error(self, handler: Handler, error: Exception, call_id: int) -> None:
         detail = getattr(error, "detail", None)
@@ -272,10 +289,3 @@ class _Connection:
 
     def _refuse(self, call_id: int, message: str) -> None:
         self._send_queue.send(encode_frame(FrameKind.ERROR, UNTYPED_ERROR, call_id, _ENCODE(ErrorReply(message))))
-
-
-def _decode_request(handler: Handler, frame: Frame) -> Any:
-    try:
-        return handler.method.decode_request(bytes(frame.payload))
-    except _DECODE_ERRORS as error:
-        raise FrameError(f"not a request of {handler.method.name}: {error}") from None

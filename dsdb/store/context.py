@@ -68,6 +68,8 @@ class StoreContext:
         """Ranges that got a request or a lease since their load was last measured, and had no load then (`range_load`)."""
         self.on_dirty: Callable[[int], None] = _not_set_up
         """Called with a range whose Raft group may have effects to perform; set by the loop."""
+        self.on_proposal: Callable[[Any, Any, float], None] = _not_set_up
+        """Called with a replica, the command that it has just proposed, and the time; set by the loop."""
         self.closed_target: Timestamp = MIN_TIMESTAMP
         """Leaseholders of this store may close timestamps up to this one (rule 23)."""
         self.closed_receiver: ClosedTimestampReceiver = ClosedTimestampReceiver(lambda _range_id: None)
@@ -113,5 +115,5 @@ def _raise_unreadable(_range_id: RangeId, error: StorageError) -> NoReturn:
     raise error
 
 
-def _not_set_up(_argument: Any) -> None:
+def _not_set_up(*_arguments: Any) -> None:
     raise AssertionError("the store's loop is not set up yet")

@@ -17,7 +17,7 @@ import random
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from itertools import islice
-from typing import Any, NoReturn
+from typing import NoReturn
 
 import trio
 
@@ -28,7 +28,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import AmbiguousResult
 from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest, Reply, Request, SplitRequest, VouchReply
-from dsdb.raft.messages import InstallSnapshot, ReplicaId, TimeoutNow, Vote
+from dsdb.raft.messages import InstallSnapshot, ReplicaId
 from dsdb.raft.ready import Ready, Role, RoleChange
 from dsdb.storage.engine.port import Engine, WriteBatch
 from dsdb.storage.errors import CorruptionError, StorageError, StoreFormatError
@@ -50,7 +50,9 @@ from dsdb.store.maintenance.consistency_check import ConsistencyChecker
 from dsdb.store.maintenance.folding import Folding
 from dsdb.store.maintenance.quorum_recovery import QuorumRecovery
 from dsdb.store.maintenance.replica_repair import ReplicaRepair
-from dsdb.store.raft_loop.loop import LoopEvents, RaftLoop
+from dsdb.store.raft_loop.events import LoopEvents
+from dsdb.store.raft_loop.loop import RaftLoop
+from dsdb.store.raft_loop.peer_inbox import Inbox
 from dsdb.store.raft_loop.ticker import PERIOD_BITS, Ticker
 from dsdb.store.replica.commands import ChecksumCommand, MergeCommand, SplitCommand
 from dsdb.store.replica.leaseholder import count_held, list_locks
@@ -67,16 +69,15 @@ from dsdb.store.replica.stored_state import (
     range_ids,
     read_quarantined,
     read_replicated,
-    read_tombstone,
 )
-from dsdb.store.requests.evaluate import EvaluationBlocked
+from dsdb.store.requests.evaluate import EvaluationBlocked, Started
 from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.requests.snapshot_scan import SnapshotScan
 from dsdb.store.snapshots.receiver import SnapshotReceiver, finish_installations
 from dsdb.store.snapshots.replica_changes import MembershipChanges
 from dsdb.store.snapshots.sender import SnapshotSender
 from dsdb.store.store_config import StoreConfig
-from dsdb.store.store_messages import ReplicaNotice, SnapshotHeader, StoreFrame, TimestampSource, Transport
+from dsdb.store.store_messages import SnapshotHeader, StoreFrame, TimestampSource, Transport
 from dsdb.store.transactions.abandoned_txns import AbandonedTxns
 from dsdb.store.transactions.txn_pusher import TxnPusher
 
@@ -108,13 +109,8 @@ class Store(LoopEvents):
         if read_identity(engine) != identity:
             raise StoreFormatError(f"the engine does not belong to store {identity.store_id} of cluster {identity.cluster_id}")
         self.identity, self.config = identity, config
-        incarnation = random.getrandbits(PERIOD_BITS)
-        liveness = Liveness(
-            now=clock.now() if alone_since is None else alone_since,
-            incarnation=incarnation,
-            duration_s=config.support_duration_s,
-            drift_max=config.clock_drift_max,
-        )
+        incarnation, since = random.getrandbits(PERIOD_BITS), clock.now() if alone_since is None else alone_since
+        liveness = Liveness(now=since, incarnation=incarnation, duration_s=config.support_duration_s, drift_max=config.clock_drift_max)
         self._context = StoreContext(
             engine=engine,
             store_id=identity.store_id,
@@ -150,12 +146,25 @@ class Store(LoopEvents):
         self.reports = ReplicaReporter(self._context, self._replicas, self._leaseholders, identity.created_ms)
         self._serving.handlers |= {SplitRequest: self._splitter.serve, ChangeReplicasRequest: self._changes.serve}
         self.merges = RangeMerger(self._context, self._replicas, disk, self._serving)
+        self._inbox = self._make_inbox()
         self._low_waters = LowWaterFetcher(self._serving.fresh, config.tick_interval_s)
         self._fatal: CorruptionError | None = None
         """The error with which the store must stop."""
         self._descriptor_callbacks: list[Callable[[RangeDescriptor, bool], None]] = []
         self._lease_callbacks: list[Callable[[RangeId, bool], None]] = []
         self._load()
+
+    def _make_inbox(self) -> Inbox:
+        return Inbox(
+            self._context,
+            self._replicas,
+            self._loop,
+            self.ticker,
+            self.closed_timestamps,
+            listeners=(self._sender.receive, self.consistency.receive, self._repairing.receive),
+            keep_vote=self._splitter.keep_vote,
+            halt=self._halt,
+        )
 
     # ---- Creating and loading ----
 
@@ -193,6 +202,7 @@ class Store(LoopEvents):
                 tasks.start_vital(nursery, "raft log", self._loop.run_flusher)
                 tasks.start_vital(nursery, "raft steps", self._loop.run_stepper)
                 tasks.start_vital(nursery, "raft ticks", self._run_ticks)
+                tasks.start_vital(nursery, "raft batches", self._loop.append_batching.run)
                 tasks.start_soon(nursery, "low water of leases", self._low_waters.run)
                 tasks.start_soon(nursery, "intents of ranges", self._intent_scanner.run)
                 tasks.start_soon(nursery, "raft snapshots sent", self._sender.run)
@@ -218,51 +228,7 @@ class Store(LoopEvents):
 
     def receive(self, frame: StoreFrame) -> None:
         """Process a frame from another store."""
-        self.ticker.receive(frame)
-        self.closed_timestamps.receive(frame)
-        # While the disk refuses writes, no message could be answered.  Drop them, as a network would, instead of piling them up.
-        drops_messages = self._loop.is_stalled and self._context.disk_health.refuses_writes
-        for envelope in () if drops_messages else frame.messages:
-            range_id, message = envelope.range_id, envelope.message
-            replica = self._replicas.get(range_id)
-            if replica is None:
-                self._receive_stray(frame.sender, range_id, message)
-                continue
-            is_busy = replica.is_installing or replica.is_halted
-            if message.to != replica.replica_id or is_busy or isinstance(message, InstallSnapshot):
-                # A Raft snapshot arrives with its data through `receive_snapshot`, never as a plain message.
-                continue
-            if replica.has_removed(message.sender) and not isinstance(message, TimeoutNow):
-                self._loop.outbox.tell_removed(frame.sender, replica.removal_notice(message.sender))
-                self._loop.schedule()
-                continue
-            replica.stores[message.sender] = frame.sender
-            try:
-                replica.raft.step(message)
-            except Exception as error:  # a task's root: the core may have stopped between two states
-                self._halt(replica, error)
-            self._loop.note(range_id)
-        for notice in frame.missing:
-            self._sender.note_missing(frame.sender, notice.range_id, notice.replica_id)
-        for notice in frame.inquiries:
-            self.ticker.answer_inquiry(frame.sender, notice)
-        for notice in frame.removed:
-            replica = self._replicas.get(notice.range_id)
-            if replica is not None and replica.replica_id == notice.replica_id:
-                replica.removal_notices[frame.sender] = notice.voters or (frame.sender,)
-                self._loop.note(notice.range_id)
-        self.consistency.receive(frame.checksums)
-        self._repairing.receive(frame)
-        self._loop.turn_now()
-
-    def _receive_stray(self, sender: StoreId, range_id: RangeId, message: Any) -> None:
-        """Handle a message to a replica that is not here: its split is not applied yet, it was removed, or it needs a Raft snapshot."""
-        if read_tombstone(self._context.engine, range_id) > message.to:
-            return
-        if isinstance(message, Vote):
-            self._splitter.keep_vote(range_id, message)
-        self._loop.outbox.tell_missing(sender, ReplicaNotice(range_id, message.to))
-        self._loop.schedule()
+        self._inbox.receive(frame)
 
     async def receive_snapshot(self, header: SnapshotHeader, chunks: AsyncIterator[bytes]) -> None:
         """Receive a part of a Raft snapshot; for the last part, return when it is installed.  Raises TransportError."""
@@ -279,6 +245,13 @@ class Store(LoopEvents):
         """Serve a read that needs no wait.  Returns None if it needs one: call `serve` then.  Raises KvError."""
         try:
             return self._serving.try_serve(request)
+        except (StorageError, EvaluationBlocked) as error:
+            raise self._repairing.on_read_error(request.range_id, error) from error
+
+    def try_start(self, request: Request) -> Started:
+        """Do the same as `try_serve`, but also propose a small write.  Its reply arrives within `proposal_timeout_s`."""
+        try:
+            return self._serving.try_start(request)
         except (StorageError, EvaluationBlocked) as error:
             raise self._repairing.on_read_error(request.range_id, error) from error
 

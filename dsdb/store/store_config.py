@@ -16,6 +16,8 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     raft: RaftConfig = RaftConfig(announces_commit=False)
     """Settings of every Raft group.  Followers serve no current reads, so they may learn a new commit index with the next entry or
     heartbeat: announcing it at once would cost two messages per follower for every lone write."""
+    append_window_s: float = 0.04
+    """How long commands may wait for a follower that the quorum does not need (`raft_loop/append_batching`); 0: not at all."""
     support_interval_s: float = 0.15
     """Time between two support requests to a store.  Five fit into one promise, so three may be lost or late."""
     support_duration_s: float = 0.75

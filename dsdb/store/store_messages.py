@@ -96,7 +96,7 @@ class DamageNotice(msgspec.Struct, frozen=True, array_like=True, gc=False):
     reason: str
 
 
-class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True):
+class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omit_defaults=True):
     """Everything that one store sends another at the end of a turn."""
 
     sender: StoreId

@@ -3,7 +3,8 @@
     committed ─▶ end(c), with the intents in the anchor's range ─▶ resolve, in the other ranges ─┐
     aborted ───▶ resolve, in all ranges ─────────────────────────────────────────────────────────┴▶ remove records, in batches
 
-It runs in the background, so the client does not wait for it.
+It runs in the background, so the client does not wait for it.  Commits that follow each other closely are cleaned up together
+(`cleanup_batches`).
 
 Invariants:
 - Intents are resolved only after the finished record is applied.  The record is removed only after all resolves are applied (rule 22).
@@ -12,7 +13,10 @@ Invariants:
 """
 
 import logging
+from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
+from functools import partial
 
 import msgspec
 import trio
@@ -20,7 +24,7 @@ import trio
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, Unavailable
-from dsdb.kv.ids import AttemptId
+from dsdb.kv.ids import AttemptId, NodeId, node_of_attempt
 from dsdb.kv.intent_requests import (
     EndTxnRequest,
     RecordReply,
@@ -33,18 +37,20 @@ from dsdb.kv.intent_requests import (
     TxnStatus,
 )
 from dsdb.oracle import OracleClient
-from dsdb.ranges import Router
+from dsdb.ranges import FirstTry, Router
+from dsdb.rpc import Method, MethodKind, NotSent, Peers
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.txn.cleanup_batches import JOBS_MAX, WINDOW_S, CleanupBatches
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.read_spans import spans_of_keys
-from dsdb.txn.sender import Sender
+from dsdb.txn.sender import FEW_ITEMS, Sender
 
 log = logging.getLogger("dsdb.txn")
 
 CLEANUPS_MAX = 256
 """Clean-ups that run at a time in the background."""
-REMOVE_INTERVAL_S = 0.075
+REMOVE_INTERVAL_S = 0.5
 """Records finished within this time are removed together, with one command for each range."""
 RESOLVE_KEYS_MAX = 1_024
 """Keys of one ResolveRequest."""
@@ -54,6 +60,9 @@ RESOLVE_TRIES_MAX = 3
 """Unanswered requests after which the remaining spans are left to other nodes."""
 WAITED_SPANS_MAX = 32
 """Spans that stand for the keys of a commit in `wait_for_large`.  More would only slow the comparison."""
+
+HURRY: Method[AttemptId, None] = Method(12, "hurry", MethodKind.ONEWAY, AttemptId, None)
+"""Asks a gateway to clean up after an attempt now.  Nodes of the first release never wait with that, and ignore the message."""
 
 
 class CleanupJob(msgspec.Struct, frozen=True):
@@ -72,18 +81,26 @@ class CleanupJob(msgspec.Struct, frozen=True):
     """Where a large transaction may have intents; replaces `keys`."""
     ended: Callable[[], None] | None = None
     """Called when the job has ended, with success or not."""
+    holds_locks: bool = False
+    """Others may queue for its locks, which the clean-up releases."""
 
 
 class TxnCleaner:
     """Cleans up after the transactions of one node."""
 
-    def __init__(self, router: Router, oracle: OracleClient, counters: TxnCounters, tasks: BackgroundTasks | None = None) -> None:
+    def __init__(
+        self, router: Router, oracle: OracleClient, counters: TxnCounters, tasks: BackgroundTasks | None = None, peers: Peers | None = None
+    ) -> None:
+        """peers: for asking other gateways to hurry."""
+        self._peers = peers
         self._tasks = tasks or BackgroundTasks()
         self._router = router
         self._oracle = oracle
         self._counters = counters
         self._nursery: trio.Nursery | None = None
         self._running = 0
+        self._batches: CleanupBatches[CleanupJob] = CleanupBatches()
+        self._is_window_open = False
         self._removable: list[tuple[bytes, AttemptId]] = []
         """Anchors and attempts of records that can be removed."""
         self._is_removing = False
@@ -103,7 +120,7 @@ class TxnCleaner:
     async def drain(self, timeout_s: float) -> None:
         """Wait until all jobs have ended, for `timeout_s` at most."""
         with trio.move_on_after(timeout_s):
-            while self._running or self._removable or self._is_removing:  # noqa: ASYNC110 (once, at the end of a node)
+            while self._running or self._batches.waiting or self._removable or self._is_removing:  # noqa: ASYNC110 (once, at the end of a node)
                 await trio.sleep(0.01)
 
     async def clean_up(self, job: CleanupJob) -> None:
@@ -112,31 +129,68 @@ class TxnCleaner:
             return
         if job.spans:
             self._large[job.meta.attempt] = job.spans, trio.Event()
-        if self._running < CLEANUPS_MAX:
-            self._running += 1
-            self._tasks.start_job(self._nursery, "commits cleaned up", self._run_in_background, job)
+        if self._running >= CLEANUPS_MAX:
+            self._counters.finishes_waited += 1
+            await self._run([job])
             return
-        self._counters.finishes_waited += 1
-        await self._run(job)
+        may_wait = job.commit_ts is not None and not job.holds_locks and not job.spans and len(job.keys) <= FEW_ITEMS
+        if not (may_wait and self._batches.offer(job.meta.attempt, job, self._router.clock.now())):
+            self._start([job])
+            return
+        self._counters.finishes_batched += 1
+        if len(self._batches.waiting) >= JOBS_MAX:
+            self._start(self._batches.take())
+        elif not self._is_window_open:
+            self._is_window_open = True
+            self._tasks.start_job(self._nursery, "commits cleaned up", self._close_window)
 
-    async def _run_in_background(self, job: CleanupJob) -> None:
+    async def _close_window(self) -> None:
         try:
-            await self._run(job)
+            await trio.sleep(WINDOW_S)
         finally:
-            self._running -= 1
+            self._is_window_open = False
+        self._start(self._batches.take())
 
-    async def _run(self, job: CleanupJob) -> None:
+    def hurry(self, attempt: AttemptId) -> None:
+        """Have an attempt's gateway clean up now, because a transaction has met one of its intents."""
+        gateway = node_of_attempt(attempt)
+        if gateway == self._router.node_id:
+            self.serve_hurry(gateway, attempt)
+        elif self._peers is not None:
+            with suppress(NotSent):
+                self._peers.send(gateway, HURRY, attempt)
+
+    def serve_hurry(self, _sender: NodeId, attempt: AttemptId) -> None:
+        """Clean up after an attempt of this gateway as soon as it has committed."""
+        if self._batches.hurry(attempt):
+            self._counters.finishes_hurried += 1
+            self._start(self._batches.take())
+
+    def _start(self, jobs: Sequence[CleanupJob]) -> None:
+        if jobs and self._nursery is not None:
+            self._running += len(jobs)
+            self._tasks.start_job(self._nursery, "commits cleaned up", self._run_in_background, jobs)
+
+    async def _run_in_background(self, jobs: Sequence[CleanupJob]) -> None:
         try:
-            if await self.resolve_intents(job) and job.has_record:
-                self.remove_later(job.meta)
+            await self._run(jobs)
+        finally:
+            self._running -= len(jobs)
+
+    async def _run(self, jobs: Sequence[CleanupJob]) -> None:
+        try:
+            for job in await self.resolve_intents(jobs):
+                if job.has_record:
+                    self.remove_later(job.meta)
         except KvError as error:
-            self._counters.finishes_failed += 1
+            self._counters.finishes_failed += len(jobs)
             log.info("other nodes must clean up after a commit: %s", error)
         finally:
-            if job.spans:
-                self._large.pop(job.meta.attempt)[1].set()
-            if job.ended is not None:
-                job.ended()
+            for job in jobs:
+                if job.spans:
+                    self._large.pop(job.meta.attempt)[1].set()
+                if job.ended is not None:
+                    job.ended()
 
     async def wait_for_large(self, keys: Iterable[bytes]) -> None:
         """Wait for the clean-up of this node's large transactions that wrote in the spans of these keys.
@@ -164,42 +218,27 @@ class TxnCleaner:
         finally:
             self._running -= 1
 
-    async def resolve_intents(self, job: CleanupJob) -> bool:
-        """Record the outcome and resolve the intents; return whether all are resolved.  Raises KvError."""
-        sender = Sender(self._router, self._oracle)
-        keys = job.keys
-        if job.commit_ts is not None and not job.is_recorded:
-            resolved = await self._end(sender, job, job.commit_ts)
-            if resolved is None:
-                return False
-            keys = tuple([key for key in keys if key not in resolved])
-        await resolve(sender, job.meta.attempt, keys, job.commit_ts)
-        if job.spans:
-            await resolve_spans(self._router, self._oracle, job.meta.attempt, job.spans, job.commit_ts)
-        return True
+    async def resolve_intents(self, jobs: Sequence[CleanupJob]) -> list[CleanupJob]:
+        """Record the outcomes and resolve the intents.  Return the jobs whose intents are all resolved.
 
-    async def _end(self, sender: Sender, job: CleanupJob, commit_ts: Timestamp) -> frozenset[bytes] | None:
-        """Finish the record, together with the intents in its range.
-
-        Return the keys of these intents, or None if another node has cleaned up already.
+        Raises KvError if that is true of none.
         """
-        meta = job.meta
-        groups = await self._router.group_keys_by_range(job.keys)
-        local = next(group for entry, group in groups if entry.start_key <= meta.anchor < entry.end_key)[:RESOLVE_KEYS_MAX]
-        beside: tuple[bytes, ...] = ()
-
-        def make(desc: RangeDescriptor) -> EndTxnRequest:
-            nonlocal beside
-            beside = tuple([key for key in local if desc.start_key <= key < desc.end_key])
-            return EndTxnRequest(desc.range_id, meta, commit_ts, commit_ts, beside)
-
-        reply = await sender.send(meta.anchor, make)
-        assert isinstance(reply, RecordReply)
-        if reply.status is TxnStatus.COMMITTED and reply.ts == commit_ts:
-            return frozenset(beside)
-        if reply.status is not TxnStatus.GONE:
-            log.critical("attempt %s was committed at %d, but its record is %s", meta.attempt.hex(), commit_ts, reply)
-        return None
+        sender = Sender(self._router, self._oracle)
+        left = [(job, job.keys) for job in jobs if job.commit_ts is None or job.is_recorded]
+        endings = [_Ending(job) for job in jobs if job.commit_ts is not None and not job.is_recorded]
+        firsts = [sender.begin(ending.job.meta.anchor, ending.request) for ending in endings]
+        asks = [partial(ending.run, sender, first) for ending, first in zip(endings, firsts)]
+        results = await sender.round(asks, are_begun=all(firsts[1:])) if asks else []
+        left += [(ending.job, keys) for ending, keys in zip(endings, results) if isinstance(keys, tuple)]
+        failures = [result for result in results if isinstance(result, KvError)]
+        if failures and not left:
+            raise failures[0]
+        await resolve(sender, [ResolveItem(job.meta.attempt, keys, job.commit_ts) for job, keys in left])
+        self._counters.finishes_failed += len(failures)
+        for job, _ in left:
+            if job.spans:
+                await resolve_spans(self._router, self._oracle, job.meta.attempt, job.spans, job.commit_ts)
+        return [job for job, _ in left]
 
     # ---- Removal ----
 
@@ -237,15 +276,48 @@ class TxnCleaner:
             log.info("%d txn records are left to the janitor: %s", len(records), error)
 
 
-async def resolve(sender: Sender, attempt: AttemptId, keys: tuple[bytes, ...], commit_ts: Timestamp | None) -> None:
-    """Turn an attempt's intents into versions, or remove them, in all ranges concurrently (rule 21).  Raises KvError."""
-    if keys:
-        await sender.send_by_range(
-            keys,
-            sender.router.group_keys_by_range,
-            lambda desc, group: ResolveRequest(desc.range_id, (ResolveItem(attempt, group, commit_ts),)),
-            items_max=RESOLVE_KEYS_MAX,
-        )
+class _Ending:
+    """Finishes the record of a committed transaction, together with the intents in the record's range."""
+
+    def __init__(self, job: CleanupJob) -> None:
+        self.job = job
+        self._beside = slice(0)
+        """The job's keys that the last request resolves."""
+
+    def request(self, desc: RangeDescriptor) -> EndTxnRequest:
+        job = self.job
+        first = bisect_left(job.keys, desc.start_key)
+        self._beside = slice(first, min(bisect_left(job.keys, desc.end_key), first + RESOLVE_KEYS_MAX))
+        return EndTxnRequest(desc.range_id, job.meta, job.commit_ts, job.commit_ts, job.keys[self._beside])
+
+    async def run(self, sender: Sender, first: FirstTry | None) -> tuple[bytes, ...] | None:
+        """Return the keys whose intents are left, or None if another node has cleaned up already.  Raises KvError."""
+        job = self.job
+        reply = await sender.send(job.meta.anchor, self.request, None, first)
+        assert isinstance(reply, RecordReply)
+        if reply.status is TxnStatus.COMMITTED and reply.ts == job.commit_ts:
+            return job.keys[: self._beside.start] + job.keys[self._beside.stop :]
+        if reply.status is not TxnStatus.GONE:
+            log.critical("attempt %s was committed at %d, but its record is %s", job.meta.attempt.hex(), job.commit_ts, reply)
+        return None
+
+
+async def resolve(sender: Sender, items: Sequence[ResolveItem]) -> None:
+    """Turn intents into versions, or remove them, with one request for each range, concurrently (rule 21).  Raises KvError."""
+    owners: dict[bytes, list[int]] = {}
+    for number, item in enumerate(items):
+        for key in item.keys:
+            owners.setdefault(key, []).append(number)
+
+    def request(desc: RangeDescriptor, group: tuple[bytes, ...]) -> ResolveRequest:
+        keys: dict[int, list[bytes]] = {}
+        for key in group:
+            for number in owners[key]:
+                keys.setdefault(number, []).append(key)
+        return ResolveRequest(desc.range_id, tuple([ResolveItem(items[at].attempt, tuple(keys[at]), items[at].commit_ts) for at in keys]))
+
+    if owners:
+        await sender.send_by_range(sorted(owners), sender.router.group_keys_by_range, request, items_max=RESOLVE_KEYS_MAX)
 
 
 async def resolve_spans(

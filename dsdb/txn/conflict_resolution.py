@@ -12,7 +12,10 @@ Invariants:
 Not here: what a leaseholder does with the intent afterwards (`dsdb.store.transactions.conflicts`).
 """
 
+from collections.abc import Callable
+
 from dsdb.kv.errors import KvError, Unavailable
+from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import (
     EndTxnRequest,
     Pusher,
@@ -41,7 +44,9 @@ QUERY_KEYS_MAX = 1_024
 class ConflictResolver:
     """Pushes and recovers transactions; implements `dsdb.store.transactions.txn_pusher.TxnPusher`.  One for each node."""
 
-    def __init__(self, router: Router, oracle: OracleClient, counters: TxnCounters) -> None:
+    def __init__(self, router: Router, oracle: OracleClient, counters: TxnCounters, hurry: Callable[[AttemptId], None]) -> None:
+        """hurry: asks an attempt's gateway not to wait with its clean-up."""
+        self._hurry = hurry
         self._router = router
         self._oracle = oracle
         self._counters = counters
@@ -49,6 +54,7 @@ class ConflictResolver:
     async def push(self, meta: TxnMeta, ts: Timestamp, *, abort: bool, pusher: Pusher) -> PushResult:
         """Push the transaction of an intent, and recover it if it is STAGING; see `TxnPusher.push`."""
         self._counters.pushes += 1
+        self._hurry(meta.attempt)
         sender = Sender(self._router, self._oracle, patience_s=PUSH_S)
         reply = await sender.send(meta.anchor, lambda desc: PushRequest(desc.range_id, meta, ts, abort, pusher))
         assert isinstance(reply, RecordReply)

@@ -24,6 +24,8 @@ class TxnCounters:
         "recoveries_aborted": "Abandoned commits found to be incomplete",
         "finishes_failed": "Transactions whose intents or records other nodes must clean up",
         "finishes_waited": "Commits that waited for their own clean-up, because too many others were running",
+        "finishes_batched": "Commits whose clean-up waited for those of others",
+        "finishes_hurried": "Batches of clean-ups that ran early, because a transaction met one of their intents",
         "stale_records": "Records of dead gateways that were cleaned up here",
         "flushes": "Times that the buffer of a large transaction was flushed as intents",
         "flushed_commits": "Commits of transactions that had flushed",
@@ -49,6 +51,8 @@ class TxnCounters:
         self.recoveries_aborted = 0
         self.finishes_failed = 0
         self.finishes_waited = 0
+        self.finishes_batched = 0
+        self.finishes_hurried = 0
         self.stale_records = 0
         self.flushes = 0
         self.flushed_commits = 0

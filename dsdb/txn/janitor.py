@@ -17,8 +17,7 @@ Invariants:
 import logging
 from typing import NoReturn, Protocol
 
-import trio
-
+from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError
 from dsdb.kv.intent_requests import Pusher, RecordReply, TxnMeta, TxnStatus
@@ -82,7 +81,7 @@ class Janitor:
     async def run(self) -> NoReturn:
         """Clean up at intervals, until cancelled."""
         while True:
-            await trio.sleep(INTERVAL_S)
+            await sleep_to_beat(INTERVAL_S)
             try:
                 await self.clean_up()
             except KvError as error:
@@ -108,6 +107,6 @@ class Janitor:
             return
         commit_ts = outcome.ts if outcome.status is TxnStatus.COMMITTED else None
         job = CleanupJob(meta, tuple(sorted(record.keys)), commit_ts, is_recorded=True, spans=record.spans)
-        if await self._cleaner.resolve_intents(job):
+        if await self._cleaner.resolve_intents([job]):
             self._cleaner.remove_later(meta)
             self._counters.stale_records += 1

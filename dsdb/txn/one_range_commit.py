@@ -11,9 +11,10 @@ Invariants:
   first recorded in the log (rule 10).
 """
 
+from dsdb.env.pending import Pending
 from dsdb.kv.errors import AmbiguousResult, Conflict, DeadlinePassed, Gone, KvError, RangeKeyMismatch, Refused
 from dsdb.kv.requests import BumpReply, CommitReply, CommitRequest, OutcomeReply, RefuseRequest
-from dsdb.ranges import SentCopies
+from dsdb.ranges import CachedRange, FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError, TransactionRetryError
 from dsdb.storage.keys import Span
@@ -45,23 +46,53 @@ class OneRangeCommit:
     def __init__(self, sender: Sender, counters: TxnCounters, plan: CommitPlan) -> None:
         self._sender = sender
         self._counters = counters
-        self._plan = plan
+        self.plan = plan
         self._first_ts = MIN_TIMESTAMP
         keys = [write.key for write in plan.writes]
         self._least, self._greatest = min(keys), max(keys)
         self._copies = SentCopies()
         self._has_sent = False
+        self._first: FirstTry | None = None
+        """The try of `try_first`, if it did not commit."""
+
+    async def try_first(self) -> Timestamp | None:
+        """Commit with one request to the cached leaseholder, as most transactions can.  Return None if `run` must go on.
+
+        Cancellation: waits for the answer, and so spares the caller a shielded cancel scope.
+        """
+        plan, sender = self.plan, self._sender
+        entry = sender.router.cache.lookup(self._least)
+        if entry is None or self._greatest >= entry.end_key:
+            return None
+        if plan.reads and (plan.reads[0].start < entry.start_key or plan.reads[-1].end > entry.end_key):
+            return None
+        ts = sender.oracle.fresh_nowait() if plan.read_ts is None else None
+        first_ts = ts or self._recent_ts()
+        if first_ts is None:
+            return None
+        self._first_ts = first_ts
+        request = self._request(entry, ts, plan.reads, has_other_reads=False)
+        self._first = first = sender.router.begin(self._least, lambda _: request, sender.patience_s, is_held=False)
+        if first is None:
+            return None
+        reply = await first.answer.peek_shielded() if isinstance(first.answer, Pending) else first.answer
+        if type(reply) is not CommitReply:
+            return None
+        self._counters.one_range_commits += 1
+        return reply.ts
 
     async def run(self) -> Timestamp | None:
         """Commit, and return the timestamp.  None: the writes lie in several ranges, and no copy of this commit can take effect.
 
         Raises KvError (nothing was written, except for AmbiguousResult and Gone), PortError, SqlError (nothing was written).
         """
-        entry = await self._sender.lookup(self._least)
-        if self._greatest >= entry.end_key:
-            return None
-        ts = self._sender.oracle.fresh_nowait() if self._plan.read_ts is None else None
-        self._first_ts = await self._choose_first_ts(ts)
+        ts = None
+        if self._first is None:
+            entry = await self._sender.lookup(self._least)
+            if self._greatest >= entry.end_key:
+                return None
+            ts = self._sender.oracle.fresh_nowait() if self.plan.read_ts is None else None
+            self._first_ts = ts or self._recent_ts() or await self._sender.fresh()
         began = self._sender.now()
         try:
             for _ in range(BUMPS_MAX):
@@ -84,57 +115,26 @@ class OneRangeCommit:
             return await self._give_up(error_without_effect(error.__cause__ if isinstance(error.__cause__, KvError) else error))
         return await self._give_up(TransactionRetryError("the commit timestamp was bumped too often"))
 
-    async def _choose_first_ts(self, ts: Timestamp | None) -> Timestamp:
-        """Return a recent timestamp that was issued before any message of the commit was sent (rule 11)."""
-        if ts is not None:
-            return ts
+    def _recent_ts(self) -> Timestamp | None:
+        """Return a known timestamp that is recent enough for `first_ts` (rule 11), or None."""
         latest = self._sender.oracle.latest
-        known, age_s = self._plan.read_ts, self._plan.read_age_s
+        known, age_s = self.plan.read_ts, self.plan.read_age_s
         if known is None:
             known, age_s = latest, self._sender.oracle.silence_s
         is_old = known == MIN_TIMESTAMP or latest - known > FIRST_TS_AGE_MAX or age_s > FIRST_TS_AGE_MAX_S
-        return await self._sender.fresh() if is_old else known
+        return None if is_old else known
 
     async def _send(self, ts: Timestamp | None) -> CommitReply | BumpReply | None:
         """Send the commit to the range that holds all writes; return None if several ranges hold them."""
-        plan = self._plan
-        writes, key = plan.writes, plan.writes[0].key
         for _ in range(SPLITS_MAX):
-            entry = await self._sender.lookup(key)
-            whole = Span(entry.start_key, entry.end_key)
-            if self._least < whole.start or self._greatest >= whole.end:
+            first, self._first = self._first, None
+            request = await self._prepare(ts) if first is None else first.request
+            if request is None:
                 return None
-            local = tuple([span.clipped(whole) for span in plan.reads if span.overlaps(whole)])
-            elsewhere = spans_outside(plan.reads, whole)
-            if elsewhere:
-                # The gateway chooses the timestamp, because only it can refresh the reads in other ranges.  It refreshes before each send,
-                # because a split may have moved some reads to another range.
-                ts = plan.read_ts if ts is None else ts
-                assert ts is not None
-                try:
-                    await refresh(self._sender, self._counters, plan, elsewhere, ts)
-                except KvError as error:
-                    if self._copies.in_doubt:
-                        # The range of the writes does not know of this conflict, so a copy may still take effect.
-                        raise KvError(AmbiguousResult(str(error))) from error
-                    raise
-            request = CommitRequest(
-                entry.desc.range_id,
-                plan.attempt,
-                self._first_ts,
-                ts,
-                writes,
-                plan.read_ts,
-                local,
-                bool(elsewhere),
-                plan.deadline,
-                plan.start_ts,
-                plan.holds_locks,
-            )
             self._has_sent = True
             try:
                 # The request fits this descriptor only.  If the range is split meanwhile, it returns a mismatch, and the loop starts again.
-                reply = await self._sender.send(key, lambda _, request=request: request, self._copies)  # type: ignore[misc]
+                reply = await self._sender.send(self._least, lambda _, request=request: request, self._copies, first)  # type: ignore[misc]
             except KvError as error:
                 if isinstance(error.detail, RangeKeyMismatch):
                     continue
@@ -143,13 +143,52 @@ class OneRangeCommit:
             return reply
         return None
 
+    async def _prepare(self, ts: Timestamp | None) -> CommitRequest | None:
+        """Refresh the reads in other ranges, and return the request; None if several ranges hold the writes."""
+        plan = self.plan
+        entry = await self._sender.lookup(self._least)
+        whole = Span(entry.start_key, entry.end_key)
+        if self._greatest >= whole.end:
+            return None
+        elsewhere = spans_outside(plan.reads, whole)
+        if elsewhere:
+            # The gateway chooses the timestamp, because only it can refresh the reads in other ranges.  It refreshes before each send,
+            # because a split may have moved some reads to another range.
+            ts = plan.read_ts if ts is None else ts
+            assert ts is not None
+            try:
+                await refresh(self._sender, self._counters, plan, elsewhere, ts)
+            except KvError as error:
+                if self._copies.in_doubt:
+                    # The range of the writes does not know of this conflict, so a copy may still take effect.
+                    raise KvError(AmbiguousResult(str(error))) from error
+                raise
+        local = tuple([span.clipped(whole) for span in plan.reads if span.overlaps(whole)])
+        return self._request(entry, ts, local, has_other_reads=bool(elsewhere))
+
+    def _request(self, entry: CachedRange, ts: Timestamp | None, reads: tuple[Span, ...], *, has_other_reads: bool) -> CommitRequest:
+        plan = self.plan
+        return CommitRequest(
+            entry.desc.range_id,
+            plan.attempt,
+            self._first_ts,
+            ts,
+            plan.writes,
+            plan.read_ts,
+            reads,
+            has_other_reads,
+            plan.deadline,
+            plan.start_ts,
+            plan.holds_locks,
+        )
+
     async def _give_up(self, why: PortError | SqlError) -> Timestamp:
         """End the attempt: raise `why` once no copy can take effect, or return the commit timestamp if one did (rule 10).
 
         A split copies recorded outcomes to both sides, and a range refuses copies that name keys outside of it.
         """
         if self._copies.in_doubt:
-            plan = self._plan
+            plan = self.plan
             try:
                 reply = await self._sender.send(
                     plan.writes[0].key, lambda desc: RefuseRequest(desc.range_id, plan.attempt, self._first_ts), SentCopies()

@@ -14,6 +14,8 @@ Invariants:
 Not here: clean-up after the answer (`after_commit`).
 """
 
+from collections.abc import Awaitable, Callable, Mapping
+
 import msgspec
 
 from dsdb.kv.descriptor import RangeDescriptor
@@ -31,10 +33,10 @@ from dsdb.kv.intent_requests import (
     TxnStatus,
 )
 from dsdb.kv.requests import BumpReply, ReadReply, ReadRequest
-from dsdb.ranges import SentCopies
+from dsdb.ranges import FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import AmbiguousCommitError, KeyExistsError, PortError, TransactionRetryError
-from dsdb.storage.keys import Span, point_span
+from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan, refresh
@@ -56,6 +58,31 @@ _LOST = {
     TxnStatus.ABORTED: "another transaction that met its intents aborted this one",
     TxnStatus.GONE: "the lease of the range that keeps the record moved during the commit",
 }
+
+
+class _Staging:
+    """Builds the StageRequest of one try.  Of the keys `beside`, it lays the intents of those that lie in the record's range."""
+
+    def __init__(
+        self,
+        meta: TxnMeta,
+        ts: Timestamp,
+        keys: tuple[bytes, ...],
+        beside: tuple[bytes, ...],
+        values: Mapping[bytes, bytes | None],
+        *,
+        is_final: bool = False,
+    ) -> None:
+        self._meta, self._ts, self._beside, self._values, self._is_final = meta, ts, beside, values, is_final
+        self._promised = () if is_final else (meta.anchor, *[key for key in keys if key != meta.anchor])
+        self._spans = spans_of_keys(keys, RECORD_SPANS_MAX) if is_final else ()
+        self.laid: tuple[bytes, ...] = ()
+        """The keys whose intents the last request lays."""
+
+    def request(self, desc: RangeDescriptor) -> StageRequest:
+        self.laid = tuple([key for key in self._beside if desc.start_key <= key < desc.end_key])
+        values = tuple([self._values[key] for key in self.laid])
+        return StageRequest(desc.range_id, self._meta, self._ts, self._promised, self._is_final, self.laid, values, self._spans)
 
 
 class ParallelCommit:
@@ -146,10 +173,12 @@ class ParallelCommit:
         """Stage and prewrite concurrently.  Return COMMITTED, ABORTED or GONE, or a lower bound for c.  Raises KvError."""
         beside = await self._missing_in_record_range()
         others = tuple(sorted(self._missing.difference(beside)))
-        asks = [lambda: self._stage(ts, beside)]
-        if others:
-            asks.append(lambda: self._prewrite(ts, others))
-        staged, *laid = await self._sender.round(asks)
+        staging = _Staging(self._meta, ts, self._keys, beside, self._values)
+        self._has_staged = True
+        first = self._sender.begin(self._meta.anchor, staging.request)
+        asks: list[Callable[[], Awaitable[RecordReply | BumpReply]]] = [lambda: self._prewrite(ts, others)] if others else []
+        asks.append(lambda: self._stage(staging, first))
+        *laid, staged = await self._sender.round(asks, are_begun=first is not None)
         if isinstance(staged, KvError):
             raise staged
         if isinstance(staged, RecordReply) and staged.status is not TxnStatus.STAGING:
@@ -177,7 +206,7 @@ class ParallelCommit:
             laid = await self._prewrite(ts, self._keys)
             if laid.bound:
                 return laid
-        reply = await self._stage(ts, is_final=True)
+        reply = await self._stage(_Staging(self._meta, ts, self._keys, (), self._values, is_final=True))
         assert isinstance(reply, BumpReply) or reply.status in (TxnStatus.COMMITTED, *_LOST), reply
         self._counters.two_round_commits += isinstance(reply, RecordReply) and reply.status is TxnStatus.COMMITTED
         return reply
@@ -188,30 +217,18 @@ class ParallelCommit:
         beside = tuple(sorted([key for key in self._missing if span.contains(key)]))
         return beside if len(beside) <= STAGED_VALUES_MAX else ()
 
-    async def _stage(self, ts: Timestamp, beside: tuple[bytes, ...] = (), *, is_final: bool = False) -> RecordReply | BumpReply:
-        """Stage the record.  Of the keys `beside`, lay the intents of those that lie in its range.  Raises KvError."""
-        meta, values = self._meta, self._values
-        laid: tuple[bytes, ...] = ()
-        keys = (meta.anchor, *[key for key in self._keys if key != meta.anchor])
-        spans: tuple[Span, ...] = ()
-        if is_final:
-            keys, spans = (), spans_of_keys(self._keys, RECORD_SPANS_MAX)
+    async def _stage(self, staging: _Staging, first: FirstTry | None = None) -> RecordReply | BumpReply:
+        """Stage the record.  Raises KvError."""
         copies = SentCopies()
-
-        def make(desc: RangeDescriptor) -> StageRequest:
-            nonlocal laid
-            laid = tuple([key for key in beside if desc.span.contains(key)])
-            return StageRequest(desc.range_id, meta, ts, keys, is_final, laid, tuple([values[key] for key in laid]), spans)
-
         self._has_staged = True
         try:
-            reply = await self._sender.send(meta.anchor, make, copies)
+            reply = await self._sender.send(self._meta.anchor, staging.request, copies, first)
         finally:
             self._may_be_staged = self._may_be_staged or copies.in_doubt
         assert isinstance(reply, RecordReply | BumpReply)
         if isinstance(reply, RecordReply) and reply.status in (TxnStatus.STAGING, TxnStatus.COMMITTED):
             self._may_be_staged = True
-            self._missing.difference_update(laid)
+            self._missing.difference_update(staging.laid)
         return reply
 
     async def _prewrite(self, ts: Timestamp, keys: tuple[bytes, ...]) -> BumpReply:
@@ -233,7 +250,7 @@ class ParallelCommit:
     # ---- After ----
 
     async def _committed(self, ts: Timestamp, *, is_recorded: bool) -> Timestamp:
-        await self._cleaner.clean_up(CleanupJob(self._meta, self._keys, ts, is_recorded))
+        await self._cleaner.clean_up(CleanupJob(self._meta, self._keys, ts, is_recorded, holds_locks=self._plan.holds_locks))
         return ts
 
     async def _abort(self, why: PortError | SqlError, known: TxnStatus | None = None) -> Timestamp:

@@ -22,6 +22,8 @@ class ReadSpans:
 
     def __init__(self) -> None:
         self._spans: list[Span] = []
+        self._keys: list[bytes] = []
+        """Single keys that are not among the spans yet.  Most transactions only read, and never need their spans."""
         self._is_merged = True
 
     def add(self, span: Span) -> None:
@@ -35,17 +37,18 @@ class ReadSpans:
 
     def add_keys(self, keys: Iterable[bytes]) -> None:
         """Add single keys."""
-        for key in keys:
-            self.add(point_span(key))
+        self._keys += keys
+        if len(self._keys) >= SPANS_MAX:
+            self._merge()
 
     def merged(self) -> tuple[Span, ...]:
         """Return the spans, disjoint and ascending."""
-        if not self._is_merged:
+        if self._keys or not self._is_merged:
             self._merge()
         return tuple(self._spans)
 
     def _merge(self) -> None:
-        spans = merge(self._spans)
+        spans, self._keys = merge([*self._spans, *map(point_span, self._keys)]), []
         while len(spans) > SPANS_MAX:
             spans = [Span(spans[at].start, spans[min(at + 1, len(spans) - 1)].end) for at in range(0, len(spans), 2)]
         self._spans, self._is_merged = spans, True

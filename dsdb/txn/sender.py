@@ -6,7 +6,8 @@ Invariants:
 - Patience recovers with the time between calls, so a transaction of many statements survives many slow ones.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from typing import TypeVar
 
 import trio
@@ -15,7 +16,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Conflict, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.requests import Reply, Request
 from dsdb.oracle import OracleClient
-from dsdb.ranges import CachedRange, Router, SentCopies
+from dsdb.ranges import CachedRange, FirstTry, Router, SentCopies
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
@@ -25,6 +26,8 @@ PATIENCE_S = 10.0
 """Total time that a transaction waits for ranges and the oracle that do not answer."""
 PATIENCE_LEAST_S = 1.0
 """Each call may take so long without a loss of patience: this is work, not waiting."""
+FEW_ITEMS = 64
+"""Requests for so few keys or spans all begin at once, without tasks: they take this node's own store less than a millisecond."""
 CUTS_MAX = 10
 """Times that a request is divided by range again, because ranges were split."""
 
@@ -35,6 +38,8 @@ class Sender:
     def __init__(self, router: Router, oracle: OracleClient, *, patience_s: float = PATIENCE_S) -> None:
         self.router = router
         self.oracle = oracle
+        self.now = router.clock.now
+        """This node's monotonic clock, in seconds."""
         self._patience_s = self._patience_most_s = patience_s
         self._called_at = self.now()
         """End of the last call."""
@@ -46,15 +51,19 @@ class Sender:
         """Remaining time for a range that does not answer."""
         return self._patience_s
 
-    def now(self) -> float:
-        """This node's monotonic clock, in seconds."""
-        return self.router.clock.now()
+    def begin(self, key: bytes, make: Callable[[RangeDescriptor], Request]) -> FirstTry | None:
+        """Begin a `send` of a round without waiting; see `Router.begin`."""
+        return self.router.begin(key, make, self._patience_s)
 
-    async def send(self, key: bytes, make: Callable[[RangeDescriptor], Request], copies: SentCopies | None = None) -> Reply:
+    async def send(
+        self, key: bytes, make: Callable[[RangeDescriptor], Request], copies: SentCopies | None = None, first: FirstTry | None = None
+    ) -> Reply:
         """Send a request to the range that holds `key`; see `Router.send`.  Raises KvError."""
-        began = self._begin()
+        if self._rounds:
+            return await self.router.send(key, make, deadline_s=self._patience_s, copies=copies, first=first)
+        began = self._begin(None if first is None else first.began)
         try:
-            return await self.router.send(key, make, deadline_s=self._patience_s, copies=copies)
+            return await self.router.send(key, make, deadline_s=self._patience_s, copies=copies, first=first)
         finally:
             self._lose_patience(began)
 
@@ -73,12 +82,23 @@ class Sender:
         """Return the range that holds a key.  Raises KvError."""
         return self.router.cache.lookup(key) or await self.router.lookup(key)
 
-    async def round(self, asks: Sequence[Callable[[], Awaitable[T]]]) -> list[T | KvError]:
-        """Run calls concurrently, and return the result or the KvError of each, in their order."""
+    async def round(self, asks: Sequence[Callable[[], Awaitable[T]]], *, are_begun: bool = False) -> list[T | KvError]:
+        """Run calls concurrently, and return the result or the KvError of each, in their order.
+
+        are_begun: all but the first are under way already (`begin`), so this task can wait for one after the other.
+        """
         began = self._begin()
         self._rounds += 1
         try:
-            return await run_all(asks)
+            if not are_begun:
+                return await run_all(asks)
+            found: list[T | KvError] = []
+            for ask in asks:
+                try:
+                    found.append(await ask())
+                except KvError as error:
+                    found.append(error)
+            return found
         finally:
             self._rounds -= 1
             self._lose_patience(began)
@@ -103,26 +123,56 @@ class Sender:
         found: list[tuple[tuple[P, ...], Reply]] = []
         rest = list(items)
         for _ in range(CUTS_MAX):
-            lanes: dict[int, list[tuple[CachedRange, tuple[P, ...]]]] = {}
-            for entry, group in await cut(rest):
-                lane = lanes.setdefault(0 if is_reading and self._is_led_locally(entry) else entry.desc.range_id, [])
-                lane += [(entry, group[at : at + items_max]) for at in range(0, len(group), items_max)]
-            rest, failed = [], list[KvError]()
-            for lane_result in await self.round([self._run_lane(lane, ask) for lane in lanes.values()]):
-                assert not isinstance(lane_result, KvError), "a lane catches them"
-                for group, result in lane_result:
-                    if not isinstance(result, KvError):
-                        found.append((group, result))
-                    elif isinstance(result.detail, RangeKeyMismatch):
-                        rest += group
-                    else:
-                        failed.append(result)
+            groups = await cut(rest)
+            if len(rest) <= min(FEW_ITEMS, items_max):
+                results = await self._send_few(groups, ask)
+            else:
+                results = await self._send_in_lanes(groups, ask, items_max, is_reading)
+            rest, failed = [], []
+            for group, result in results:
+                if not isinstance(result, KvError):
+                    found.append((group, result))
+                elif isinstance(result.detail, RangeKeyMismatch):
+                    rest += group
+                else:
+                    failed.append(result)
             if failed:
                 raise next((error for error in failed if isinstance(error.detail, Conflict)), failed[0])
             if not rest:
                 return found
             rest.sort()
         raise KvError(Unavailable("ranges were split too often"))
+
+    async def _send_few(
+        self, groups: Sequence[tuple[CachedRange, tuple[P, ...]]], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]
+    ) -> Iterable[tuple[tuple[P, ...], Reply | KvError]]:
+        """Send one request for each group.  Only those that cannot begin at once need tasks."""
+        asks: list[Callable[[], Awaitable[Reply]]] = []
+        are_begun = True
+        for entry, group in groups:
+            key, make = _request_of(entry, group, ask)
+            first = self.begin(key, make)
+            are_begun = are_begun and (first is not None or not asks)
+            asks.append(partial(self.send, key, make, None, first))
+        return zip([group for _, group in groups], await self.round(asks, are_begun=are_begun))
+
+    async def _send_in_lanes(
+        self,
+        groups: Sequence[tuple[CachedRange, tuple[P, ...]]],
+        ask: Callable[[RangeDescriptor, tuple[P, ...]], Request],
+        items_max: int,
+        is_reading: bool,
+    ) -> Iterable[tuple[tuple[P, ...], Reply | KvError]]:
+        """Send the groups in parts.  The parts of one lane follow each other, and lanes run concurrently."""
+        lanes: dict[int, list[tuple[CachedRange, tuple[P, ...]]]] = {}
+        for entry, group in groups:
+            lane = lanes.setdefault(0 if is_reading and self._is_led_locally(entry) else entry.desc.range_id, [])
+            lane += [(entry, group[at : at + items_max]) for at in range(0, len(group), items_max)]
+        found: list[tuple[tuple[P, ...], Reply | KvError]] = []
+        for results in await self.round([self._run_lane(lane, ask) for lane in lanes.values()]):
+            assert not isinstance(results, KvError), "a lane catches them"
+            found += results
+        return found
 
     def _is_led_locally(self, entry: CachedRange) -> bool:
         replica = None if entry.leaseholder is None else entry.desc.replica_on(entry.leaseholder)
@@ -136,26 +186,14 @@ class Sender:
             for number, (entry, group) in enumerate(lane):
                 if number:
                     await trio.lowlevel.checkpoint()
-                found.append((group, await _catch(self._ask(entry, group, ask))))
+                found.append((group, await _catch(partial(self.send, *_request_of(entry, group, ask)))))
             return found
 
         return run
 
-    def _ask(
-        self, entry: CachedRange, group: tuple[P, ...], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]
-    ) -> Callable[[], Awaitable[Reply]]:
-        def make(desc: RangeDescriptor) -> Request:
-            if not desc.span.covers(entry.desc.span):
-                raise KvError(RangeKeyMismatch((desc,)))  # the range was split; it would refuse the request anyway
-            return ask(desc, group)
-
-        first = group[0]
-        key = first if isinstance(first, bytes) else first.start
-        return lambda: self.send(key, make)
-
-    def _begin(self) -> float:
-        """Start a call, and return the time."""
-        began = self.now()
+    def _begin(self, began: float | None = None) -> float:
+        """Start a call, and return the time.  began: of a call that is under way already."""
+        began = self.now() if began is None else began
         if not self._rounds:
             self._patience_s = min(self._patience_s + began - self._called_at, self._patience_most_s)
         return began
@@ -167,6 +205,20 @@ class Sender:
         slow_s = self._called_at - began - PATIENCE_LEAST_S
         if slow_s > 0:
             self._patience_s = max(self._patience_s - slow_s, PATIENCE_LEAST_S)
+
+
+def _request_of(
+    entry: CachedRange, group: tuple[P, ...], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]
+) -> tuple[bytes, Callable[[RangeDescriptor], Request]]:
+    """Return the key and the function with which to `send` the request for one group."""
+
+    def make(desc: RangeDescriptor) -> Request:
+        if desc is not entry.desc and not desc.span.covers(entry.desc.span):
+            raise KvError(RangeKeyMismatch((desc,)))  # the range was split; it would refuse the request anyway
+        return ask(desc, group)
+
+    first = group[0]
+    return first if isinstance(first, bytes) else first.start, make
 
 
 async def run_all(asks: Sequence[Callable[[], Awaitable[T]]]) -> list[T | KvError]:

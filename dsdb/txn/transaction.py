@@ -22,6 +22,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 import trio
 
 from dsdb.env.disk import Offload
+from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import BelowThreshold, KvError, RangeKeyMismatch
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import TxnMeta
@@ -33,7 +34,7 @@ from dsdb.sql.memory_budget import Holding
 from dsdb.sql.ports import PortError, RangeUnavailableError, RowWait, TransactionRetryError, TransactionState, VersionBatch
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span, key_after, point_span
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.after_commit import TxnCleaner
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
 from dsdb.txn.buffer import Overlay, WriteBuffer
@@ -48,7 +49,8 @@ from dsdb.txn.parallel_commit import ParallelCommit
 from dsdb.txn.port_errors import below_threshold_error, changes_collected_error, deadline_exceeded, future_read_error, port_error
 from dsdb.txn.read_spans import ReadSpans, UnrecordedReadSpans
 from dsdb.txn.row_locks import LockHeartbeats, TxnLocks
-from dsdb.txn.sender import CUTS_MAX, Sender
+from dsdb.txn.sender import CUTS_MAX, FEW_ITEMS, Sender
+from dsdb.txn.value_cache import CACHED_KEYS_MAX, ValueCache
 
 SCAN_BYTES_MAX = 4 * 1024 * 1024
 """Bytes of values in one reply of a scan."""
@@ -56,10 +58,6 @@ MOVES_MAX = 20
 """Times that one locking read may move the read timestamp before the transaction must run again."""
 READ_KEYS_MAX = 512
 """Keys of one read request: 3 to 5 ms of work for its leaseholder."""
-CACHED_KEYS_MAX = 256
-"""Keys whose values a transaction caches after a read by key, the latest ones.  Statements often read a row and change it next."""
-CACHED_BYTES_MAX = 4096
-"""Larger values are not cached."""
 FIRST_TS_AGE_MAX_S = 1.0
 """If the last read is older, the record gets a fresh first_ts.  An old one restarts the transaction if the lease has moved since."""
 WRITE_BYTES = 400
@@ -101,7 +99,7 @@ class KvTransaction:
         self._read_at_s = 0.0
         """Time at which read_ts was taken, by this node's clock."""
         self._reads = ReadSpans()
-        self._value_cache: dict[bytes, bytes | None] = {}
+        self._value_cache = ValueCache()
         """Values of single keys that were read.  They stay valid when the read timestamp moves, because the move refreshes all reads."""
         self._buffer = WriteBuffer()
         self._holding = Holding()
@@ -168,9 +166,13 @@ class KvTransaction:
         """Read values by key."""
         if self._undo_to is not None:
             await self._undo_flushed()
-        await self._unpack_at(keys)
+        if self._flushed is not None:
+            await self._unpack_at(keys)
         if not self._buffer:
             return await self._get_stored(keys)
+        if len(keys) == 1:
+            write = self._buffer.get(keys[0])
+            return await self._get_stored(keys) if write is None else [write.value]
         own = {key: write for key in keys if (write := self._buffer.get(key)) is not None}
         below = iter(await self._get_stored([key for key in keys if key not in own]))
         return [own[key].value if key in own else next(below) for key in keys]
@@ -203,14 +205,14 @@ class KvTransaction:
                 self._reads.add_keys(key for key, is_locked in zip(group, reply.locked) if is_locked)
                 for key, is_locked, value in zip(group, reply.locked, reply.values):
                     if is_locked:
-                        self._cache_value(key, value)
+                        self._value_cache.keep(key, value)
         except KvError as error:
             raise self.port_error(error) from error
         return [found[key] if (own := self._buffer.get(key)) is None else (True, own.value) for key in keys]
 
     def has_read(self, keys: Sequence[bytes]) -> bool:
         """Tell whether `get` would return these keys from the cache, without a request."""
-        return all(key in self._value_cache for key in keys)
+        return all(map(self._value_cache.__contains__, keys))
 
     @contextlib.contextmanager
     def unrecorded(self) -> Iterator[UnrecordedReadSpans]:
@@ -218,7 +220,7 @@ class KvTransaction:
         reads = self._reads
         found = UnrecordedReadSpans(reads)
         self._reads = found.spans
-        cached, self._value_cache = self._value_cache, {}
+        cached, self._value_cache = self._value_cache, ValueCache()
         try:
             yield found
         finally:
@@ -440,13 +442,17 @@ class KvTransaction:
             return ts
         await self.wait_for_large()
         self._is_committing = True
-        committed_at = MIN_TIMESTAMP
-        with trio.CancelScope(shield=True):
-            try:
-                committed_at = await self._commit(deadline)
-            except BaseException:
-                self._locks.end()
-                raise
+        try:
+            one_range = None if self._flushed is not None else OneRangeCommit(self._sender, self._counters, self._plan(deadline))
+            committed_at = None if one_range is None else await one_range.try_first()
+            if committed_at is None:
+                with trio.CancelScope(shield=True):
+                    committed_at = await self._commit(one_range, deadline)
+        except BaseException:
+            self._locks.end()
+            raise
+        assert committed_at is not None, "nothing cancels the scope"
+        if self._locks.keys:
             # The outcome itself releases the locks in the ranges that were written.
             self._locks.end([write.key for write in self._buffer.writes()])
         self._sender.oracle.observe(committed_at)
@@ -465,7 +471,9 @@ class KvTransaction:
             holds_locks=self._locks.holds_any,
         )
 
-    async def _commit_flushed(self, flushed: FlushedWrites, deadline: Timestamp | None) -> Timestamp:
+    async def _commit_flushed(self, deadline: Timestamp | None) -> Timestamp:
+        flushed = self._flushed
+        assert flushed is not None
         try:
             await self._flush()
         except BaseException:
@@ -473,15 +481,14 @@ class KvTransaction:
             raise
         return await FlushedCommit(flushed, self._counters, self._plan(deadline, has_writes=False)).run()
 
-    async def _commit(self, deadline: Timestamp | None) -> Timestamp:
+    async def _commit(self, one_range: OneRangeCommit | None, deadline: Timestamp | None) -> Timestamp:
         try:
-            if self._flushed is not None:
-                return await self._commit_flushed(self._flushed, deadline)
-            plan = self._plan(deadline)
-            ts = await OneRangeCommit(self._sender, self._counters, plan).run()
+            if one_range is None:
+                return await self._commit_flushed(deadline)
+            ts = await one_range.run()
             if ts is None:
                 # The same attempt id is safe, because no copy of the first request can take effect any more.
-                ts = await ParallelCommit(self._sender, self._counters, self._cleaner, plan).run()
+                ts = await ParallelCommit(self._sender, self._counters, self._cleaner, one_range.plan).run()
         except KvError as error:
             found = self.port_error(error)
             self._counters.note_end(found)
@@ -517,11 +524,12 @@ class KvTransaction:
             for group, reply in replies:
                 assert isinstance(reply, ReadReply)
                 found.update(zip(group, reply.values))
-            await trio.lowlevel.checkpoint()
+            if len(wanted) > FEW_ITEMS:
+                await trio.lowlevel.checkpoint()
         self._reads.add_keys(found)
         if len(found) <= CACHED_KEYS_MAX:
             for key, value in found.items():
-                self._cache_value(key, value)
+                self._value_cache.keep(key, value)
         return [found[key] for key in keys]
 
     async def _get_one(self, key: bytes) -> bytes | None:
@@ -530,27 +538,22 @@ class KvTransaction:
         if ts is None:
             ts = self._sender.oracle.fresh_nowait()
         keys = (key,)
-        attempt = self.attempt
+
+        def make(desc: RangeDescriptor) -> ReadRequest:
+            return ReadRequest(desc.range_id, keys, ts, self.attempt)
+
         try:
-            reply = None
-            if ts is not None:
-                reply = self._sender.router.try_send(key, lambda desc: ReadRequest(desc.range_id, keys, ts, attempt))
+            reply = None if ts is None else self._sender.router.try_send(key, make)
             if reply is None:
-                reply = await self._sender.send(key, lambda desc: ReadRequest(desc.range_id, keys, ts, attempt))
+                reply = await self._sender.send(key, make)
         except KvError as error:
             raise self.port_error(error) from error
         assert isinstance(reply, ReadReply)
         if self._read_ts is None:
             self._set_read_ts(reply.ts)
         self._reads.add_keys(keys)
-        self._cache_value(key, reply.values[0])
+        self._value_cache.keep(key, reply.values[0])
         return reply.values[0]
-
-    def _cache_value(self, key: bytes, value: bytes | None) -> None:
-        if value is None or len(value) <= CACHED_BYTES_MAX:
-            if len(self._value_cache) >= CACHED_KEYS_MAX:
-                del self._value_cache[next(iter(self._value_cache))]
-            self._value_cache[key] = value
 
     async def _scan_piece(self, rest: Span, ts: Timestamp, rows_max: int, reverse: bool) -> tuple[ScanReply, Span]:
         """Scan the part of `rest` in its first range, or the last if `reverse`; return the reply and the span that it covers."""

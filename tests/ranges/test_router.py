@@ -45,6 +45,8 @@ class ScriptedStore:
     def try_serve(self, request: Request) -> Reply | None:
         return None
 
+    try_start = try_serve
+
     async def serve(self, request: Request) -> Reply:
         self.asked += 1
         await trio.lowlevel.checkpoint()
@@ -90,6 +92,16 @@ def test_the_error_of_a_resent_commit_leaves_its_result_ambiguous(later: KvError
     assert isinstance(answer_to(LOST, later), AmbiguousResult)
 
 
+def test_the_replica_that_answers_is_remembered_as_the_leaseholder() -> None:
+    async def main() -> None:
+        router = router_to(ScriptedStore(CommitReply(Timestamp(9))))
+        router.cache.by_id(RANGE).leaseholder = None
+        await router.send(KEY, lambda _: COMMIT)
+        assert router.cache.by_id(RANGE).leaseholder == HERE.store_id
+
+    run_in_simulated_time(main)
+
+
 def test_a_conflict_is_final_for_all_copies() -> None:
     assert answer_to(LOST, Conflict(KEY, Timestamp(7))) == Conflict(KEY, Timestamp(7))
 
@@ -112,12 +124,15 @@ def test_a_request_built_for_a_range_that_lost_its_key_in_a_split_fails_at_once(
     async def main() -> None:
         router = router_to(store)
 
-        def built_before(_: RangeDescriptor) -> Request:
-            router.cache.update(right, StoreId(1))  # another request learns of the split meanwhile
-            return COMMIT
+        serve = store.serve
 
+        async def serve_during_the_split(request: Request) -> Reply:
+            router.cache.update(right, StoreId(1))  # another request learns of the split meanwhile
+            return await serve(request)
+
+        store.serve = serve_during_the_split
         with pytest.raises(KvError) as caught:
-            await router.send(KEY, built_before)
+            await router.send(KEY, lambda _: COMMIT)
         assert caught.value.detail == RangeKeyMismatch((right,))
 
     run_in_simulated_time(main)

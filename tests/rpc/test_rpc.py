@@ -11,6 +11,7 @@ import trio
 import trio.testing
 
 from dsdb.env import Address, SystemClock, TcpListener, TcpNetwork
+from dsdb.env.pending import Pending
 from dsdb.kv.errors import KvError, KvErrorDetail, Unavailable
 from dsdb.kv.ids import NodeId
 from dsdb.rpc import CallFailed, Declined, Method, MethodKind, NotSent, Peers, Refused, Registry, ReplyLost, RpcServer, UnknownMethod
@@ -40,6 +41,7 @@ class Server:
     def __init__(self) -> None:
         self.registry = Registry()
         self.told: list[tuple[int, str]] = []
+        self.pending: list[Pending[Answer]] = []
         self.cancelled = trio.Event()
         self.chunks_closed = trio.Event()
         self.registry.serve_calls(ECHO, self.echo, self.echo_fast)
@@ -48,7 +50,10 @@ class Server:
         self.registry.serve_downloads(COUNT, self.count)
         self.registry.serve_uploads(SUM, self.sum)
 
-    def echo_fast(self, request: Ask) -> Answer | None:
+    def echo_fast(self, request: Ask) -> Answer | Pending[Answer] | None:
+        if request.text == "later":
+            self.pending.append(Pending())
+            return self.pending[-1]
         if request.text == "no":
             raise KvError(Unavailable("asked to"))
         return Answer(request.text) if request.text != "wait" else None
@@ -139,6 +144,25 @@ def test_a_call_is_served_in_the_reader_or_in_a_new_task() -> None:
         assert await peers.call(NodeId(2), ECHO, Ask("wait")) == Answer("slowly wait")
         big = "x" * 5_000_000
         assert await peers.call(NodeId(2), ECHO, Ask(big)) == Answer(big)
+
+    run(body)
+
+
+def test_one_task_has_several_calls_under_way_that_are_answered_later() -> None:
+    async def body(server: Server, peers: Peers, cut: Callable[[], None]) -> None:
+        assert peers.begin_call(NodeId(2), ECHO, Ask("a"), deadline=float("inf")) is None, "there is no connection yet"
+        await peers.call(NodeId(2), ECHO, Ask("a"))
+        calls = [peers.begin_call(NodeId(2), ECHO, Ask("later"), deadline=float("inf"), is_held=True) for _ in range(3)]
+        peers.flush()
+        await peers.call(NodeId(2), ECHO, Ask("behind them"))
+        server.pending[1].reject(KvError(Unavailable("asked to")))
+        server.pending[0].settle(Answer("at last"))
+        assert await calls[0].wait() == Answer("at last")
+        with pytest.raises(KvError, match="asked to"):
+            await calls[1].wait()
+        cut()
+        with pytest.raises(ReplyLost):
+            await calls[2].wait()
 
     run(body)
 

@@ -23,7 +23,7 @@ import trio
 from msgspec.structs import replace
 
 from dsdb.kv.errors import Gone
-from dsdb.kv.intent_requests import QueryIntentsReply, QueryIntentsRequest, StageRequest
+from dsdb.kv.intent_requests import QueryIntentsReply, QueryIntentsRequest, ResolveItem, StageRequest
 from dsdb.kv.requests import BumpReply
 from dsdb.node import parts
 from dsdb.node.timestamps import SystemRange
@@ -304,10 +304,10 @@ def intents_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
     """Intents become versions before the record is final, so recovery does not find them (rule 20)."""
     settle = TxnCleaner.resolve_intents
 
-    async def too_soon(self: TxnCleaner, job: Any) -> bool:
-        if job.commit_ts is not None and not job.is_recorded:
-            await after_commit.resolve(parallel_commit.Sender(self._router, self._oracle), job.meta.attempt, job.keys, job.commit_ts)
-        return await settle(self, job)
+    async def too_soon(self: TxnCleaner, jobs: Any) -> Any:
+        items = [ResolveItem(job.meta.attempt, job.keys, job.commit_ts) for job in jobs if job.commit_ts and not job.is_recorded]
+        await after_commit.resolve(parallel_commit.Sender(self._router, self._oracle), items)
+        return await settle(self, jobs)
 
     patch.setattr(TxnCleaner, "resolve_intents", too_soon)
 

@@ -21,6 +21,7 @@ from typing import Any, Protocol
 import outcome
 import trio
 
+from dsdb.env.pending import Pending
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.rpc import Method, NotSent, ReplyLost
@@ -59,22 +60,30 @@ class Process(Protocol):
         """Receive a Raft snapshot."""
 
 
-class _Call:
-    __slots__ = ("pair", "scope", "server", "task")
+class _Call(Pending[Any]):
+    __slots__ = ("on_cancel", "pair", "scope", "server")
 
     def __init__(self, pair: Pair, server: Process) -> None:
+        super().__init__()
         self.pair = pair
         self.server = server
-        self.task: trio.lowlevel.Task | None = trio.lowlevel.current_task()
         self.scope: trio.CancelScope | None = None
+        self.on_cancel: Callable[[], None] = lambda: None
 
     def end(self, result: "outcome.Outcome[Any]") -> None:
-        task, self.task = self.task, None
-        if task is not None:
-            trio.lowlevel.reschedule(task, result)
+        if isinstance(result, outcome.Error):
+            self.reject(result.error)
+        else:
+            self.settle(result.value)
 
     def lose(self, why: str = "the connection broke") -> None:
-        self.end(outcome.Error(ReplyLost(why)))
+        self.reject(ReplyLost(why))
+
+    def _abort(self, raise_cancel: object) -> trio.lowlevel.Abort:
+        aborted = super()._abort(raise_cancel)
+        self.lose("cancelled")
+        self.on_cancel()
+        return aborted
 
 
 class Network:
@@ -231,29 +240,32 @@ class Network:
 
     async def call(self, source: Process, node_id: NodeId, method: Method[Any, Any], request: Any, timeout_s: float) -> Any:
         """Call a method of a node.  Raises NotSent, ReplyLost, KvError."""
+        call = self.begin_call(source, node_id, method, request, timeout_s)
+        if call is None:
+            is_refused = int(node_id) not in self.processes and int(node_id) not in self.silent
+            await trio.sleep(self._delay_s((source.node_id, int(node_id))) if is_refused else min(CONNECT_S, timeout_s))
+            raise NotSent(f"no connection to node {node_id}")
+        return await call.wait()
+
+    def begin_call(self, source: Process, node_id: NodeId, method: Method[Any, Any], request: Any, timeout_s: float) -> _Call | None:
+        """Begin a call; return None if there is no connection."""
         if source.is_dead:
             raise HostDied
         pair = source.node_id, int(node_id)
         target = self.processes.get(int(node_id))
         if target is None or pair in self._given_up:
-            is_refused = target is None and int(node_id) not in self.silent
-            await trio.sleep(self._delay_s(pair) if is_refused else min(CONNECT_S, timeout_s))
-            raise NotSent(f"no connection to node {node_id}")
+            return None
         call = _Call(pair, target)
         self._send_call(source, call, method, request)
         self.heap.after(min(timeout_s, SILENCE_S), lambda: self._look_at(call, timeout_s - SILENCE_S))
         self._calls[call] = None
 
-        def abort(_: object) -> trio.lowlevel.Abort:
-            call.task = None
+        def cancel() -> None:
             if not source.is_dead:
                 self._transmit(source, target, lambda: None if call.scope is None else call.scope.cancel())
-            return trio.lowlevel.Abort.SUCCEEDED
 
-        try:
-            return await trio.lowlevel.wait_task_rescheduled(abort)
-        finally:
-            self._calls.pop(call, None)
+        call.on_cancel = cancel
+        return call
 
     def _send_call(self, source: Process, call: _Call, method: Method[Any, Any], request: Any) -> None:
         target, late_s = call.server, 0.0
@@ -278,7 +290,8 @@ class Network:
 
     def _look_at(self, call: _Call, left_s: float) -> None:
         """End a call after its deadline, or if its peer is silent."""
-        if call.task is None:
+        if call.is_settled:
+            self._calls.pop(call, None)
             return
         is_silent = call.server.is_dead or call.server.is_frozen or call.pair in self._cut or call.pair[::-1] in self._cut
         if is_silent:
@@ -290,12 +303,15 @@ class Network:
 
     def _serve(self, source: Process, target: Process, call: _Call, method: Method[Any, Any], request: Any) -> None:
         try_fast, handle = target.handlers[method.number]
-        if call.task is None:
+        if call.is_settled:
             self._events["rare: late copy"] += 1
         try:
             reply = try_fast(request)
         except KvError as error:
             self._reply(source, target, call, outcome.Error(KvError(error.detail)))
+            return
+        if isinstance(reply, Pending):
+            reply.when_settled(lambda settled: self._reply(source, target, call, outcome.capture(settled.result)))
             return
         if reply is not None:
             self._reply(source, target, call, outcome.Value(reply))
@@ -398,6 +414,12 @@ class Wire:
 
     async def call(self, node_id: NodeId, method: Method[Any, Any], request: Any, *, timeout_s: float = 10.0) -> Any:
         return await self._network.call(self._process, node_id, method, request, timeout_s)
+
+    def begin_call(self, node_id: NodeId, method: Method[Any, Any], request: Any, *, deadline: float, is_held: bool) -> _Call | None:
+        return self._network.begin_call(self._process, node_id, method, request, deadline - self._process.clock.now())
+
+    def flush(self) -> None:
+        """Do nothing: calls leave at once."""
 
     def is_connected(self, node_id: NodeId) -> bool:
         """Return whether this process believes that it is connected to a node."""

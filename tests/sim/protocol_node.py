@@ -180,7 +180,7 @@ class SimNode:
         self.counters = TxnCounters()
         self.cleaner = TxnCleaner(router, self.oracle, self.counters)
         self.heartbeats = LockHeartbeats(router, self.oracle)
-        resolver = ConflictResolver(router, self.oracle, self.counters)
+        resolver = ConflictResolver(router, self.oracle, self.counters, self.cleaner.hurry)
         store.use_pusher(resolver)
         self.janitor = Janitor(store.abandoned_txns, router, self.oracle, resolver, self.cleaner, self.counters)
         self.transactions = TransactionFactory(
@@ -198,7 +198,7 @@ class SimNode:
         self._splitter: Splitter | None = None
         self.merges = RangeMerges(router=router, unfinished=store.merges.unfinished, compare_descriptor=store.compare_descriptor)
         self.handlers = {
-            KV_CALL.number: (store.try_serve, store.serve),
+            KV_CALL.number: (store.try_start, store.serve),
             CHANGES_CALL.number: (store.try_serve, store.serve),
             ISSUE.number: (self._issue_fast, self._issue),
         }

@@ -5,9 +5,11 @@ python -m tests.sim.raft_sim --search MINUTES [--seed N] [--seconds S]
 """
 
 import argparse
+import random
 import time
 
 from dsdb.raft.messages import Membership, MembershipChange, ReplicaId
+from dsdb.raft.node import RaftNode
 from tests.sim.raft_checker import Violation
 from tests.sim.raft_world import Host, Rules, World
 
@@ -20,12 +22,14 @@ class Simulation(World):
     def __init__(self, seed: int, rules: Rules | None = None) -> None:
         super().__init__(seed, rules)
         self._clients_rest_until = 0.0
+        self._deferring = random.Random(seed)
         self._after(5, self._client)
         self._after(200, self._nemesis)
 
     def _client(self) -> None:
         for host in self._leaders() if self.now >= self._clients_rest_until else ():
             node = self._prepared(host)
+            self._defer(host, node)
             for _ in range(self.chance.choice((1, 1, 1, 5))):
                 self._serial += 1
                 placed = node.propose(b"%d" % self._serial + b"." * self.chance.choice((1, 1, 150)))
@@ -38,6 +42,21 @@ class Simulation(World):
             self._pump(host)
         if not self._is_healed:
             self._after(self.chance.choice((5, 20, 50, 400)), self._client)
+
+    def _defer(self, host: Host, node: RaftNode) -> None:
+        """Now and then defer the appends to any followers, as a store does under load."""
+        others = [voter for voter in node.membership.voters if voter != node.replica]
+        self._deferring.shuffle(others)
+        if self._deferring.random() < 0.3 and node.defer_appends(others):
+            self.counts["appends deferred"] += 1
+            incarnation = host.incarnation
+
+            def release() -> None:
+                if self._is_current(host, incarnation):
+                    self._prepared(host).release_appends()
+                    self._pump(host)
+
+            self._after(self._deferring.choice((5, 40, 150)), release)
 
     def _nemesis(self) -> None:
         if self._is_healed:

@@ -28,7 +28,7 @@ def quiet() -> Iterator[None]:
 
 def test_what_dies_while_replicas_move_is_replaced_and_nodes_are_emptied() -> None:
     events: Counter[str] = Counter()
-    for seed in (1, 2):
+    for seed in (2, 6):
         simulate(seed, 40.0, (DEATH, EMPTYING), clients=("lists",), events=events)
     assert events["rare: host died while replicas moved"] >= 2, events
     assert events["rare: node was emptied"] >= 2, events

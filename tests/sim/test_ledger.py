@@ -20,19 +20,22 @@ from dsdb.storage.engine.memory import MemoryEngine
 from tests.sim.network import SimClock, SimNetwork
 from tests.sim.simulated_time import run_in_simulated_time
 
-ROWS = 40
-RUNS = 15
-"""Runs of each statement, of which the least cost counts: now and then a node sends a heartbeat meanwhile."""
+RUNS = 100
+ROWS = 2 * RUNS
 PAUSE_S = 0.002
-"""After each run, so that followers and the clean-up after a transaction finish."""
+"""After each run."""
+BATCHES_S = 0.15
+"""After the last run, so that followers and the clean-ups of transactions finish."""
 NAMES = ("messages", "commands", "writes", "syncs", "switches")
 MOST = {
     "point read": {"leaseholder": (1, 0, 0, 0, 1), "others": (1, 0, 0, 0, 3)},
-    "insert": {"leaseholder": (3, 1, 2, 1, 6), "others": (3, 0, 2, 2, 5)},
-    "update": {"leaseholder": (4, 1, 2, 1, 7), "others": (4, 0, 2, 2, 7)},
-    "transfer": {"leaseholder": (13, 4, 6, 3, 26), "others": (13, 0, 6, 6, 31)},
+    "insert": {"leaseholder": (2, 1, 2, 1, 3), "others": (2, 0, 1, 1, 4)},
+    "update": {"leaseholder": (3, 1, 2, 1, 4), "others": (3, 0, 1, 1, 6)},
+    "transfer": {"leaseholder": (7, 3, 2, 1, 9.5), "others": (4, 0, 1, 1, 8.5)},
 }
 """By statement and host, in the order of NAMES.  One host leads all ranges; the client is at another one, and the third only follows."""
+SHARED = (0.6, 0.2, 0.5, 0.4, 0.9)
+"""A statement's share of batches and heartbeats.  It is less than 1, so one more step of each statement fails the test."""
 
 
 class Cluster:
@@ -73,8 +76,8 @@ class Cluster:
             await nursery.start(self.live, "leaseholder" if number == 1 else "others", node)
             self.nodes.append(node)
 
-    async def execute(self, text: str, *values: int) -> None:
-        parts = self.nodes[1].parts
+    async def execute(self, text: str, *values: int, node: int = 1) -> None:
+        parts = self.nodes[node].parts
         assert parts is not None
         (statement,) = parts.executor.prepare(text)
         await parts.executor.run(self.session, statement, [Parameter(INT, value) for value in values])
@@ -113,20 +116,19 @@ class Cluster:
         await self.execute("COMMIT")
 
 
-async def measure(cluster: Cluster, counters: Counters, run: Callable[[int], Awaitable[None]]) -> dict[str, tuple[int, ...]]:
-    """Return the least cost of a statement by host."""
-    found: dict[str, list[tuple[int, ...]]] = {"leaseholder": [], "others": []}
+async def measure(cluster: Cluster, counters: Counters, run: Callable[[int], Awaitable[None]]) -> dict[str, tuple[float, ...]]:
+    """Return the mean cost of a statement by host, with the batches that it leaves behind."""
+    await trio.sleep(1)
+    before = Counter(counters.counts)
     for number in range(RUNS):
-        before = Counter(counters.counts)
         await run(number)
         await trio.sleep(PAUSE_S)
-        spent = counters.counts - before
-        for host, costs in found.items():
-            costs.append(tuple([spent[host, name] for name in NAMES]))
-    return {host: tuple(map(min, zip(*costs))) for host, costs in found.items()}
+    await trio.sleep(BATCHES_S)
+    spent = counters.counts - before
+    return {host: tuple([round(spent[host, name] / RUNS, 2) for name in NAMES]) for host in ("leaseholder", "others")}
 
 
-async def main() -> dict[str, dict[str, tuple[int, ...]]]:
+async def main() -> dict[str, dict[str, tuple[float, ...]]]:
     cluster = Cluster()
     async with trio.open_nursery() as nursery:
         await cluster.start(nursery)
@@ -146,6 +148,25 @@ def test_cost_of_small_statements() -> None:
         (name, host): costs
         for name, hosts in found.items()
         for host, costs in hosts.items()
-        if any(cost > most for cost, most in zip(costs, MOST[name][host], strict=True))
+        if any(cost > most + shared for cost, most, shared in zip(costs, MOST[name][host], SHARED, strict=True))
     }
     assert not more
+
+
+def test_a_reader_at_another_node_does_not_wait_for_a_batch_of_clean_ups() -> None:
+    async def main() -> None:
+        cluster = Cluster()
+        async with trio.open_nursery() as nursery:
+            await cluster.start(nursery)
+            await cluster.fill()
+            await cluster.execute("SELECT * FROM accounts WHERE id = $1", 0, node=2)
+            for number in range(3):
+                await cluster.transfer(number)
+            began, counters = trio.current_time(), cluster.nodes[1].parts.txn_counters
+            assert counters.finishes_batched == 2
+            await cluster.execute("SELECT * FROM accounts WHERE id = $1", 2, node=2)
+            assert trio.current_time() - began < PAUSE_S
+            assert counters.finishes_hurried == 1
+            nursery.cancel_scope.cancel()
+
+    run_in_simulated_time(main)

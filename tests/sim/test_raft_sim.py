@@ -16,6 +16,7 @@ SECONDS = 12.0
 
 AT_LEAST = {
     "acknowledged": 1500,
+    "appends deferred": 100,
     "crash": 400,
     "joint entered": 10,
     "leader elected": 200,

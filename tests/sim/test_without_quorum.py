@@ -74,7 +74,7 @@ def test_every_kind_of_statement_ends_in_time_without_a_quorum_and_is_served_aft
 
     simulate(5, 0.0, ("quorum",), clients=("insert", "count"), kind=Alone)
     assert {what for _, what, _ in told} <= {"57P03", "40003", "done"}, told
-    assert all(seconds <= ENDED_S for _, _, seconds in told), told
+    assert not [each for each in told if each[2] > ENDED_S]
     # No write was acknowledged.  The host may serve reads while its leases hold, and later only lists the ranges that it remembers.
     early, late = told[: len(STATEMENTS)], told[len(STATEMENTS) :]
     assert all(text.startswith("SELECT") for text, what, _ in early if what == "done"), told

@@ -523,6 +523,8 @@ class Link:
     def try_serve(self, request: Request) -> Reply | None:
         return None
 
+    try_start = try_serve
+
     async def serve(self, request: Request) -> Reply:
         self.messages_left -= 1
         if self.is_dead:
@@ -573,7 +575,7 @@ class Gateway:
             self.router.cache.update(one.desc, STORE)
         oracle: Any = cluster.oracle
         self.cleaner = TxnCleaner(self.router, oracle, self.counters)
-        self.resolver = ConflictResolver(self.router, oracle, self.counters)
+        self.resolver = ConflictResolver(self.router, oracle, self.counters, self.cleaner.hurry)
         self.transactions = TransactionFactory(
             router=self.router,
             oracle=oracle,

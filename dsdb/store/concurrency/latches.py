@@ -84,9 +84,17 @@ class Latches:
                 latch.waits_for += 1
             if latch.waits_for:
                 self.waiting += 1
-        for key in keys:
+        return self._enter(latch)
+
+    def acquire_nowait(self, keys: Sequence[bytes], read_spans: Sequence[Span] = ()) -> Latch | None:
+        """Take latches if they are granted at once; otherwise return None."""
+        latch = Latch(keys, (), read_spans)
+        return None if self._all and self._conflicts(latch) else self._enter(latch)
+
+    def _enter(self, latch: Latch) -> Latch:
+        for key in latch.keys:
             self._last_writer[key] = latch
-        if write_spans or read_spans:
+        if latch.write_spans or latch.read_spans:
             self._with_spans[id(latch)] = latch
         self._all[id(latch)] = latch
         return latch
@@ -139,6 +147,8 @@ class Latches:
         for key in latch.keys:
             if last_writer.get(key) is latch:
                 del last_writer[key]
+        if not (latch.blocks or latch.waiters):
+            return
         granted = []
         for later in latch.blocks:
             if not later.is_released:

@@ -1,65 +1,23 @@
-"""Wait for a result that another task will provide, with a limit on the waiting time.
-
-Invariants:
-- A waiter is settled once; later calls are ignored.  So an answer and a timeout may both arrive.
-- Cancelling the waiting task does not affect the task that settles.
-"""
+"""Requests that wait at a store: for a result, for a log index, and at most until a deadline."""
 
 from collections import deque
-from typing import Generic, TypeVar
+from typing import TypeVar
 
-import outcome
-import trio
-
+from dsdb.env.pending import Pending
 from dsdb.kv.errors import KvError, KvErrorDetail
 
 T = TypeVar("T")
 
 
-class Waiter(Generic[T]):
-    """A single result that one task waits for."""
+class Waiter(Pending[T]):
+    """A result whose errors are those of ranges."""
 
-    __slots__ = ("_outcome", "_task")
-
-    def __init__(self) -> None:
-        self._task: trio.lowlevel.Task | None = None
-        """The task parked in `wait`."""
-        self._outcome: outcome.Value[T] | outcome.Error | None = None
-
-    @property
-    def is_settled(self) -> bool:
-        """Return whether the result or an error has arrived."""
-        return self._outcome is not None
-
-    def settle(self, value: T) -> None:
-        """Provide the result."""
-        self._finish(outcome.Value(value))
+    __slots__ = ()
 
     def fail(self, detail: KvErrorDetail) -> None:
         """Provide an error instead of a result."""
-        self._finish(outcome.Error(KvError(detail)))
-
-    def _finish(self, result: "outcome.Value[T] | outcome.Error") -> None:
-        if self._outcome is not None:
-            return
-        self._outcome = result
-        task, self._task = self._task, None
-        if task is not None:
-            trio.lowlevel.reschedule(task)
-
-    async def wait(self) -> T:
-        """Return the result, or raise the error.  May be called once."""
-        if self._outcome is None:
-            self._task = trio.lowlevel.current_task()
-
-            def abort(_: object) -> trio.lowlevel.Abort:
-                # A task whose park was cancelled must never be rescheduled.
-                self._task = None
-                return trio.lowlevel.Abort.SUCCEEDED
-
-            await trio.lowlevel.wait_task_rescheduled(abort)
-        assert self._outcome is not None
-        return self._outcome.unwrap()
+        if not self.is_settled:
+            self.reject(KvError(detail))
 
 
 class LogWaits:

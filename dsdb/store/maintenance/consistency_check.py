@@ -35,7 +35,7 @@ from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.commands import ChecksumCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.snapshots.throttle import Throttle, give_way
-from dsdb.store.store_messages import ChecksumReport
+from dsdb.store.store_messages import ChecksumReport, StoreFrame
 
 log = logging.getLogger("dsdb.store")
 
@@ -223,19 +223,22 @@ class ConsistencyChecker:
     def _report(self, replica: Replica, command: ChecksumCommand, digest: bytes, problem: str, *, is_unfinished: bool = False) -> None:
         report = ChecksumReport(command.check, replica.range_id, replica.replica_id, digest, problem, is_unfinished)
         if command.collector == self._context.store_id:
-            self.receive((report,))
+            self._take(report)
         else:
             self._loop.outbox.report_checksum(command.collector, report)
             self._loop.schedule()
 
     # ---- The leaseholder: comparing ----
 
-    def receive(self, reports: tuple[ChecksumReport, ...]) -> None:
-        """Take reports from replicas."""
-        for report in reports:
-            collection = self._collections.get(report.check)
-            if collection is not None:
-                collection.take(report)
+    def receive(self, frame: StoreFrame) -> None:
+        """Take the reports from replicas in a frame."""
+        for report in frame.checksums:
+            self._take(report)
+
+    def _take(self, report: ChecksumReport) -> None:
+        collection = self._collections.get(report.check)
+        if collection is not None:
+            collection.take(report)
 
     async def check(self, range_id: RangeId, *, is_urgent: bool = False) -> RangeCheck:
         """Compare the replicas of a range led here, and quarantine wrong ones.  Raises KvError."""

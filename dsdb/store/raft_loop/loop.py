@@ -36,10 +36,12 @@ from dsdb.raft.messages import (
     InstallSnapshot,
     Message,
 )
-from dsdb.raft.ready import Ready, RoleChange, StableMark
+from dsdb.raft.ready import Ready, StableMark
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
 from dsdb.store.context import StoreContext
+from dsdb.store.raft_loop.append_batching import AppendBatching
+from dsdb.store.raft_loop.events import LoopEvents
 from dsdb.store.raft_loop.peer_outbox import Outbox
 from dsdb.store.replica.commands import (
     ChecksumCommand,
@@ -70,50 +72,6 @@ PROMPT_BYTES_MAX = 128 * 1024
 
 _Unsynced: TypeAlias = tuple[dict[RangeId, StableMark], list[tuple[StoreId, RaftEnvelope]]]
 """What the next sync makes durable, and the messages that leave after it."""
-
-
-class LoopEvents:
-    """Events that the loop reports to the store.  They are called between writes, when the store's state is consistent."""
-
-    def on_split(self, replica: Replica, batch: WriteBatch, command: SplitCommand) -> Callable[[], None]:
-        """Put the right side of a split into the batch.  Return what to do after it is written."""
-        raise NotImplementedError
-
-    def on_merge(self, replica: Replica, batch: WriteBatch, command: MergeCommand) -> list[Callable[[], None]] | None:
-        """Put the deletion of merged replicas into the batch.  Return what to do after it is written; None if this replica must go too."""
-        raise NotImplementedError
-
-    def on_merge_step(self, replica: Replica, term: int) -> None:
-        """Handle that a range was merged, frozen or unfrozen by an entry of a term."""
-        raise NotImplementedError
-
-    def on_removed(self, replica: Replica, batch: WriteBatch) -> Callable[[], None]:
-        """Put the deletion of a removed replica into the batch.  Return what to do after it is written."""
-        raise NotImplementedError
-
-    def on_snapshot_switched(self, replica: Replica, batch: WriteBatch, ready: Ready) -> Callable[[], None]:
-        """Put the switch to a received Raft snapshot into the batch.  Return what to do after it is written."""
-        raise NotImplementedError
-
-    def on_snapshot_wanted(self, replica: Replica, message: InstallSnapshot) -> None:
-        """Start to send a Raft snapshot."""
-        raise NotImplementedError
-
-    def on_role(self, replica: Replica, change: RoleChange) -> None:
-        """Handle a new role, term or leader."""
-        raise NotImplementedError
-
-    def on_lease_started(self, replica: Replica, term: int) -> None:
-        """Handle that the first entry of our own term is applied."""
-        raise NotImplementedError
-
-    def on_descriptor(self, replica: Replica) -> None:
-        """Handle a new applied descriptor."""
-        raise NotImplementedError
-
-    def on_checksum(self, replica: Replica, command: ChecksumCommand) -> None:
-        """Compute a replica's checksum from the engine's current state."""
-        raise NotImplementedError
 
 
 class RaftLoop:
@@ -164,13 +122,21 @@ class RaftLoop:
         """The error that ended a turn in another task.  The flusher raises it, which stops the store."""
         self.syncs = 0
         self.turns = 0
+        self.append_batching = AppendBatching(context, self.mark)
         context.on_dirty = self.mark
+        context.on_proposal = self._note_proposal
 
     # ---- Tasks ----
 
     def mark(self, range_id: int) -> None:
         """Process a range in the next turn, and tick it until it is quiet."""
         self.note(RangeId(range_id))
+        self.schedule()
+
+    def _note_proposal(self, replica: Replica, command: Command, now: float) -> None:
+        self.append_batching.note_proposal(replica, command, now)
+        self._dirty.add(replica.range_id)
+        self.awake.add(replica.range_id)
         self.schedule()
 
     def note(self, range_id: RangeId) -> None:
@@ -302,7 +268,8 @@ class RaftLoop:
             replica = self._replicas.get(range_id)
             if replica is not None:
                 replica.raft.synced(*marks[range_id])
-                self._dirty.add(range_id)
+                if replica.raft.has_ready:
+                    self._dirty.add(range_id)
         for to, envelope in held:
             self.outbox.add(to, envelope)
 
@@ -355,7 +322,7 @@ class RaftLoop:
     def _write(self) -> bool:
         """Write the turn's batch and do what depends on it.  Return whether the engine accepted it."""
         context = self._context
-        if len(self._batch):
+        if self._batch.size_bytes:
             try:
                 context.engine.write(self._batch)
             except (WriteStallError, DiskFullError) as error:
@@ -368,17 +335,19 @@ class RaftLoop:
         context.disk_health.accept()
         self.is_stalled = False
         self._unwritten.clear()
-        staged, self._staged = self._staged, []
-        for to, envelope in staged:
-            self.outbox.add(to, envelope)
-        after_write, self._after_write = self._after_write, []
-        for act in after_write:
-            act()
+        if self._staged:
+            staged, self._staged = self._staged, []
+            for to, envelope in staged:
+                self.outbox.add(to, envelope)
+        if self._after_write:
+            after_write, self._after_write = self._after_write, []
+            for act in after_write:
+                act()
         return True
 
     def _perform(self, replica: Replica) -> None:
         """Put a group's effects into the batch."""
-        if replica.can_be_destroyed:
+        if (replica.removal_notices or replica.is_absorbed) and replica.can_be_destroyed:
             self._after_write.append(self._events.on_removed(replica, self._batch))
             return
         raft = replica.raft
@@ -397,7 +366,8 @@ class RaftLoop:
                 self._batch.put(META, replica.keys.hard_state, encode(ready.hard_state))
             if ready.entries:
                 replica.log.append(self._batch, ready.entries)
-            self._post(replica, ready)
+            if ready.messages or ready.messages_after_sync:
+                self._post(replica, ready)
             if ready.stable is not None:
                 self._marks[range_id] = ready.stable
                 self._needs_sync = True
@@ -405,6 +375,8 @@ class RaftLoop:
                 if queue is None:
                     queue = self._to_apply[range_id] = deque()
                 queue.extend(ready.committed)
+        elif not queue:
+            return
         if queue and not replica.is_installing:
             self._apply(replica, queue)
         if raft.has_ready:
@@ -421,7 +393,7 @@ class RaftLoop:
                 self._stage(replica, message, target)
 
     def _stage(self, replica: Replica, message: Message, target: list[tuple[StoreId, RaftEnvelope]]) -> None:
-        if isinstance(message, InstallSnapshot):
+        if type(message) is InstallSnapshot:
             self._after_write.append(lambda: self._events.on_snapshot_wanted(replica, message))
             return
         to = replica.stores.get(message.to)

@@ -21,7 +21,7 @@ from dsdb.store.store_messages import (
 
 
 class _PendingFrame:
-    """The contents of the next frame to one store."""
+    """The contents of the next frame to one store, beside its Raft messages."""
 
     __slots__ = (
         "checksums",
@@ -29,7 +29,6 @@ class _PendingFrame:
         "damaged",
         "grant",
         "inquiries",
-        "messages",
         "missing",
         "removed",
         "request",
@@ -38,7 +37,6 @@ class _PendingFrame:
     )
 
     def __init__(self) -> None:
-        self.messages: list[RaftEnvelope] = []
         self.request: SupportRequest | None = None
         self.grant: SupportGrant | None = None
         self.removed: list[ReplicaNotice] = []
@@ -58,7 +56,10 @@ class Outbox:
         self._sender = sender
         self._disk_health = disk_health
         self._transport = transport
+        self._messages: dict[StoreId, list[RaftEnvelope]] = {}
+        """Raft messages, with an entry for every store that gets a frame."""
         self._frames: dict[StoreId, _PendingFrame] = {}
+        """All other contents, which few frames have."""
         self._owed: dict[StoreId, SupportGrant] = {}
         """Grants that go with the next frame to a store, whatever causes it."""
         self.issued: Timestamp = MIN_TIMESTAMP
@@ -69,11 +70,14 @@ class Outbox:
         if frame is None:
             frame = self._frames[store] = _PendingFrame()
             frame.grant = self._owed.pop(store, None)
+            self._messages.setdefault(store, [])
         return frame
 
     def add(self, to: StoreId, envelope: RaftEnvelope) -> None:
         """Add a Raft message."""
-        self._to(to).messages.append(envelope)
+        self._messages.setdefault(to, []).append(envelope)
+        if to in self._owed:
+            self._to(to)
 
     def request(self, to: StoreId, request: SupportRequest) -> None:
         """Ask for support."""
@@ -85,11 +89,10 @@ class Outbox:
 
     def grant_later(self, to: StoreId, grant: SupportGrant) -> None:
         """Promise support with the next frame to a store.  `send_owed` creates a frame if nothing else does."""
-        frame = self._frames.get(to)
-        if frame is None:
-            self._owed[to] = grant
+        if to in self._messages:
+            self._to(to).grant = grant
         else:
-            frame.grant = grant
+            self._owed[to] = grant
 
     def send_owed(self) -> None:
         """Send the waiting grants at the end of this turn."""
@@ -132,16 +135,20 @@ class Outbox:
 
     def flush(self) -> None:
         """Send a frame to every store for which there is something to send."""
-        if not self._frames:
+        if not self._messages:
             return
-        frames, self._frames = self._frames, {}
-        for store in sorted(frames):
-            frame = frames[store]
+        all_messages, self._messages = self._messages, {}
+        refuses_writes = self._disk_health.refuses_writes
+        for store in sorted(all_messages):
+            messages, frame = tuple(all_messages[store]), self._frames.pop(store, None)
+            if frame is None:
+                self._transport.send(store, StoreFrame(sender=self._sender, messages=messages, refuses_writes=refuses_writes))
+                continue
             self._transport.send(
                 store,
                 StoreFrame(
                     sender=self._sender,
-                    messages=tuple(frame.messages),
+                    messages=messages,
                     request=frame.request,
                     grant=frame.grant,
                     removed=tuple(frame.removed),
@@ -153,6 +160,6 @@ class Outbox:
                     checksums=tuple(frame.checksums),
                     damaged=tuple(frame.damaged),
                     wrong=tuple(frame.wrong),
-                    refuses_writes=self._disk_health.refuses_writes,
+                    refuses_writes=refuses_writes,
                 ),
             )

@@ -15,6 +15,7 @@ Not here: the checks of a request (`requests/evaluate`); when the effects of the
 
 import logging
 import math
+from functools import cached_property
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import (
@@ -208,11 +209,14 @@ class Replica(Leaseholder):
         Until then the other voters may have no quorum without its vote, or wait for it for as long as its store lives.
         """
         notices = self.removal_notices
-        return self.is_absorbed or any(2 * sum(store in notices for store in voters) > len(voters) for voters in notices.values())
+        if self.is_absorbed or not notices:
+            return self.is_absorbed
+        return any(2 * sum(store in notices for store in voters) > len(voters) for voters in notices.values())
 
     def has_removed(self, replica_id: ReplicaId) -> bool:
         """Return whether the applied descriptor shows that a replica was removed.  Replica ids ascend and are never reused."""
-        return replica_id < self.descriptor.next_replica_id and self.descriptor.replica(replica_id) is None
+        descriptor = self.machine.state.descriptor
+        return replica_id < descriptor.next_replica_id and descriptor.replica(replica_id) is None
 
     def removal_notice(self, replica_id: ReplicaId) -> ReplicaNotice:
         """Return the notice that a replica was removed, as `has_removed` shows."""
@@ -504,10 +508,14 @@ class Replica(Leaseholder):
         waiter: Waiter[Reply] = Waiter()
         self.pending[index] = Proposal(term, command, latch, waiter)
         context = self.context
-        detail = AmbiguousResult(f"a command of range {self.range_id} was not applied within {context.config.proposal_timeout_s:g} s")
-        context.deadlines.add(waiter, context.clock.now(), context.config.proposal_timeout_s, detail)
-        self.mark_dirty()
+        now = context.clock.now()
+        context.deadlines.add(waiter, now, context.config.proposal_timeout_s, self._not_applied)
+        context.on_proposal(self, command, now)
         return waiter
+
+    @cached_property
+    def _not_applied(self) -> KvErrorDetail:
+        return AmbiguousResult(f"a command of range {self.range_id} was not applied within {self.context.config.proposal_timeout_s:g} s")
 
     def finish(self, proposal: Proposal, result: Result) -> None:
         """Answer a proposal, and release its latch and locks."""

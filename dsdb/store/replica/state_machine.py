@@ -585,9 +585,9 @@ def _other_term(lease_term: int, term: int) -> KvErrorDetail:
     return Unavailable(f"the command of lease term {lease_term} was logged in term {term}")
 
 
-_ERRORS = get_args(KvErrorDetail)
+_ERRORS = frozenset(get_args(KvErrorDetail))
 
 
 def is_error(result: Result) -> bool:
     """Return whether the result of a command is an error."""
-    return isinstance(result, _ERRORS)
+    return type(result) in _ERRORS

@@ -13,13 +13,26 @@ Invariants:
 - The replica holds the lease when it evaluates a reply.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import Any, TypeAlias
 
 import msgspec
 
+from dsdb.env.pending import Pending
 from dsdb.kv.errors import BelowThreshold, Conflict, DeadlinePassed, Gone, InvalidRequest, KeyExists, KvError, Refused
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.requests import BumpReply, CommitReply, CommitRequest, ReadReply, ReadRequest, RefreshRequest, ScanReply, ScanRequest, Write
+from dsdb.kv.requests import (
+    BumpReply,
+    CommitReply,
+    CommitRequest,
+    ReadReply,
+    ReadRequest,
+    RefreshRequest,
+    Reply,
+    ScanReply,
+    ScanRequest,
+    Write,
+)
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
@@ -33,6 +46,11 @@ SLICE_WRITES = 512
 """Most writes of a commit that is evaluated without a pause."""
 SLICE_KEYS = 128
 """Keys of a larger commit whose newest versions are looked up without a pause: 1 ms, and 3 ms or more if they are in columnar blocks."""
+
+Started: TypeAlias = Reply | Pending[Reply] | None
+"""The reply to a request, or to the command that it has proposed; None if it has to wait before that, and has had no effect."""
+Starter: TypeAlias = Callable[[Replica, Any], Started]
+"""Evaluates one type of write without waiting.  Raises IntentsMet, KvError."""
 
 
 class CommitLookup(msgspec.Struct, frozen=True, gc=False):
@@ -269,16 +287,24 @@ def evaluate_commit(
     if lookup is not None:
         require_current(replica, lookup)
     if lookup is None or not lookup.has_versions:
-        bound, existing = _bound(replica, keys, writes, ts, attempt)
+        bound, newest_ts, existing = _bound(replica, keys, writes, ts, attempt)
     else:
         bound = cache.bound_of_all(keys, ts, attempt)
         if lookup.newest_ts >= ts:
             bound = max(bound, lookup.newest_ts)
-        existing = lookup.existing
+        newest_ts, existing = lookup.newest_ts, lookup.existing
     least = max(cache.low, replica.machine.state.threshold)
     if bound or ts <= least:
         return BumpReply(max(bound, least))
-    _refresh_local(replica, request, ts, is_unchanged=lookup is not None and ts <= lookup.unchanged_to)
+    if request.reads and request.read_ts is not None and ts > request.read_ts:
+        # Rule 8d.  Most reads are of the keys that are written, whose newest versions have just been looked up.
+        searched: Sequence[Span] = request.reads
+        if lookup is not None and ts <= lookup.unchanged_to:
+            searched = ()
+        elif newest_ts <= request.read_ts:
+            written = set(keys)
+            searched = [span for span in searched if span.start not in written or span.end != span.start + b"\x00"]
+        _refresh(replica, request.reads, request.read_ts, ts, attempt, searched=searched)
     if existing is not None:
         # The error tells the client that the key exists at this timestamp, which makes it a read.
         cache.note_key(existing, ts, None)
@@ -301,13 +327,12 @@ def evaluate_commit(
 
 def _bound(
     replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], ts: Timestamp, attempt: AttemptId
-) -> tuple[Timestamp, bytes | None]:
-    """Return a lower bound for the writes (0 if `ts` is high enough), and the first key that exists and must be absent.
-
-    Raises IntentsMet.
+) -> tuple[Timestamp, Timestamp, bytes | None]:
+    """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of their keys' newest version, and the first key that
+    exists and must be absent.  Raises IntentsMet.
     """
     cache = replica.cache
-    bound = MIN_TIMESTAMP
+    bound = newest_ts = MIN_TIMESTAMP
     existing: bytes | None = None
     met = replica.machine.provisional.foreign_at(keys, None)
     for write, (standing_ts, is_there, intent) in zip(writes, replica.rows.key_states(keys)):
@@ -317,25 +342,19 @@ def _bound(
             bound = cached
         if intent is not None:
             met.append((key, intent))
-        if standing_ts >= ts and standing_ts > bound:
-            bound = standing_ts
+        if standing_ts > newest_ts:
+            newest_ts = standing_ts
         if is_there and write.must_be_absent and existing is None:
             existing = key
     if met:
         raise IntentsMet(met, ts, is_write=True)
-    return bound, existing
-
-
-def _refresh_local(replica: Replica, request: CommitRequest, ts: Timestamp, *, is_unchanged: bool) -> None:
-    """Refresh the commit's reads in this range up to its timestamp (rule 8d)."""
-    if request.read_ts is None or not request.reads or ts <= request.read_ts:
-        return
-    _refresh(replica, request.reads, request.read_ts, ts, request.attempt, is_unchanged=is_unchanged)
+    return max(bound, newest_ts) if newest_ts >= ts else bound, newest_ts, existing
 
 
 def _refresh(
-    replica: Replica, spans: Sequence[Span], low: Timestamp, high: Timestamp, attempt: AttemptId, *, is_unchanged: bool = False
+    replica: Replica, spans: Sequence[Span], low: Timestamp, high: Timestamp, attempt: AttemptId, *, searched: Sequence[Span]
 ) -> None:
+    """Record spans as read at `high`, unless one of `searched` has changed.  The caller knows that the others have not."""
     threshold = replica.machine.state.threshold
     if low < threshold:
         # Garbage collection may have removed a deletion in (low, high].
@@ -344,7 +363,7 @@ def _refresh(
         replica.require_span(span)
     view = View(high, attempt, replica.passable, replica.committed)
     met: list[tuple[bytes, Intent]] = []
-    for span in () if is_unchanged else spans:
+    for span in searched:
         try:
             replica.machine.provisional.check_refresh(span, high, attempt, replica.passable)
             found = replica.rows.changed(span, low, view)
@@ -363,7 +382,7 @@ def refresh(replica: Replica, request: RefreshRequest) -> None:
     """Check that spans are unchanged in (low, high], and record them as read at `high` (rule 7).  Raises Blocked, IntentsMet, KvError."""
     for span in request.spans:
         check_span_read(replica, span, request.high)
-    _refresh(replica, request.spans, request.low, request.high, request.attempt)
+    _refresh(replica, request.spans, request.low, request.high, request.attempt, searched=request.spans)
 
 
 def record_refresh(replica: Replica, request: RefreshRequest, spans: Sequence[Span]) -> None:

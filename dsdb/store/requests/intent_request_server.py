@@ -42,9 +42,9 @@ from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.commands import IntentCommand, PrewriteCommand, StageCommand
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import IntentsMet
+from dsdb.store.requests.evaluate import IntentsMet, Started, Starter
 from dsdb.store.transactions import block_intents, flushed_intents, intents
-from dsdb.store.transactions.conflicts import IntentClearer, evaluate_latched
+from dsdb.store.transactions.conflicts import IntentClearer, evaluate_latched, evaluate_latched_nowait
 from dsdb.store.transactions.intents import SLICE_KEYS, Awaited, Writes, record_latch
 from dsdb.store.transactions.provisional_blocks import ProvisionalBlock
 
@@ -87,6 +87,13 @@ class IntentRequestServer:
             UnpackBlocksRequest: self._unpack_blocks,
         }
         """Handlers by request type."""
+        self.starters: dict[type, Starter] = {
+            PrewriteRequest: _start_prewrite,
+            StageRequest: _start_stage,
+            EndTxnRequest: _start_end,
+            ResolveRequest: _start_resolve,
+        }
+        """The same for small requests that meet nothing to wait for."""
 
     async def _writable(self, replica: Replica) -> None:
         replica.require_lease()
@@ -156,8 +163,7 @@ class IntentRequestServer:
             except IntentsMet as intents_met:
                 met = intents_met
             else:
-                reply = await self._answer(decided)
-                return BumpReply(reply.ts) if isinstance(reply, PrewriteReply) else reply
+                return _stage_reply(await self._answer(decided))
             until = until or self._clearer.deadline()
             await self._clearer.clear(replica, met, pusher_of(request.meta), until)
 
@@ -341,6 +347,41 @@ class IntentRequestServer:
             keys_done += len(keys)
         replies = [await waiter.wait() for waiter in waiters]
         return tuple([span for span in reversed(rest) if not span.is_empty]), replies
+
+
+def _start_prewrite(replica: Replica, request: PrewriteRequest) -> Started:
+    intents.check_prewrite(request)
+    writes = _slice(request, 0)
+    if len(writes.keys) < len(request.keys):
+        return None
+    return evaluate_latched_nowait(replica, writes.keys, lambda: intents.prewrite(replica, request.meta, request.ts, writes))
+
+
+def _start_stage(replica: Replica, request: StageRequest) -> Started:
+    intents.check_stage(request)
+    decided = evaluate_latched_nowait(replica, (*request.laid, record_latch(request.meta.attempt)), lambda: intents.stage(replica, request))
+    return decided.then(_stage_reply) if isinstance(decided, Waiter) else decided
+
+
+def _stage_reply(reply: Reply) -> Reply:
+    """Return the answer to a StageRequest.  If it could only lay its intents, above its timestamp, that is a bump."""
+    return BumpReply(reply.ts) if type(reply) is PrewriteReply else reply
+
+
+def _start_end(replica: Replica, request: EndTxnRequest) -> Started:
+    attempt, resolved = request.meta.attempt, tuple(sorted(set(request.resolve)))
+    record = replica.machine.records.get(attempt)
+    # The intents of a record that has ended before may need a command of their own.
+    if len(resolved) > SLICE_KEYS or record is None or record.is_final:
+        return None
+    return evaluate_latched_nowait(replica, (*resolved, record_latch(attempt)), lambda: intents.end(replica, request, resolved))
+
+
+def _start_resolve(replica: Replica, request: ResolveRequest) -> Started:
+    keys = [key for item in request.items for key in item.keys]
+    if not 0 < len(keys) <= SLICE_KEYS or replica.machine.provisional:
+        return None
+    return evaluate_latched_nowait(replica, sorted(set(keys)), lambda: intents.resolve(replica, request.items, only_existing=False))
 
 
 def pusher_of(meta: TxnMeta) -> Pusher:

@@ -20,6 +20,7 @@ from typing import Any, TypeAlias
 import trio
 
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError, LockNotAvailable, Unavailable
+from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import PrewriteRequest, Pusher, StageRequest
 from dsdb.kv.lock_requests import (
     LOCKED_KEYS_MAX,
@@ -44,6 +45,7 @@ from dsdb.store.transactions.conflicts import IntentClearer
 
 Serve: TypeAlias = Callable[[Replica, Any], Awaitable[Reply]]
 """A handler for one type of request."""
+_Write: TypeAlias = CommitRequest | PrewriteRequest | StageRequest
 
 LOOK_S = 0.5
 """Interval at which a waiting request checks for holders whose gateways are silent."""
@@ -146,13 +148,19 @@ class LockRequestServer:
 
     # ---- Writes ----
 
+    def must_give_way(self, replica: Replica, request: Request) -> bool:
+        """Return whether a request writes a key that an older transaction has locked."""
+        if not len(replica.locks) or not isinstance(request, _Write):
+            return False
+        return bool(_held_by_older(replica, request)[2])
+
     def after_older_locks(self, serve: Serve, wait_s: float) -> Serve:
         """Wrap a write handler: first wait for the locks of older transactions (rule 30), for `wait_s` at most.
 
         Otherwise a stream of writes without locks would starve a transaction that reads under a lock, because each write fails its refresh.
         """
 
-        async def serve_after(replica: Replica, request: CommitRequest | PrewriteRequest | StageRequest) -> Reply:
+        async def serve_after(replica: Replica, request: _Write) -> Reply:
             if not len(replica.locks):
                 return await serve(replica, request)
             claim = await self._wait_for_older(replica, request, wait_s)
@@ -164,17 +172,9 @@ class LockRequestServer:
 
         return serve_after
 
-    async def _wait_for_older(
-        self, replica: Replica, request: CommitRequest | PrewriteRequest | StageRequest, wait_s: float
-    ) -> LockClaim | None:
-        if isinstance(request, CommitRequest):
-            keys = [write.key for write in request.writes]
-            attempt, start_ts = request.attempt, request.start_ts or request.read_ts or request.first_ts
-        else:
-            keys = list(request.keys if isinstance(request, PrewriteRequest) else request.laid)
-            attempt, start_ts = request.meta.attempt, request.meta.rank[0]
+    async def _wait_for_older(self, replica: Replica, request: _Write, wait_s: float) -> LockClaim | None:
         locks, clock = replica.locks, self._context.clock
-        held = locks.held_by_older(attempt, start_ts, keys) if len(keys) <= LOCKED_KEYS_MAX else []
+        attempt, start_ts, held = _held_by_older(replica, request)
         if not held or locks.waiting >= self._context.config.lock_waiters_max:
             return None
         claim = locks.claim(attempt, start_ts, held, LockWait.WAIT, holds_locks=False, now=clock.now())
@@ -227,6 +227,17 @@ class LockRequestServer:
             raise
         self._timestamp_failed_at = None
         return ts
+
+
+def _held_by_older(replica: Replica, request: _Write) -> tuple[AttemptId, Timestamp, list[bytes]]:
+    """Return the attempt and the age of a write, and those of its keys that older transactions have locked."""
+    if isinstance(request, CommitRequest):
+        keys = [write.key for write in request.writes]
+        attempt, start_ts = request.attempt, request.start_ts or request.read_ts or request.first_ts
+    else:
+        keys = list(request.keys if isinstance(request, PrewriteRequest) else request.laid)
+        attempt, start_ts = request.meta.attempt, request.meta.rank[0]
+    return attempt, start_ts, replica.locks.held_by_older(attempt, start_ts, keys) if len(keys) <= LOCKED_KEYS_MAX else []
 
 
 def check_served(replica: Replica, keys: Sequence[bytes]) -> None:

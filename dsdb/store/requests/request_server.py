@@ -3,7 +3,8 @@
     serve ─▶ replica ─▶ lease ─▶ [low water] ─▶ latches ─▶ evaluate (`evaluate`) ─▶ propose ─▶ applied ─▶ reply
                                                   ▲           └─▶ foreign intents ─▶ release latches ─▶ clear them (`conflicts`) ─┐
                                                   └───────────────────────────────────────────────────────────────────────────────┘
-    try_serve ─▶ reads only, and only if nothing has to be waited for
+    try_serve ─▶ reads, if nothing has to be waited for
+    try_start ─▶ the same, and small writes up to their proposal: they need no task
 
 Invariants:
 - Every wait has a limit: for latches, low water, timestamps, foreign intents and proposals.
@@ -53,6 +54,8 @@ from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import View
+from dsdb.store.concurrency.latches import Latch
+from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
 from dsdb.store.load.range_size import VERSION_SUFFIX_BYTES, count_bytes
 from dsdb.store.maintenance.column_refresh import ColumnRefresh
@@ -60,7 +63,7 @@ from dsdb.store.replica.commands import ClearSpanCommand, CollectGarbageCommand,
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests import evaluate
 from dsdb.store.requests.change_reads import ChangeReads
-from dsdb.store.requests.evaluate import Blocked, IntentsMet
+from dsdb.store.requests.evaluate import Blocked, IntentsMet, Started, Starter
 from dsdb.store.requests.follower_reads import FollowerReads
 from dsdb.store.requests.intent_request_server import IntentRequestServer
 from dsdb.store.requests.lock_request_server import LockRequestServer
@@ -85,7 +88,9 @@ class RequestServer:
         self._lock_requests = LockRequestServer(context, self._clearer, self.fresh)
         self._follower_reads = FollowerReads(context, self._clearer, self._retry_blocked)
         self.column_refresh = ColumnRefresh(context, replicas)
-        intents = IntentRequestServer(context, self._clearer).handlers
+        intent_requests = IntentRequestServer(context, self._clearer)
+        intents = intent_requests.handlers
+        self._starters: dict[type, Starter] = {CommitRequest: self._start_commit, **intent_requests.starters}
         self.handlers: dict[type, Callable[[Replica, Any], Awaitable[Reply]]] = {
             ReadRequest: self._read,
             ScanRequest: self._scan,
@@ -139,6 +144,22 @@ class RequestServer:
                 return self._lock_requests.try_serve(self._replica_for(request), request)
         except (Blocked, IntentsMet):
             return None
+        return None
+
+    def try_start(self, request: Request) -> Started:
+        """Serve a request as `try_serve` does, or propose its command, if nothing has to be waited for before that.  Raises KvError."""
+        start = self._starters.get(type(request))
+        if start is None:
+            return self.try_serve(request)
+        replica = self._replica_for(request)
+        if replica.low_water_term == replica.lease_term != 0 and not self._lock_requests.must_give_way(replica, request):
+            try:
+                started = start(replica, request)
+            except IntentsMet:
+                started = None
+            if started is not None:
+                return started
+        replica.requests -= 1  # `serve` counts it again
         return None
 
     async def serve(self, request: Request) -> Reply:
@@ -293,6 +314,33 @@ class RequestServer:
 
     # ---- Commits ----
 
+    def _start_commit(self, replica: Replica, request: CommitRequest) -> Started:
+        """Propose a small commit, if its timestamp needs no message and is not bumped."""
+        if len(request.writes) > evaluate.SLICE_WRITES or (request.reads and evaluate.spans_to_refresh(request)):
+            return None
+        keys, writes = evaluate.check_commit(request)
+        replica.require_lease()
+        if (recorded := evaluate.recorded_outcome(replica, request)) is not None:
+            return recorded
+        ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
+        latch = None if ts is None else replica.latches.acquire_nowait(keys, request.reads)
+        if ts is None or latch is None:
+            return None
+        waiter = None
+        try:
+            decided = evaluate.evaluate_commit(replica, request, keys, writes, ts)
+            if isinstance(decided, CommitCommand):
+                waiter = _propose_commit(replica, decided, latch)
+                return waiter
+            return None if isinstance(decided, BumpReply) and not request.has_other_reads else decided
+        except KvError as error:
+            if isinstance(error.detail, Conflict):
+                replica.locks.release(request.attempt, self._context.clock.now())
+            raise
+        finally:
+            if waiter is None:
+                replica.latches.release(latch)
+
     async def _commit(self, replica: Replica, request: CommitRequest) -> Reply:
         """Commit, at the timestamp of the reads if they cover long spans and no write there was bumped.
 
@@ -348,11 +396,8 @@ class RequestServer:
             decided = await self._evaluate_commit(replica, request, keys, writes, ts)
             if not isinstance(decided, CommitCommand):
                 return decided
-            waiter = replica.propose(decided, latch)
+            waiter = _propose_commit(replica, decided, latch)
             is_proposed = True
-            latch.evaluated_ts = decided.ts
-            if request.reads:
-                replica.latches.end_reads(latch)
         finally:
             if not is_proposed:
                 replica.latches.release(latch)
@@ -535,3 +580,11 @@ class RequestServer:
             if (rows >= rows_max or size >= GARBAGE_BYTES) and last >= start:
                 return key_after(last) if behind is None else min(key_after(last), behind)
         return behind
+
+
+def _propose_commit(replica: Replica, command: CommitCommand, latch: Latch) -> Waiter[Reply]:
+    """Propose an evaluated commit.  From then on reads wait for its writes, and writes no longer wait for its reads.  Raises KvError."""
+    waiter = replica.propose(command, latch)
+    latch.evaluated_ts = command.ts
+    replica.latches.end_reads(latch)
+    return waiter

@@ -23,7 +23,7 @@ from dsdb.store.replica.stored_state import (
 )
 from dsdb.store.snapshots.chunks import range_chunks
 from dsdb.store.snapshots.throttle import Throttle, give_way
-from dsdb.store.store_messages import SnapshotHeader, Transport, TransportError
+from dsdb.store.store_messages import SnapshotHeader, StoreFrame, Transport, TransportError
 
 log = logging.getLogger("dsdb.store")
 
@@ -58,6 +58,11 @@ class SnapshotSender:
         if self._waiter is not None:
             self._waiter.settle(None)
             self._waiter = None
+
+    def receive(self, frame: StoreFrame) -> None:
+        """Handle the notices of missing replicas in a frame."""
+        for notice in frame.missing:
+            self.note_missing(frame.sender, notice.range_id, notice.replica_id)
 
     def note_missing(self, sender: StoreId, range_id: RangeId, replica_id: ReplicaId) -> None:
         """Note a report that a member's store has no replica.  If this lasts, no split will create it, so send a Raft snapshot."""

@@ -22,6 +22,7 @@ from dsdb.kv.intent_requests import Pusher, ResolveItem, ResolveReply, TxnMeta, 
 from dsdb.kv.requests import Reply
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
+from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.commands import INTENT_COMMANDS, IntentCommand
@@ -46,6 +47,16 @@ async def evaluate_latched(
     latch = replica.latches.acquire(keys, spans)
     if not latch.is_granted:
         await replica.wait_latch(latch)
+    return _evaluate_under(replica, latch, decide)
+
+
+def evaluate_latched_nowait(replica: Replica, keys: Sequence[bytes], decide: Callable[[], IntentCommand | R]) -> "Waiter[Reply] | R | None":
+    """Do the same as `evaluate_latched` if the latches are free; otherwise return None."""
+    latch = replica.latches.acquire_nowait(keys)
+    return None if latch is None else _evaluate_under(replica, latch, decide)
+
+
+def _evaluate_under(replica: Replica, latch: Latch, decide: Callable[[], IntentCommand | R]) -> "Waiter[Reply] | R":
     is_proposed = False
     try:
         decided = decide()

@@ -161,6 +161,8 @@ class ProvisionalBlocks:
 
     def foreign_at(self, keys: Sequence[bytes], attempt: bytes | None) -> list[tuple[bytes, Intent]]:
         """Return other attempts' block intents that cover some of the keys (ascending), each once, as intents at their first keys."""
+        if not self._blocks:
+            return []
         found: dict[bytes, ProvisionalBlock] = {}
         for key in keys:
             block = self.at(key)

@@ -1,0 +1,105 @@
+"""A result that arrives later.  One task waits for it, or one function is called with it.
+
+It lets a request wait without a task, a nursery or a cancel scope of its own, each of which costs more than a small request.
+
+Invariants:
+- It is settled once; later results are ignored.  So an answer and a timeout may both arrive.
+- Cancelling the waiting task does not affect the task that settles it.
+"""
+
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+import trio
+
+T = TypeVar("T")
+U = TypeVar("U")
+
+
+class Pending(Generic[T]):
+    """A value or an error that is not known yet."""
+
+    __slots__ = ("_callback", "_error", "_task", "_value", "is_settled")
+
+    _value: T
+
+    def __init__(self) -> None:
+        self.is_settled = False
+        self._error: Exception | None = None
+        self._task: trio.lowlevel.Task | None = None
+        """The task parked in `wait`."""
+        self._callback: Callable[[Pending[T]], None] | None = None
+
+    def settle(self, value: T) -> None:
+        """Provide the value."""
+        if not self.is_settled:
+            self._value = value
+            self._notify()
+
+    def reject(self, error: Exception) -> None:
+        """Provide an error instead of a value."""
+        if not self.is_settled:
+            self._error = error
+            self._notify()
+
+    def _notify(self) -> None:
+        self.is_settled = True
+        if self._task is not None:
+            task, self._task = self._task, None
+            trio.lowlevel.reschedule(task)
+        elif self._callback is not None:
+            callback, self._callback = self._callback, None
+            callback(self)
+
+    def result(self) -> T:
+        """Return the value, or raise the error.  Call it once, after the result has arrived."""
+        if self._error is None:
+            return self._value
+        try:
+            raise self._error
+        finally:
+            # The traceback refers to this object, and a cycle would keep all frames of the caller alive.
+            self._error = None
+
+    def when_settled(self, callback: "Callable[[Pending[T]], None]") -> None:
+        """Call a function with this object once the result has arrived.  It runs in the task that settles, and must not raise."""
+        if self.is_settled:
+            callback(self)
+        else:
+            self._callback = callback
+
+    def then(self, convert: Callable[[T], U]) -> "Pending[U]":
+        """Return a Pending with the converted value, or with the same error.  Use it instead of this one."""
+        converted: Pending[U] = Pending()
+
+        def pass_on(_: object) -> None:
+            if self._error is None:
+                converted.settle(convert(self._value))
+            else:
+                converted.reject(self._error)
+
+        self.when_settled(pass_on)
+        return converted
+
+    async def wait(self) -> T:
+        """Wait for the result, then act as `result`.  It is no checkpoint if the result has arrived."""
+        if not self.is_settled:
+            self._task = trio.lowlevel.current_task()
+            await trio.lowlevel.wait_task_rescheduled(self._abort)
+        return self.result()
+
+    async def peek_shielded(self) -> T | None:
+        """Wait for the result in spite of a cancellation.  Return the value, or None for an error, which stays for `wait`."""
+        if not self.is_settled:
+            self._task = trio.lowlevel.current_task()
+            await trio.lowlevel.wait_task_rescheduled(_refuse_abort)
+        return self._value if self._error is None else None
+
+    def _abort(self, _: object) -> trio.lowlevel.Abort:
+        # A task whose park was cancelled must never be rescheduled.
+        self._task = None
+        return trio.lowlevel.Abort.SUCCEEDED
+
+
+def _refuse_abort(_: object) -> trio.lowlevel.Abort:
+    return trio.lowlevel.Abort.FAILED
