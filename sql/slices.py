@@ -8,7 +8,7 @@ Invariants:
 - A slice takes some milliseconds, at a few microseconds a value.  A single row never pauses.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
 import trio
@@ -19,14 +19,14 @@ SLICE_ROWS_MAX = 256
 RowsT = TypeVar("RowsT", bound=Sequence[object])
 
 
-def slices(rows: RowsT, width: int) -> Iterator[RowsT]:
+def slices(rows: RowsT, width: int) -> Iterable[RowsT]:
     """Cut rows of `width` values into consecutive slices."""
+    if len(rows) <= 1:
+        return (rows,)
     size = max(1, min(SLICE_ROWS_MAX, SLICE_VALUES // max(width, 1)))
     if len(rows) <= size:
-        yield rows
-        return
-    for begin in range(0, len(rows), size):
-        yield rows[begin : begin + size]  # type: ignore[misc]  # a slice of a list is a list, of a tuple a tuple
+        return (rows,)
+    return (rows[begin : begin + size] for begin in range(0, len(rows), size))  # type: ignore[misc]  # a slice has the type of its whole
 
 
 async def pause(part: Sequence[object]) -> None:

@@ -32,12 +32,20 @@ T = TypeVar("T")
 
 def are_heavy(values: Sequence[object]) -> bool:
     """Tell whether a statement with these parameters is heavy."""
-    return len(values) > VALUES_MAX or any(len(value) > BYTES_MAX for value in values if type(value) is str or type(value) is bytes)
+    for value in values:
+        if (type(value) is str or type(value) is bytes) and len(value) > BYTES_MAX:
+            return True
+    return len(values) > VALUES_MAX
 
 
 def mark_statement(*, is_heavy: bool) -> None:
     """Set whether the statement that the current task runs is heavy."""
     _is_heavy.set(is_heavy)
+
+
+def is_statement_heavy() -> bool:
+    """Tell whether the statement that the current task runs is heavy."""
+    return _is_heavy.get()
 
 
 async def run_in_thread_if_heavy(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> T:

@@ -47,6 +47,7 @@ _COPY = re.compile(
     r"\s*(?:with\b)?\s*(?P<options>.*?)\s*;?\s*",
     re.IGNORECASE | re.DOTALL,
 )
+_COPY_WORD = re.compile(r"copy\b", re.IGNORECASE)
 _IMPORT = re.compile(rf"\s*import\s+into\s+(?={_TABLE}\s*\bfrom\b)", re.IGNORECASE)
 _TOKEN = re.compile(
     r"\s*(?:[eE]'(?P<escaped>(?:[^'\\]|''|\\.)*)'|'(?P<text>(?:[^']|'')*)'|(?P<comma>,)|(?P<word>=|[^\s,()'=]+))\s*", re.DOTALL
@@ -97,7 +98,7 @@ class CopyConnection(Protocol):
 def is_copy(sql: str) -> bool:
     """Return whether a statement is a COPY, or an IMPORT of files."""
     text = skip_comments(sql)
-    return re.match(r"copy\b", text, re.IGNORECASE) is not None or _IMPORT.match(text) is not None
+    return text[:1] in "cCiI" and (_COPY_WORD.match(text) is not None or _IMPORT.match(text) is not None)
 
 
 def read_copy(sql: str) -> CopyText:

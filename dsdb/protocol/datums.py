@@ -51,10 +51,12 @@ def parameter_datums(types: Sequence[SqlType], values: Sequence[Any]) -> list[Da
     """Check the values of parameters and return them as datums.  Raises ProtocolError, and the errors of `parse_text` for JSON."""
     if len(types) != len(values):
         raise ProtocolError(f"{len(values)} values for {len(types)} parameters")
-    return [None if value is None else _parameter(sql_type, value) for sql_type, value in zip(types, values)]
+    return list(map(_parameter, types, values))
 
 
 def _parameter(sql_type: SqlType, value: Any) -> Datum:
+    if value is None:
+        return None
     if sql_type.element is None:
         return _PARAMETER_FORMS[sql_type.name](value)
     if type(value) is not list:

@@ -67,10 +67,11 @@ class FrameReader:
 
     def receive(self, data: bytes) -> list[memoryview]:
         """Return the frames that these bytes complete.  Raises ProtocolError if a frame is too large."""
+        view, size = memoryview(data), len(data)
+        if not self._partial and int.from_bytes(data[:LENGTH_BYTES], "little") == size - LENGTH_BYTES <= self._frame_bytes_max:
+            return [view[LENGTH_BYTES:]]  # exactly one frame, as nearly always
         frames: list[memoryview] = []
-        view = memoryview(data)
         at = self._continue_partial(view, frames) if self._partial else 0
-        size = len(data)
         while size - at >= LENGTH_BYTES:
             end = at + LENGTH_BYTES + self._checked_length(data[at : at + LENGTH_BYTES])
             if end > size:

@@ -42,7 +42,7 @@ from dsdb.protocol.messages import (
 )
 
 
-class SessionPhase(enum.Enum):
+class SessionPhase(enum.StrEnum):
     """The state of a session."""
 
     OPENING = "opening"
@@ -52,7 +52,7 @@ class SessionPhase(enum.Enum):
     CLOSED = "closed"
 
 
-class StreamPhase(enum.Enum):
+class StreamPhase(enum.StrEnum):
     """The state of a statement's answer."""
 
     RUNNING = "running"

@@ -1,7 +1,7 @@
 """A client's connection, whatever its protocol: one task reads statements, runs them and answers them.
 
 A short statement costs only its read, its run and its send, without a new task or cancel scope.  Meanwhile no task reads the connection.
-If the statement still runs at the server's next sweep, or streams its result, a watcher starts to read, so that a cancellation or the end
+If the statement still runs after `watch_seconds`, or streams its result, a watcher starts to read, so that a cancellation or the end
 of the connection is noticed:
 
     connection   ─ read ─ run 1 ─ send ─ read ─ run 2 ─────────────────────────── send ─ (waits for the watcher's message) ─ run 3 …
@@ -150,7 +150,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
             else:
                 await self._link.send(parts[0] if len(parts) == 1 else b"".join(parts))
             self._is_sending = False
-            self._answers.close()
+            if self._answers.size:
+                self._answers.close()
 
     def _add_answer(self, size: int) -> None:
         """Count a part of an answer that is about to be queued while its statement runs.  Raises OutOfMemoryError."""
@@ -175,7 +176,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         """Return the next message, None at the end of the session."""
         if not self._inbox:
             self._inbox_bytes = 0
-            if not self._announced_bytes:
+            if self._requests.size and not self._announced_bytes:
                 self._requests.close()
         while not self._inbox:
             if self._fault is not None or self._is_at_end:

@@ -47,8 +47,9 @@ class SessionLimits(msgspec.Struct, frozen=True, kw_only=True):
     shown_statement_chars_max: int = 1_000
     """Length of the statement text that is kept for lists of running statements."""
     sweep_seconds: float = 0.02
-    """Interval of the sweep over running statements.  It is the precision of timeouts, and the time after which a running statement's
-    Cancel is read."""
+    """Interval of the sweep over running statements.  It is the precision of timeouts."""
+    watch_seconds: float = 0.1
+    """Time after which a running statement's Cancel is read.  Reading costs a task, so the statements of a busy node should end before."""
 
 
 def limits_of_node(query_bytes: int) -> SessionLimits:

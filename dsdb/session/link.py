@@ -46,7 +46,9 @@ class Link:
     async def send(self, data: bytes) -> None:
         """Send all bytes.  Raises BrokenResourceError, ClosedResourceError."""
         sent = 0
-        if self._file >= 0:
+        if type(self.stream) is TcpStream:
+            sent = self.stream.send_nowait(data)
+        elif self._file >= 0:
             try:
                 sent = os.write(self._file, data)
             except BlockingIOError:

@@ -149,15 +149,17 @@ class SessionServer:
         self._statements += 1
         self._running[session] = None
         self._idle.pop(session, None)
-        self._wake_sweep()
+        if self._sweep_asleep is not None:
+            self._wake_sweep()
 
     def _wake_sweep(self) -> None:
         if self._sweep_asleep is not None:
             self._sweep_asleep.set()
             self._sweep_asleep = None
 
-    def statement_ended(self, session: Session) -> None:
-        """Record that a session's statement has ended."""
+    def statement_ended(self, session: Session, runs: int) -> None:
+        """Record that a session's statement has ended, after so many runs."""
+        self._statements += runs - 1
         self._running.pop(session, None)
         if session.state.transaction is not None and session.idle_deadline < NEVER:
             self._idle[session] = None

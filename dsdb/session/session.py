@@ -65,8 +65,8 @@ class RunningStatements(Protocol):
     def statement_began(self, session: "Session") -> None:
         """Record the begin of a statement."""
 
-    def statement_ended(self, session: "Session") -> None:
-        """Record the end of a statement."""
+    def statement_ended(self, session: "Session", runs: int) -> None:
+        """Record the end of a statement that ran so many times."""
 
 
 class Admission(Protocol):
@@ -118,6 +118,7 @@ class Session:
         # The text of the running statement.
         self._text = ""
         self._has_failed = False
+        self._runs = 1
         self.parameters: Sequence[Parameter] = ()
         """The parameters of the running statement."""
         # The shortened text of the running or last statement, for lists of sessions.
@@ -154,7 +155,7 @@ class Session:
         if now >= self._deadline:
             self._deadline = NEVER
             self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
-        elif now - self._began >= self._limits.sweep_seconds:
+        elif now - self._began >= self._limits.watch_seconds:
             self.watch()
 
     @property
@@ -229,12 +230,16 @@ class Session:
         self.state.has_committed = False
         self.state.memory.begin_statement()
         self.running_id = running_id
-        self._text, self.parameters, self._has_failed = text, (), False
+        self._text, self.parameters, self._has_failed, self._runs = text, (), False, 1
         self._statement = text[: self._limits.shown_statement_chars_max]
         self._began = trio.current_time()
         timeout_ms = timeout_ms or self.state.statement_timeout_ms
         self._deadline = self._began + timeout_ms / 1000 if timeout_ms else NEVER
         self._running_statements.statement_began(self)
+
+    def count_next_runs(self, runs: int) -> None:
+        """Record that the statement has also run for so many further lists of parameters."""
+        self._runs += runs
 
     def end_statement(self, *, is_recorded: bool = True) -> None:
         """Record that the statement has ended.  is_recorded: also among slow statements, if it was slow."""
@@ -249,6 +254,8 @@ class Session:
                 text=self._text,
                 seconds=self._idle_since - self._began,
                 has_failed=self._has_failed,
+                now=self._idle_since,
+                runs=self._runs,
             )
         if self._idle_since - self._began > SLOW_S and is_recorded:
             self._running_statements.slow_statements.record(
@@ -259,7 +266,7 @@ class Session:
                 seconds=self._idle_since - self._began,
             )
         self._text, self.parameters = "", ()
-        self._running_statements.statement_ended(self)
+        self._running_statements.statement_ended(self, self._runs)
 
     def fail_statement(self, error: Exception) -> SqlError:
         """Fail the open transaction, and return the error for the client.

@@ -13,7 +13,8 @@ Invariants:
 """
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Coroutine, Sequence
+from typing import Any
 
 import trio
 
@@ -83,9 +84,9 @@ class StatementSlots:
             if self._line:
                 self._admit_next()
 
-    async def prepare_in_thread(self, text: str) -> Sequence[ParsedStatement]:
+    def prepare_in_thread(self, text: str) -> Coroutine[Any, Any, Sequence[ParsedStatement]]:
         """Split a text into statements."""
-        return await self._executor.prepare_in_thread(text)
+        return self._executor.prepare_in_thread(text)
 
     async def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType]) -> PreparedStatement:
         """Return the types of a statement's parameters and the columns of its result."""

@@ -56,8 +56,8 @@ class StatementStatistics:
         # The least recently run first.
         self._entries: dict[tuple[str, str, str], _Entry] = {}
 
-    def record(self, *, user: str, database: str, text: str, seconds: float, has_failed: bool) -> None:
-        """Record a run that ends now."""
+    def record(self, *, user: str, database: str, text: str, seconds: float, has_failed: bool, now: float, runs: int = 1) -> None:
+        """Record runs that end now, and took so long together.  now: in trio's time."""
         key = (user, database, form_of(text[: FORM_CHARS_MAX + 1]))
         entry = self._entries.pop(key, None)
         if entry is None:
@@ -65,11 +65,11 @@ class StatementStatistics:
             if len(self._entries) >= ENTRIES_MAX:
                 del self._entries[next(iter(self._entries))]
         self._entries[key] = entry
-        entry.runs += 1
+        entry.runs += runs
         entry.errors += has_failed
         entry.total_s += seconds
-        entry.ended = trio.current_time()
-        entry.worst_s = max(entry.worst_s, seconds)
+        entry.ended = now
+        entry.worst_s = max(entry.worst_s, seconds / runs)
 
     def describe(self, node_id: int, now_us: int) -> list[StatementInfo]:
         """Return the entries, those that took most time in all first.  now_us: the wall clock."""

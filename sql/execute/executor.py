@@ -26,6 +26,7 @@ from dsdb.sql.execute.attempt import run_attempt
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
 from dsdb.sql.execute.discard import drop_temporary
+from dsdb.sql.execute.next_runs import may_run_together
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.execute.prepared.execute import CALLS, check_columns, resolve_execute
@@ -73,7 +74,7 @@ class StatementExecutor:
         """
         call = await resolve_execute(self._services, session, statement, parameters) if isinstance(statement.tree, CALLS) else None
         if call is not None:
-            session.next_runs = tuple
+            session.next_runs = None
             return await check_columns(call, await self.run(session, call.statement, call.parameters, begin=begin))
         if session.transaction is not None or begin or type(statement.tree) is TransactionStatement:
             result = await self._transactions.run(session, statement, parameters, begin)
@@ -81,6 +82,11 @@ class StatementExecutor:
                 return result
         if runs_in_block(statement) or (session.temporary.empties_at_commit and writes_rows(statement)):
             return await self._transactions.run_alone(session, statement, parameters)
+        if session.next_runs is not None and self._may_commit_together(session, statement):
+            result = await self._transactions.run_together(session, statement, parameters)
+            if result is not None:
+                return result
+            session.commits_runs_together = False
         past: Timestamp | None = None
         if session.read_only:
             check_reads_only(statement)
@@ -111,6 +117,11 @@ class StatementExecutor:
             f"could not serialize access: {tables_in([statement])} changed by others at each of {attempt} attempts",
             hint="Run the statement again.",
         )
+
+    def _may_commit_together(self, session: SessionState, statement: ParsedStatement) -> bool:
+        """Tell whether the next runs of a statement may share its transaction.  Not under a time limit, which is meant for one run."""
+        is_plain = session.commits_runs_together and not session.statement_timeout_ms and statement.as_of is None
+        return is_plain and may_run_together(statement, self._services) and bool(session.next_runs and session.next_runs())
 
     def cursor_of(self, result: Result) -> Cursor:
         """Return a cursor over the rows of a result, for a client that reads them in steps."""

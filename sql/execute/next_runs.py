@@ -5,6 +5,7 @@
 Invariants:
 - Each run sees the writes of the earlier ones, has its own result, and checks its constraints itself.
 - A run that fails is undone.  The client's message for it runs it again, and so gets its error.
+- Runs happen only in a transaction block.  In autocommit they share one that is begun for them (`SessionTransactions.run_together`).
 """
 
 from collections.abc import Callable, Sequence
@@ -16,26 +17,31 @@ from sqlglot import exp
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
 from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.execute.services import Execution, Plan
+from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.storage.datum import Datum
 
 SECONDS_MAX = 0.25
 """Time for next runs, because it counts towards the time limit of the first statement."""
-RUNS_WITHOUT_PAUSE = 8
+PAUSE_AFTER_S = 0.002
+"""Other tasks run after so much time."""
+
+
+def may_run_together(statement: ParsedStatement, services: Services) -> bool:
+    """Tell whether a statement changes rows and returns none, and need not be recorded for an audit run by run."""
+    tree, audit = statement.tree, services.audit
+    return isinstance(tree, exp.Insert | exp.Update | exp.Delete) and not tree.args.get("returning") and (audit is None or not audit.is_on)
 
 
 def next_parameters(
     statement: ParsedStatement, execution: Execution, values_of: Callable[[Sequence[Parameter]], Sequence[Datum]]
 ) -> list[Sequence[Datum]]:
-    """Return the plan's parameter values for the next runs, up to the first that has a wrong value.
-
-    There are none outside a transaction block, where each statement commits by itself, and if each is to be recorded for an audit.
-    """
-    audit, found = execution.services.audit, list[Sequence[Datum]]()
-    is_fit = execution.is_in_block and isinstance(statement.tree, exp.DML) and (audit is None or not audit.is_on)
+    """Return the plan's parameter values for the next runs, up to the first that has a wrong value."""
+    found: list[Sequence[Datum]] = []
+    is_fit = execution.is_in_block and may_run_together(statement, execution.services)
+    next_runs = execution.session.next_runs
     with suppress(SqlError):
-        for parameters in execution.session.next_runs() if is_fit else ():
+        for parameters in next_runs() if is_fit and next_runs is not None else ():
             found.append(values_of(parameters))
     return found
 
@@ -45,11 +51,14 @@ async def run_next(plan: Plan, execution: Execution) -> list[Result]:
     results: list[Result] = []
     runs, execution.next_parameters = execution.next_parameters, ()
     txn, until, notices = execution.txn, trio.current_time() + SECONDS_MAX, execution.notices
+    pause_at = trio.current_time() + PAUSE_AFTER_S
     for parameters in runs:
-        if txn.is_full or trio.current_time() > until:
+        now = trio.current_time()
+        if txn.is_full or now > until:
             break
-        if len(results) % RUNS_WITHOUT_PAUSE == RUNS_WITHOUT_PAUSE - 1:
+        if now > pause_at:
             await trio.lowlevel.checkpoint()
+            pause_at = trio.current_time() + PAUSE_AFTER_S
         execution.parameters, execution.unchecked_keys, execution.notices = parameters, None, []
         mark = txn.savepoint()
         try:

@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from dsdb.sql.catalog.dependencies import RecordingCatalog
-from dsdb.sql.execute.result import Parameter
+from dsdb.sql.execute.result import Parameter, value_of_parameter
 from dsdb.sql.execute.services import Plan
 from dsdb.storage.datum import Datum
 
@@ -39,7 +39,7 @@ class CachedPlan(msgspec.Struct, frozen=True, kw_only=True):
         """Return the plan's parameter values: the converted parameters, then the statement values (`bind.binder.STATEMENT_VALUES`)."""
         if self.converts:
             return (*[p.value if f is None or p.value is None else f(p.value) for p, f in zip(parameters, self.converters)], now, session)
-        return (*[parameter.value for parameter in parameters], now, session)
+        return (*map(value_of_parameter, parameters), now, session)
 
 
 class SizedCache(Generic[V]):

@@ -49,7 +49,7 @@ from dsdb.sql.execute.query.key_order import plan_key_order
 from dsdb.sql.execute.query.point_lookup import plan_point_select
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.query.select_for_update import plan_locking_select
-from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.result import Parameter, Result, type_of_parameter
 from dsdb.sql.execute.roles.policies import plan_policy
 from dsdb.sql.execute.roles.policy_queries import PolicyQueriesPlan
 from dsdb.sql.execute.roles.statements import plan_role
@@ -126,11 +126,9 @@ class StatementPlanner:
 
     async def prepare_in_thread(self, text: str) -> tuple[ParsedStatement, ...]:
         """Do the same as `prepare`, but parse a long text in a worker thread."""
-        if len(text) <= SYNCHRONOUS_CHARS_MAX:
-            return self.prepare(text)
         found = self._texts.get(text)
         if found is None:
-            read = await run_in_thread(parse_statements, text)
+            read = parse_statements(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_statements, text)
             found = self._store_text(text, tuple(read))
         return found
 
@@ -143,13 +141,13 @@ class StatementPlanner:
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan:
         """Do the same as `plan`, but plan a long text in a worker thread."""
-        if statement.rows is not None or len(statement.text) <= SYNCHRONOUS_CHARS_MAX:
-            return self.plan(session, statement, parameters, catalog)
         key = _key_of(session, statement, parameters)
         cached = self._cached_plan(key, catalog)
-        if cached is None:
-            cached = self._store_plan(key, statement, await run_in_thread(_make_plan, session, statement, parameters, catalog))
-        return cached
+        if cached is not None:
+            return cached
+        if statement.rows is not None or len(statement.text) <= SYNCHRONOUS_CHARS_MAX:
+            return self._store_plan(key, statement, _make_plan(session, statement, parameters, catalog))
+        return self._store_plan(key, statement, await run_in_thread(_make_plan, session, statement, parameters, catalog))
 
     def plan(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
         """Return the plan of a statement for a version of the catalogue.  Raises SqlErrors about the statement."""
@@ -187,7 +185,7 @@ class StatementPlanner:
 
 
 def _key_of(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> object:
-    types = tuple([parameter.type for parameter in parameters])
+    types = tuple(map(type_of_parameter, parameters))
     place = (session.database, session.user, session.current_user, session.temporary.number, session.settings.of_plans)
     return (statement.text, types, place, session.inputs.shape)
 

@@ -8,7 +8,8 @@ Invariants:
 - The batches are read, or closed, before the session's next statement runs; in a transaction they wait (`cursors.waiting_batches`).
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Sequence
+from operator import attrgetter
 
 import msgspec
 import pyarrow as pa
@@ -24,6 +25,10 @@ class Parameter(msgspec.Struct, frozen=True, array_like=True):
 
     type: SqlType
     value: Datum
+
+
+type_of_parameter: Callable[[Parameter], SqlType] = attrgetter("type")
+value_of_parameter: Callable[[Parameter], Datum] = attrgetter("value")
 
 
 class Notice(msgspec.Struct, frozen=True, array_like=True):
@@ -46,7 +51,7 @@ class Result:
     is_binary: whether PostgreSQL's clients get the values in binary form, as from a BINARY cursor.
     """
 
-    __slots__ = ("batches", "columns", "is_binary", "notices", "row_count", "rows", "tag")
+    __slots__ = ("batches", "columns", "is_binary", "next_results", "notices", "row_count", "rows", "tag")
 
     def __init__(
         self,
@@ -59,6 +64,8 @@ class Result:
         notices: tuple[Notice, ...] = (),
         is_binary: bool = False,
     ) -> None:
+        self.next_results: Sequence[Result] = ()
+        """Results of further runs of the statement, with the session's `next_runs`."""
         self.tag = tag
         self.columns = columns
         self.rows = rows

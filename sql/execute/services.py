@@ -192,6 +192,7 @@ class Execution:
         "holds_catalog",
         "is_alone",
         "is_in_block",
+        "may_wait",
         "next_parameters",
         "notices",
         "own_sequences",
@@ -229,6 +230,8 @@ class Execution:
         """Whether the transaction goes on after the statement."""
         self.is_alone = False
         """Whether a block was begun for the statement alone."""
+        self.may_wait = True
+        """Whether it waits for rows that others have locked, or fails."""
         self.text = ""
         """Text of the statement."""
         self.has_locked = False
@@ -286,6 +289,8 @@ class Execution:
     async def lock(self, keys: Sequence[bytes], wait: RowWait = RowWait.WAIT) -> list[tuple[bool, bytes | None]]:
         """Lock and read rows.  A wait ends after the session's lock_timeout, if it is set."""
         self.has_locked = True
+        if wait is RowWait.WAIT and not self.may_wait:
+            wait = RowWait.NOWAIT
         timeout_s = self.session.lock_timeout_ms / 1000 or None
         return await self._wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s))
 

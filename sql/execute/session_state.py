@@ -4,7 +4,6 @@ Invariants:
 - Only the session's own statements change it, one at a time.
 """
 
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
@@ -15,7 +14,7 @@ from dsdb.sql.catalog.temporary import NO_OBJECTS
 from dsdb.sql.errors import InvalidParameterError, UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.execute.cursors.open_cursors import OpenCursors
-from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.result import Parameter
 from dsdb.sql.execute.setting_values import WITHOUT_EFFECT, Settings, checked_memory
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.functions.catalog_functions import Caller
@@ -196,10 +195,10 @@ class SessionState:
         """Transaction of the running statement outside a block, for system.transactions."""
         self.inputs: StatementInputs = NO_INPUTS
         """Rows sent with the running statement."""
-        self.next_runs: Callable[[], Sequence[Sequence[Parameter]]] = tuple
+        self.next_runs: Callable[[], Sequence[Sequence[Parameter]]] | None = None
         """Returns the parameters with which the client has also sent the running statement, to run after it."""
-        self.next_results: deque[Result] = deque()
-        """Results of those that have run already."""
+        self.commits_runs_together = False
+        """Whether those runs may share a transaction outside a block.  False for the rest of a pipeline in which that has failed."""
         self.read_only = False
         """Whether new transactions are READ ONLY."""
         self.sequence_values: dict[int, int] = {}

@@ -37,6 +37,8 @@ from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ChangeScheduleStatement, CreateScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
 
+ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete})
+"""The most frequent kinds of statements.  One look-up in this set spares them the checks for all others."""
 _OWN_CHANGES: dict[type, str] = {
     TruncateStatement: "TRUNCATE TABLE",
     DropIndexStatement: "DROP INDEX",
@@ -82,6 +84,8 @@ _SETTING_CALLS = frozenset({"nextval", "setval"})
 def catalog_change(statement: ParsedStatement) -> str | None:
     """Return the name of a statement that changes the catalogue, ranges or the cluster, as in `DROP TABLE`; None for other statements."""
     tree = statement.tree
+    if type(tree) in ROW_STATEMENTS:
+        return None
     if isinstance(tree, exp.Create | exp.Drop):
         return f"{tree.key.upper()} {str(tree.args.get('kind') or '').upper()}".strip()
     if isinstance(tree, AlterStatement):
@@ -123,6 +127,8 @@ def runs_in_block(statement: ParsedStatement) -> bool:
     for so long that changes of other tables must not disturb them.  A cursor WITH HOLD reads its rows when the block commits.
     """
     tree = statement.tree
+    if type(tree) in ROW_STATEMENTS:
+        return False
     if isinstance(tree, exp.Create):
         return isinstance(tree.expression, exp.Query | exp.Values) or temporary_of(tree) is not None
     if isinstance(tree, CreateViewStatement | CreateSequenceStatement):

@@ -139,6 +139,34 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
         except ValueRangeError as error:
             raise NumericOutOfRangeError(f'a value compared with the primary key of table "{self.table.name}": {error}') from error
 
+    def key_finder(self) -> Callable[[Sequence[Datum]], list[bytes]]:
+        """Return a function from parameters to the ascending keys of a point access.  It raises as `spans` does."""
+        rows = rows_of(self.table)
+
+        def of_spans(parameters: Sequence[Datum]) -> list[bytes]:
+            return [span.start for span in self.spans(parameters)]
+
+        values = [value for choices in self.equal for value in choices]
+        is_plain = self.found is None and self.listed is None and rows.buckets is None and not rows.has_padded_key
+        if not self.is_point or not is_plain or any(isinstance(value, Items) for value in values):
+            return of_spans
+        encode, start = rows.key_codec.encode, rows.prefix
+
+        def of_one_row(parameters: Sequence[Datum]) -> list[bytes]:
+            key = tuple([value((), parameters) for value in values])
+            try:
+                return [] if None in key else [encode(key, start)]
+            except ValueRangeError:
+                return of_spans(parameters)
+
+        def of_one_column(parameters: Sequence[Datum]) -> list[bytes]:
+            try:
+                return sorted({encode((found,), start) for value in values if (found := value((), parameters)) is not None})
+            except ValueRangeError:
+                return of_spans(parameters)
+
+        return of_one_row if all(len(choices) == 1 for choices in self.equal) else of_one_column if len(self.equal) == 1 else of_spans
+
     def _below(self, rows: TableRows, prefix: tuple[Datum, ...], parameters: Sequence[Datum]) -> list[Span]:
         if not prefix and not self.lower and not self.upper and not self.is_present:
             return [rows.span]

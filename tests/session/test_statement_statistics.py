@@ -25,8 +25,8 @@ def test_runs_are_counted_and_old_forms_make_room() -> None:
     async def main() -> None:
         counted = StatementStatistics()
         for number in range(ENTRIES_MAX + 1):
-            counted.record(user="root", database="d", text=f"SELECT c{number}", seconds=0.001, has_failed=False)
-        counted.record(user="root", database="d", text="SELECT c5", seconds=0.003, has_failed=True)
+            counted.record(user="root", database="d", text=f"SELECT c{number}", seconds=0.001, has_failed=False, now=trio.current_time())
+        counted.record(user="root", database="d", text="SELECT c5", seconds=0.003, has_failed=True, now=trio.current_time())
         found = counted.describe(1, 0)
         assert len(found) == ENTRIES_MAX
         assert (found[0].statement, found[0].runs, found[0].errors, found[0].mean_ms, found[0].worst_ms) == ("SELECT c5", 2, 1, 2.0, 3.0)

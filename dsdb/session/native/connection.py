@@ -10,8 +10,8 @@ Not here: the exchange of messages (`dsdb.protocol.messages`), reading beside a 
 import contextlib
 import itertools
 from collections import deque
-from collections.abc import AsyncIterator
-from functools import partial
+from collections.abc import AsyncIterator, Sequence
+from functools import cache, partial
 
 import pyarrow as pa
 import trio
@@ -90,8 +90,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         while self._side.is_open or self._inbox:
             if self._inbox:
                 # Statements of a pipeline may all run without waiting, so let other tasks run in between.
-                if not self._state.next_results:
-                    await trio.lowlevel.checkpoint()
+                await trio.lowlevel.checkpoint()
                 message: ClientMessage | None = self._inbox.popleft()
             else:
                 message = await self._read_message()
@@ -144,10 +143,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
         await send_last(self._link.stream, final_error(error), self._limits)
 
     async def _run_text(self, message: Execute) -> None:
-        if message.chained and self._state.next_results:
-            await self._answer(message, self._state.next_results.popleft(), more=False)
-            return
-        self._state.next_results.clear()
         parameters = _parameters(message)
         self.session.parameters = parameters
         statements = await self.session.executor.prepare_in_thread(message.sql)
@@ -163,7 +158,9 @@ class NativeConnection(ClientConnection[ClientMessage]):
             raise FeatureNotSupportedError(
                 "parameters cannot be given to several statements at once", hint="Send each statement on its own."
             )
-        self._state.next_runs = partial(self._next_runs, message) if self._inbox and len(statements) == 1 else tuple
+        if not message.chained:
+            self._state.commits_runs_together = True
+        self._state.next_runs = cache(partial(self._next_runs, message)) if self._inbox and len(statements) == 1 else None
         last = len(statements) - 1
         for at, statement in enumerate(statements):
             if at:
@@ -172,6 +169,19 @@ class NativeConnection(ClientConnection[ClientMessage]):
             self._state.has_committed = False
             result = await self.session.executor.run(self._state, statement, parameters, begin=message.begin)
             await self._answer(message, result, more=at < last)
+            if result.next_results:
+                self._answer_next_runs(result.next_results)
+
+    def _answer_next_runs(self, results: Sequence[Result]) -> None:
+        """Answer the messages of a pipeline whose statements ran with the last one.  It never waits, because they may have committed."""
+        status = self._state.status
+        for result in results:
+            message = self._inbox.popleft()
+            assert type(message) is Execute, "as `_next_runs` found"
+            self._cancelled.discard(message.stream)
+            self._queue_notices(message.stream, result)
+            self._queue(rows_message(message.stream, (), [], tag=result.tag, row_count=result.row_count, more=False, transaction=status))
+        self.session.count_next_runs(len(results))
 
     def _next_runs(self, message: Execute) -> list[list[Parameter]]:
         """Return the parameters of the next runs of a statement in its pipeline, as far as they have arrived and have the same types."""
@@ -179,6 +189,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
         with contextlib.suppress(ProtocolError, SqlError):
             for waiting in itertools.islice(self._inbox, NEXT_RUNS_MAX):
                 if type(waiting) is not Execute or not waiting.chained or waiting.sql != message.sql or waiting.types != message.types:
+                    break
+                if waiting.stream in self._cancelled or waiting.tables or waiting.begin != message.begin:
                     break
                 runs.append(_parameters(waiting))
         return runs
@@ -212,8 +224,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
 
     async def _answer(self, message: Execute, result: Result, *, more: bool) -> None:
         stream = message.stream
-        for notice in result.notices:
-            self._queue(Notice(stream=stream, message=notice.message, sqlstate=notice.sqlstate, severity=notice.severity))
+        if result.notices:
+            self._queue_notices(stream, result)
         if result.batches is not None:
             await self._answer_batches(message, result, more=more)
         elif result.rows is not None and len(result.rows) > message.inline_rows_max and result.columns:
@@ -288,6 +300,10 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._outbox.append(data)
         self._outbox_bytes += len(data)
 
+    def _queue_notices(self, stream: int, result: Result) -> None:
+        for notice in result.notices:
+            self._queue(Notice(stream=stream, message=notice.message, sqlstate=notice.sqlstate, severity=notice.severity))
+
     def _queue_rows(self, message: Rows) -> None:
         """Queue a whole result.  Raises OutOfMemoryError."""
         data = encode_message(message)
@@ -322,7 +338,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
     @property
     def _announced_bytes(self) -> int:
         # The client sends no more rows of tables than it has credit for.
-        return 0 if self._reader.begins_with(TABLE_BATCH) else self._reader.announced_bytes
+        announced = self._reader.announced_bytes
+        return 0 if announced and self._reader.begins_with(TABLE_BATCH) else announced
 
     def _cancel(self, message: Cancel) -> None:
         stream = message.stream
@@ -342,4 +359,4 @@ class NativeConnection(ClientConnection[ClientMessage]):
 def _parameters(message: Execute) -> list[Parameter]:
     """Return the parameters of a message.  Raises ProtocolError, SqlError."""
     types = parameter_types(message.types)
-    return [Parameter(sql_type, value) for sql_type, value in zip(types, parameter_datums(types, message.values))]
+    return list(map(Parameter, types, parameter_datums(types, message.values)))

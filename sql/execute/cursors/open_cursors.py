@@ -104,6 +104,8 @@ class OpenCursors:
     async def end_transaction(self, *, is_committed: bool) -> None:
         """Close the cursors that end with their transaction."""
         self._results = []
+        if not self._cursors:
+            return
         await self._close_where(lambda cursor: not cursor.is_committed and not (is_committed and cursor.is_held))
         for cursor in self._cursors.values():
             cursor.is_committed = True

@@ -76,6 +76,15 @@ class ValueRows:
             await pause(part)
         yield rows
 
+    @property
+    def is_single(self) -> bool:
+        """Whether there is one row."""
+        return len(self._rows) == 1
+
+    def first(self, parameters: Sequence[Datum]) -> SourceRow:
+        """Evaluate the first row."""
+        return [DEFAULT if value is None else value((), parameters) for value in self._rows[0]]
+
     def values_at(self, indexes: Sequence[int], parameters: Sequence[Datum]) -> list[SourceRow]:
         """Return some columns of the rows."""
         cells = [[row[index] for index in indexes] for row in self._rows]
@@ -205,10 +214,13 @@ class InsertPlan:
     async def run(self, execution: Execution) -> Result:
         """Insert the rows."""
         parameters = execution.parameters
-        count, seen = 0, set[bytes]()
-        written: HeldRows[Row] = HeldRows("the inserted rows need")
         if self._locks_ahead and execution.next_parameters:
             await execution.lock_ahead(self._proposed_keys)
+        if type(self._source) is ValueRows and self._source.is_single:
+            inserted = await self._insert([self._source.first(parameters)], set(), execution)
+            return await self._result(len(inserted), inserted, execution)
+        count, seen = 0, set[bytes]()
+        written: HeldRows[Row] = HeldRows("the inserted rows need")
         if isinstance(self._source, QueryRows):
             found = await self._source.table(execution)
             if self._whole is not None and found.num_rows > ROWS_ONE_BY_ONE_MAX:
@@ -218,28 +230,32 @@ class InsertPlan:
             source_parts = self._source.parts(execution)
         async with aclosing(source_parts) as parts:
             async for source in parts:
-                rows = await self._complete(source, execution)
-                checked: list[Row] = []
-                for part in slices(rows, self._width):
-                    checked += await execution.evaluated(partial(self._rules.completed_rows, part, parameters))
-                    await pause(part)
-                rows = checked
-                if self._conflict is None:
-                    await self._writer.insert(rows, execution, seen)
-                    inserted = rows
-                else:
-                    inserted = await self._conflict.write(rows, seen, execution)
+                inserted = await self._insert(source, seen, execution)
                 count += len(inserted)
                 if self._returning is not None:
                     written.take(inserted)
+        return await self._result(count, written, execution)
+
+    async def _insert(self, source: Sequence[SourceRow], seen: set[bytes], execution: Execution) -> list[Row]:
+        """Complete, check and write some rows.  Return those that were written.  seen: unique keys of the statement's earlier rows."""
+        rows: list[Row] = []
+        for part in slices(await self._complete(source, execution), self._width):
+            rows += await execution.evaluated(partial(self._rules.completed_rows, part, execution.parameters))
+            await pause(part)
+        if self._conflict is not None:
+            return await self._conflict.write(rows, seen, execution)
+        await self._writer.insert(rows, execution, seen)
+        return rows
+
+    async def _result(self, count: int, written: list[Row], execution: Execution) -> Result:
         execution.note_changed(self.target.table, count)
         tag = f"INSERT 0 {count}"
         if self._returning is None:
             return Result(tag, row_count=count)
         returned: list[Row] = []
-        for written_part in slices(written, self._width):
-            returned += [self._returning.row(row, parameters) for row in written_part]
-            await pause(written_part)
+        for part in slices(written, self._width):
+            returned += [self._returning.row(row, execution.parameters) for row in part]
+            await pause(part)
         return Result(tag, columns=self._returning.columns, rows=returned, row_count=len(returned))
 
     def _proposed_keys(self, parameters: Sequence[Datum]) -> list[bytes]:

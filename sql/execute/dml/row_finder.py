@@ -34,7 +34,6 @@ from dsdb.sql.ports import LeafStage
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.table.table_rows import Row
-from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import field_name
 
 FEW_ROWS = 1_000
@@ -55,6 +54,9 @@ class RowFinder:
         self._query: SelectPlan | None = None
         conjuncts = conjuncts_of(where)
         self._access: KeyAccess = key_access(target.table, conjuncts, target.columns)
+        self.is_point = self._access.is_point
+        """Whether the condition fixes the primary key."""
+        self._keys = self._access.key_finder()
         self._is_narrowed = bool(self._access.equal or self._access.lower or self._access.upper)
         paths = [] if self._access.is_point else index_paths(target.table, conjuncts, target.columns)
         self._path = best_path(paths, self._access)
@@ -114,11 +116,6 @@ class RowFinder:
             await pause(part)
         return passed
 
-    @property
-    def is_point(self) -> bool:
-        """Whether the condition fixes the primary key."""
-        return self._access.is_point
-
     def explain(self) -> list[str]:
         """Return the lines for EXPLAIN."""
         how = "Point Get" if self._access.is_point else "Scan of a key span" if self._is_narrowed else "Full Scan"
@@ -148,9 +145,6 @@ class RowFinder:
         keys = self._keys(execution.parameters)
         decode = self._target.rows.decode
         return [decode(value) for value in await execution.get_for_update(keys) if value is not None]
-
-    def _keys(self, parameters: Sequence[Datum]) -> list[bytes]:
-        return [span.start for span in self._access.spans(parameters)]
 
     async def _scan(self, execution: Execution) -> tuple[list[pa.RecordBatch], Sequence[Compiled]]:
         """Read the rows.  Return them with the filters that they have not passed yet."""

@@ -8,8 +8,9 @@ Invariants:
 - The result is that of the stages.  Queries with joins, aggregates, sorts or sub-queries are not planned here.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
+from operator import itemgetter
 
 from sqlglot import exp
 
@@ -32,7 +33,7 @@ from dsdb.sql.plan.spans import SPANS_MAX, key_access
 from dsdb.sql.ports import RowWait, TransactionRetryError
 from dsdb.sql.rows.result_columns import ResultColumn, with_origin
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import BYTES_MAX, run_in_thread, run_in_thread_if_heavy
+from dsdb.sql.worker_thread import BYTES_MAX, is_statement_heavy, run_in_thread, run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
 
 _CLAUSES = frozenset({"expressions", "from_", "where", "limit", "kind", "operation_modifiers"})
@@ -59,6 +60,7 @@ class PointSelectPlan:
         if not self.is_point:
             return
         self._access = access
+        self._keys = access.key_finder()
         self._wait = wait
         self._target = target
         self._plan_query = partial(binder.plan_query, node)
@@ -80,7 +82,8 @@ class PointSelectPlan:
             values.append(target.columns[bound.name] if is_column else binder.compile(bound, target.columns))
         self.columns = tuple(columns)
         self._positions = tuple(value for value in values if isinstance(value, int)) if all(isinstance(v, int) for v in values) else None
-        self._is_whole_row = self._positions == tuple(range(len(target.table.columns)))
+        is_whole_row = self._positions == tuple(range(len(target.table.columns)))
+        self._project = None if self._positions is None or is_whole_row else _projection(self._positions)
         self._values: Sequence[Compiled] = tuple(_picker(value) if isinstance(value, int) else value for value in values)
 
     async def run(self, execution: Execution) -> Result:
@@ -89,15 +92,16 @@ class PointSelectPlan:
             if self._wait is not None:
                 raise TransactionRetryError("an index is newer than the transaction")
             return await run_query(self._plan_query(), execution)
-        parameters = execution.parameters
+        parameters, is_heavy = execution.parameters, is_statement_heavy()
         stored: Sequence[bytes | None]
         if self._path is None and self._wait is None:
-            keys = [span.start for span in await run_in_thread_if_heavy(self._access.spans, parameters)]
-            stored = await execution.txn.get(keys)
+            stored = await execution.txn.get(await run_in_thread(self._keys, parameters) if is_heavy else self._keys(parameters))
         else:
             stored = await self._locked_or_by_index(execution)
-        has_large = any(value is not None and len(value) > BYTES_MAX for value in stored)
-        rows = await (run_in_thread if has_large and self._positions is None else run_in_thread_if_heavy)(self._rows, stored, parameters)
+        if is_heavy or (self._positions is None and any(value is not None and len(value) > BYTES_MAX for value in stored)):
+            rows = await run_in_thread(self._rows, stored, parameters)
+        else:
+            rows = self._rows(stored, parameters)
         return Result(f"SELECT {len(rows)}", columns=self.columns, rows=rows, row_count=len(rows))
 
     async def _locked_or_by_index(self, execution: Execution) -> Sequence[bytes | None]:
@@ -108,7 +112,7 @@ class PointSelectPlan:
         if self._path is not None:
             find = partial(read_row_keys, self._target.rows, self._path, SPANS_MAX, execution)
             return await execution.txn.get(await find()) if self._wait is None else (await lock_found(find, lock, execution))[1]
-        return await lock([span.start for span in await run_in_thread_if_heavy(self._access.spans, execution.parameters)])
+        return await lock(await run_in_thread_if_heavy(self._keys, execution.parameters))
 
     def _rows(self, stored: Sequence[bytes | None], parameters: Sequence[Datum]) -> list[Row]:
         rows = [self._decode(value) for value in stored if value is not None]
@@ -116,9 +120,8 @@ class PointSelectPlan:
             rows = [row for row in rows if holds(row, parameters) is True]
         if self._positions is None:
             rows = [tuple([value(row, parameters) for value in self._values]) for row in rows]
-        elif not self._is_whole_row:
-            positions = self._positions
-            rows = [tuple([row[position] for position in positions]) for row in rows]
+        elif self._project is not None:
+            rows = list(map(self._project, rows))
         return rows
 
     def explain(self) -> list[str]:
@@ -126,6 +129,13 @@ class PointSelectPlan:
         how = "Point Get" if self._wait is None else "Locking Point Get"
         by_index = "" if self._path is None else f" by index {self._path.index.name}"
         return [f"{how} on {self._access.table.name}{by_index}", *(["  with a filter at the gateway"] if self._filters else [])]
+
+
+def _projection(positions: Sequence[int]) -> Callable[[Row], Row]:
+    """Return a function that picks values of a row."""
+    if len(positions) > 1:
+        return itemgetter(*positions)
+    return itemgetter(slice(positions[0], positions[0] + 1) if positions else slice(0))
 
 
 def _picker(position: int) -> Compiled:

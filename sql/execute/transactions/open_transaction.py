@@ -63,6 +63,7 @@ class OpenTransaction:
         "is_alone",
         "is_historical",
         "is_implicit",
+        "may_wait",
         "now",
         "own_sequences",
         "read_only",
@@ -115,6 +116,8 @@ class OpenTransaction:
         """Whether a statement other than SET and SHOW has run."""
         self.has_written = False
         """Whether a statement has written rows."""
+        self.may_wait = True
+        """Whether its statements wait for rows that others have locked."""
         self.is_alone = False
         """Whether it is the transaction of a single statement."""
         self.savepoints: list[Savepoint] = []

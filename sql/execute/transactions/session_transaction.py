@@ -29,6 +29,7 @@ from dsdb.sql.catalog.temporary import shared_tables
 from dsdb.sql.cluster_ports import ImportEnd
 from dsdb.sql.errors import (
     ActiveTransactionError,
+    CannotConnectNowError,
     FailedTransactionError,
     FeatureNotSupportedError,
     InvalidParameterError,
@@ -129,6 +130,27 @@ class SessionTransactions:
             await trio.sleep(_PAUSE_SECONDS * attempt)
         raise AssertionError("the last attempt raises or returns")
 
+    async def run_together(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result | None:
+        """Run a statement and its next runs in one transaction, although each may commit by itself.
+
+        Return None, without an effect, if the outcome could differ from that of single commits: after an error or a conflict, at a row
+        that another transaction has locked, and with deferred constraints.  Raises UnknownOutcomeError, CannotConnectNowError.
+        """
+        transaction = self._begin(session, is_implicit=False)
+        transaction.may_wait = False
+        try:
+            result = await self._run_within(session, statement, parameters)
+            if transaction.deferred_keys:
+                return None
+            await self._commit(session)
+            return result
+        except (UnknownOutcomeError, CannotConnectNowError):
+            raise
+        except SqlError:
+            return None
+        finally:
+            await self.end(session)
+
     async def end(self, session: SessionState) -> None:
         """Roll back the open transaction."""
         transaction, session.transaction = session.transaction, None
@@ -165,7 +187,7 @@ class SessionTransactions:
         transaction.note_statement(statement)
         result = await self._attempts(session, transaction, statement, parameters)
         transaction.has_run = True
-        transaction.has_queried |= not isinstance(statement.tree, SetStatement | ShowStatement)
+        transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
         return result
 
     async def _attempts(
@@ -244,7 +266,7 @@ class SessionTransactions:
             draft=transaction.draft,
             own_sequences=transaction.own_sequences,
         )
-        execution.is_alone = transaction.is_alone
+        execution.is_alone, execution.may_wait = transaction.is_alone, transaction.may_wait
         cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, keep_catalog)
         if result.batches is not None:
             result.batches = waiting = self._services.waiting(result.batches, result.columns)
@@ -360,8 +382,9 @@ class SessionTransactions:
             transaction.read_only = statement.read_only
 
     async def _present_catalog(self) -> Catalog:
-        catalog = await self._acquire_catalog()
-        self._services.catalogs.release(catalog)
+        catalogs = self._services.catalogs
+        catalog = catalogs.acquire_nowait() or await catalogs.acquire()
+        catalogs.release(catalog)
         return catalog
 
     async def _commit(self, session: SessionState) -> None:

@@ -1,0 +1,88 @@
+"""`executemany` in autocommit: its runs share commits, and have the outcome that single commits would have."""
+
+import threading
+from collections.abc import Iterator
+
+import pytest
+
+import dsdb
+from dsdb.driver.connection import Connection
+
+ROWS = 300
+
+
+@pytest.fixture(scope="module")
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    path = str(tmp_path_factory.mktemp("executemany"))
+    with dsdb.connect(path):
+        yield path
+
+
+@pytest.fixture
+def connection(directory: str) -> Iterator[Connection]:
+    with dsdb.connect(directory, autocommit=True) as opened:
+        opened.execute("CREATE TABLE t (id INT PRIMARY KEY, n INT CHECK (n >= 0), code INT UNIQUE)")
+        opened.execute(f"INSERT INTO t SELECT i, 0, i FROM generate_series(0, {ROWS - 1}) AS g(i)")
+        yield opened
+        opened.execute("DROP TABLE t CASCADE")
+
+
+def changed(connection: Connection) -> list[int]:
+    return [row[0] for row in connection.execute("SELECT id FROM t WHERE n > 0 ORDER BY id").fetchall()]
+
+
+def test_runs_share_commits_and_see_each_other(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    from dsdb.txn import KvTransaction
+
+    commits, commit = [], KvTransaction.commit
+    monkeypatch.setattr(KvTransaction, "commit", lambda txn, **options: commits.append(txn) or commit(txn, **options))
+    cursor = connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", [(number // 3,) for number in range(ROWS)] + [(-1,)])
+    assert cursor.rowcount == ROWS
+    assert not connection.in_transaction
+    assert len(commits) < ROWS / 4
+    assert connection.execute("SELECT n, count(*) FROM t GROUP BY n ORDER BY n").fetchall() == [(0, 200), (3, 100)]
+
+
+@pytest.mark.parametrize("failing", [0, 1, 57, 200])
+@pytest.mark.parametrize(("wrong", "sqlstate"), [((-1, None), "23514"), ((1, ROWS - 1), "23505"), ((2**40, None), "22003")])
+def test_the_runs_before_a_failure_stay_and_the_later_ones_do_not_run(
+    connection: Connection, failing: int, wrong: tuple, sqlstate: str
+) -> None:
+    rows = [(*(wrong if number == failing else (1, ROWS + number)), number) for number in range(ROWS)]
+    with pytest.raises(dsdb.DatabaseError) as caught:
+        connection.cursor().executemany("UPDATE t SET n = ?, code = coalesce(?::INT, code) WHERE id = ?", rows)
+    assert caught.value.sqlstate == sqlstate
+    assert not connection.in_transaction
+    assert changed(connection) == list(range(failing))
+
+
+def test_a_deferred_constraint_must_hold_after_each_run(connection: Connection) -> None:
+    connection.execute("CREATE TABLE child (id INT PRIMARY KEY, parent INT REFERENCES t DEFERRABLE INITIALLY DEFERRED)")
+    connection.execute("INSERT INTO child VALUES (1, 1)")
+    with pytest.raises(dsdb.IntegrityError):
+        connection.cursor().executemany("UPDATE child SET parent = ? WHERE id = 1", [(2,), (-5,), (3,), (4,)])
+    assert connection.execute("SELECT parent FROM child").fetchall() == [(2,)]
+    connection.execute("DROP TABLE child")
+
+
+def test_a_locked_row_holds_up_only_the_runs_from_its_own_on(connection: Connection, directory: str) -> None:
+    rows = [(number,) for number in range(16)]
+    with dsdb.connect(directory) as holder:
+        holder.execute("SELECT * FROM t WHERE id = 10 FOR UPDATE")
+        connection.execute("SET lock_timeout = '50ms'")
+        with pytest.raises(dsdb.OperationalError, match="lock timeout"):
+            connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", rows)
+    assert changed(connection) == list(range(10))
+
+
+def test_concurrent_calls_lose_no_update(connection: Connection, directory: str) -> None:
+    def add(numbers: list[int]) -> None:
+        with dsdb.connect(directory, autocommit=True) as own:
+            own.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", [(number,) for number in numbers * 3])
+
+    threads = [threading.Thread(target=add, args=(list(range(40))[::step],)) for step in (1, -1, 1)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    assert connection.execute("SELECT min(n), max(n) FROM t WHERE id < 40").fetchone() == (9, 9)
