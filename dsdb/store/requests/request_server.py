@@ -52,7 +52,7 @@ from dsdb.storage.columnar.scans import measure
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
-from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
@@ -74,6 +74,8 @@ GARBAGE_BYTES = 4 << 20
 """Approximate bytes of versions that one command of garbage collection examines."""
 READS_AT_ONCE = 64
 """Short spans refreshed without a pause: some milliseconds."""
+READ_TS_AGE_MAX = from_milliseconds(100)
+"""A commit at an older read timestamp would make its rows seem older than they are."""
 COUNT_S = 2.0
 """Time limit for counting the bytes of a span.  After it, the request continues without the count."""
 
@@ -315,14 +317,21 @@ class RequestServer:
     # ---- Commits ----
 
     def _start_commit(self, replica: Replica, request: CommitRequest) -> Started:
-        """Propose a small commit, if its timestamp needs no message and is not bumped."""
+        """Propose a small commit, if its timestamp needs no message and is not bumped.
+
+        If the oracle is on another node, try the timestamp of recent reads (rule 6).
+        """
         if len(request.writes) > evaluate.SLICE_WRITES or (request.reads and evaluate.spans_to_refresh(request)):
             return None
         keys, writes = evaluate.check_commit(request)
         replica.require_lease()
         if (recorded := evaluate.recorded_outcome(replica, request)) is not None:
             return recorded
-        ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
+        ts, timestamps = request.ts, self._context.timestamps
+        if ts is None:
+            ts = timestamps.fresh_nowait()
+        if ts is None and request.read_ts is not None and timestamps.latest - request.read_ts < READ_TS_AGE_MAX:
+            ts = request.read_ts
         latch = None if ts is None else replica.latches.acquire_nowait(keys, request.reads)
         if ts is None or latch is None:
             return None
