@@ -17,6 +17,7 @@ Without autocommit, a statement outside a transaction begins one, in the same me
 """
 
 import contextlib
+import copy
 import os
 import threading
 import weakref
@@ -35,12 +36,13 @@ from dsdb.driver.frames.adbc import AdbcConnection
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Io
+from dsdb.driver.kept_settings import KeptSettings
 from dsdb.driver.named_tables import with_files
 from dsdb.driver.outcomes import LOST, UNDONE, encode_execute, error_of_message, lost_alone, lost_in_transaction
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Streamed
 from dsdb.driver.retries import RUN_ATTEMPTS_MAX, run_again
-from dsdb.driver.statement_text import is_setting, may_commit
+from dsdb.driver.statement_text import may_commit
 from dsdb.driver.target import Target, target_of
 from dsdb.driver.transaction_blocks import TransactionBlock
 from dsdb.driver.typeobjects import ConnectionExtensions
@@ -50,7 +52,6 @@ from dsdb.sql.transaction_status import Begin, TransactionStatus
 
 T = TypeVar("T")
 
-_SETTINGS_KEPT_MAX = 100
 IDLE_IN_TRANSACTION = "25P03"
 """SQLSTATE of a session that the node ended because its transaction was idle for too long."""
 _LOST_SAVEPOINT = "of a lost transaction"
@@ -71,18 +72,17 @@ class Connection(ConnectionExtensions):
         # The answer that still streams, and its current result.  The references are weak: if both objects are gone, the rest is not needed.
         self._answer: weakref.ref[Answer] | None = None
         self._streaming: weakref.ref[Streamed] | None = None
-        # SET statements by their text, to run again after a reconnect.
-        self._settings: dict[str, tuple[bytes, list[Any]]] = {}
-        # SET statements of the open transaction, which a rollback undoes.
-        self._new_settings: dict[str, tuple[bytes, list[Any]]] = {}
+        self._settings = KeptSettings()
         self._autocommit = target.autocommit
         # Number of open `with transaction()` blocks, and whether the outermost one began the transaction.
         self._blocks = 0
         self._is_block_transaction = False
         # Whether a transaction was lost with its connection, and not ended since.  Its remaining statements must not commit without it.
         self._is_lost = False
-        # The last error of a statement.
-        self._failure = ""
+        # The last error of a statement, without its traceback.
+        self._failure: errors.Error | None = None
+        self.cancels = 0
+        """How often `cancel` was called."""
         self._wire: Wire = open_wire(target, io)
 
     # PEP 249
@@ -198,6 +198,7 @@ class Connection(ConnectionExtensions):
 
     def cancel(self) -> None:
         """Cancel the running statement, which then fails with SQLSTATE 57014.  Does nothing if none runs.  Any thread may call this."""
+        self.cancels += 1
         stream = self._current_stream
         if stream and not self._wire.is_closed:
             with contextlib.suppress(WireClosedError):
@@ -255,15 +256,15 @@ class Connection(ConnectionExtensions):
             stream, first = self._exchange(sql, types, values, (*tables, *files, *given))
             self._current_stream = stream
             assert type(first) is Rows or type(first) is Schema, first
-            if self._new_settings and type(first) is Rows and first.tag in ("COMMIT", "ROLLBACK"):
-                self._note_end(first.tag)
+            if self._settings.uncommitted and type(first) is Rows and first.tag in ("COMMIT", "ROLLBACK"):
+                self._settings.note_end(first.tag, in_transaction=self.in_transaction)
             answer = Answer(self, stream, first)
             if answer.streaming is not None:
                 self._answer, self._streaming = weakref.ref(answer), weakref.ref(answer.streaming)
             else:
                 self._current_stream = 0
             if type(first) is Rows and first.tag == "SET":
-                self._keep_setting(sql, types, values)
+                self._settings.keep(sql, types, values, in_transaction=self.in_transaction)
             return answer
 
     def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
@@ -441,7 +442,7 @@ class Connection(ConnectionExtensions):
             if wire.last_word is not None and wire.last_word.sqlstate == IDLE_IN_TRANSACTION:
                 self._lose_transaction()
                 raise error_of_message(wire.last_word)
-            why = wire.last_word.message if wire.last_word is not None else "the connection broke"
+            why = wire.last_word.message if wire.last_word is not None else "it was closed"
             raise self._lost("", WireClosedError(why), Begin.NO)
         return self._reconnect()
 
@@ -450,7 +451,7 @@ class Connection(ConnectionExtensions):
         notices = self._wire.notices
         wire = self._wire = open_wire(self._target, self._io)
         wire.notices = notices
-        for sql, (types, values) in self._settings.items():
+        for sql, (types, values) in self._settings.committed.items():
             wire.send(encode_execute(wire, Execute(stream=wire.side.open_stream(), sql=sql, types=types, values=values)))
             message = wire.receive()
             if type(message) is ErrorMessage:
@@ -485,12 +486,6 @@ class Connection(ConnectionExtensions):
         if self._current_stream == stream:
             self._current_stream = 0
             self._answer = self._streaming = None
-
-    def _keep_setting(self, sql: str, types: bytes, values: list[Any]) -> None:
-        kept = self._new_settings if self.in_transaction else self._settings
-        if is_setting(sql) and len(kept) < _SETTINGS_KEPT_MAX:
-            kept.pop(sql, None)
-            kept[sql] = (types, values)
 
     # Transactions.
 
@@ -532,13 +527,21 @@ class Connection(ConnectionExtensions):
                 self._is_lost = False
             assert type(answer) is Rows, answer
             self._current_stream = 0
-            self._note_end(answer.tag)
+            self._settings.note_end(answer.tag, in_transaction=self.in_transaction)
             if commit and answer.tag != "COMMIT":
-                raise error_of("25P02", f"the transaction was rolled back, as a statement had failed: {self._failure}")
+                reason = "" if self._failure is None else self._failure.message
+                raise error_of("25P02", f"the transaction was rolled back, as a statement had failed: {reason}") from self._failure
+
+    def fail_transaction(self, reason: BaseException) -> None:
+        """Fail the open transaction, because the client could not finish what it had begun in it."""
+        if self.transaction_status is TransactionStatus.ACTIVE:
+            with contextlib.suppress(errors.Error):
+                self.run_statement(f'ROLLBACK TO SAVEPOINT "{_LOST_SAVEPOINT}"', ())
+            self._failure = copy.copy(reason) if isinstance(reason, errors.Error) else errors.Error(repr(reason))
 
     def _failed(self, error: errors.DatabaseError) -> errors.DatabaseError:
         """Keep an error for `commit`, unless it only says that the transaction had failed before."""
-        self._failure = self._failure if error.sqlstate == "25P02" else error.message
+        self._failure = self._failure if error.sqlstate == "25P02" else copy.copy(error)
         return error
 
     def _refuse_in_block(self, what: str) -> None:
@@ -551,16 +554,9 @@ class Connection(ConnectionExtensions):
             return Begin.BLOCK
         return Begin.NO if self._autocommit else Begin.IMPLICIT
 
-    def _note_end(self, tag: str) -> None:
-        """Keep or drop the settings of a transaction, depending on how it ended."""
-        if tag == "COMMIT":
-            self._settings.update(self._new_settings)
-        if not self.in_transaction:
-            self._new_settings.clear()
-
     def _lose_transaction(self) -> bool:
         """Record that the connection broke.  Returns whether a transaction was open."""
-        was_open, self._new_settings = self.in_transaction, {}
+        was_open, self._settings.uncommitted = self.in_transaction, {}
         self._is_lost = was_open or self._is_block_transaction
         self._wire.transaction = TransactionStatus.NONE
         return was_open

@@ -7,7 +7,7 @@ from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
 
 from dsdb.driver.copying import is_copy, run_copy
 from dsdb.driver.data_frames import pandas_frame, polars_frame
-from dsdb.driver.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError
+from dsdb.driver.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError, error_of
 from dsdb.driver.files.client_columns import for_clients
 from dsdb.driver.frames.html_table import ROWS_SHOWN, html_table
 from dsdb.driver.giving import Given
@@ -16,6 +16,7 @@ from dsdb.driver.named_tables import with_variables
 from dsdb.driver.parameters.executemany import ROWS_MAX, run_many, with_table
 from dsdb.driver.parameters.names import Parameters, with_numbered_rows, with_numbers
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_rows
+from dsdb.driver.statement_text import is_read_only
 from dsdb.driver.values import Description
 from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
@@ -32,6 +33,8 @@ UNDEFINED_FUNCTION = "42883"
 class StatementConnection(IngestConnection, Protocol):
     """The methods of a connection that cursors use."""
 
+    cancels: int
+
     @property
     def transaction_status(self) -> TransactionStatus:
         """Whether a transaction is open or has failed."""
@@ -45,6 +48,9 @@ class StatementConnection(IngestConnection, Protocol):
 
     def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""
+
+    def fail_transaction(self, reason: BaseException) -> None:
+        """Fail the open transaction, if there is one."""
 
 
 class Cursor:
@@ -73,6 +79,9 @@ class Cursor:
         self._unread: pa.RecordBatch | None = None
         """A batch that was taken from the stream but could not be converted."""
         self._row_count = -1
+        self._cancels: int | None = None
+        """During `executemany`: the connection's `cancels` at its start."""
+        self._has_sent_rows = False
 
     # PEP 249
 
@@ -118,9 +127,20 @@ class Cursor:
         return self
 
     def executemany(self, sql: str, parameters: Iterable[Parameters]) -> "Cursor":
-        """Run a statement once for each list or dictionary of parameters.  This is much faster than calling `execute` for each."""
+        """Run a statement once for each list or dictionary of parameters.  This is much faster than calling `execute` for each.
+
+        Any error after the first rows were sent fails the open transaction, so that a part of the rows cannot be committed.
+        """
         self._reset()
-        self._row_count = run_many(self, *with_numbered_rows(sql, parameters))
+        self._cancels, self._has_sent_rows = self._connection.cancels, False
+        try:
+            self._row_count = run_many(self, *with_numbered_rows(sql, parameters))
+        except BaseException as error:
+            if self._has_sent_rows:
+                self._connection.fail_transaction(error)
+            raise
+        finally:
+            self._cancels = None
         return self
 
     def fetchone(self) -> tuple[Any, ...] | None:
@@ -332,15 +352,20 @@ class Cursor:
         return self._connection.transaction_status is TransactionStatus.FAILED
 
     def run_rows(self, sql: str, parameters: Sequence[Any]) -> int:
-        """Run a statement that returns no rows.  Returns the number of affected rows."""
+        """Run a statement that is no query, and drop the rows of its RETURNING.  Returns the number of affected rows."""
+        self._check_not_cancelled()
         result = self._connection.run_statement(sql, parameters).next_result()
-        if result is None or result.shape.columns:
+        if result is None or (result.shape.columns and is_read_only(sql)):
             raise ProgrammingError("executemany is for statements that give no rows", hint="Use execute.")
-        return result.row_count or 0
+        self._has_sent_rows = True
+        return sum(batch.num_rows for batch in _batches(result)) if isinstance(result, Streamed) else result.row_count or 0
 
     def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""
-        return self._connection.run_pipeline(sql, rows)
+        self._check_not_cancelled()
+        row_count = self._connection.run_pipeline(sql, rows)
+        self._has_sent_rows = True
+        return row_count
 
     def can_read(self, table: str) -> bool:
         """Return whether the user may read all columns of a table."""
@@ -354,6 +379,11 @@ class Cursor:
         return [column.type for column in result.shape.columns]
 
     # Internal.
+
+    def _check_not_cancelled(self) -> None:
+        """Raise 57014 if `cancel` was called between two statements of `executemany`, or too late for one."""
+        if self._cancels not in (None, self._connection.cancels):
+            raise error_of("57014", "canceling statement due to user request")
 
     def _table_names(self) -> list[str]:
         result = self._connection.run_statement("SHOW TABLES", ()).next_result()

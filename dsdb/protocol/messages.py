@@ -111,6 +111,8 @@ class Credit(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=3):
 class Cancel(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=4):
     """Cancels a statement, unless it is answered already.  It overtakes waiting statements.
 
+    In a pipeline it also cancels the statements that follow, because the client cannot know which of them runs.
+
     rows_only: the client wants no more rows of a streaming result.  The statement then ends with success, so its transaction does not fail.
     """
 

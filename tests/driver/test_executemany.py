@@ -1,12 +1,15 @@
-"""`executemany` in autocommit: its runs share commits, and have the outcome that single commits would have."""
+"""`executemany`: its runs share commits in autocommit, and errors and cancellations leave a known part of them."""
 
 import threading
+import time
 from collections.abc import Iterator
+from contextlib import nullcontext
 
 import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
+from dsdb.driver.parameters.executemany import PIPELINE_MAX
 
 ROWS = 300
 
@@ -86,3 +89,71 @@ def test_concurrent_calls_lose_no_update(connection: Connection, directory: str)
     for thread in threads:
         thread.join()
     assert connection.execute("SELECT min(n), max(n) FROM t WHERE id < 40").fetchone() == (9, 9)
+
+
+@pytest.mark.parametrize("autocommit", [True, False])
+def test_cancel_stops_a_run_that_waits_behind_finished_ones(connection: Connection, directory: str, autocommit: bool) -> None:
+    with dsdb.connect(directory) as holder, dsdb.connect(directory, autocommit=autocommit) as runner:
+        holder.execute("SELECT * FROM t WHERE id = 1 FOR UPDATE")
+        runner.execute("SET lock_timeout = '30s'")
+
+        def cancel_when_it_waits() -> None:
+            while not connection.execute("SELECT 1 FROM system.locks WHERE waiters > 0").fetchall():
+                time.sleep(0.01)
+            runner.cancel()
+
+        canceller = threading.Thread(target=cancel_when_it_waits, daemon=True)
+        canceller.start()
+        with pytest.raises(dsdb.OperationalError) as caught:
+            runner.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", [(0,), (1,), (2,), (3,)])
+        canceller.join()
+        assert caught.value.sqlstate == "57014"
+        runner.rollback()
+        assert changed(runner) == ([0] if autocommit else [])
+
+
+def test_cancel_between_two_groups_stops_the_later_ones(connection: Connection) -> None:
+    def rows() -> Iterator[tuple[int]]:
+        for number in range(ROWS):
+            if number == PIPELINE_MAX:
+                connection.cancel()
+            yield (number,)
+
+    with pytest.raises(dsdb.OperationalError, match="user request"):
+        connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", rows())
+    assert changed(connection) == list(range(PIPELINE_MAX))
+    assert connection.cursor().executemany("UPDATE t SET n = 0 WHERE id = ?", [(0,), (1,)]).rowcount == 2
+
+
+@pytest.mark.parametrize(("count", "can_commit"), [(3, True), (PIPELINE_MAX + 3, False)])
+def test_a_transaction_cannot_commit_a_part_of_the_rows(connection: Connection, directory: str, count: int, can_commit: bool) -> None:
+    def rows() -> Iterator[tuple[int]]:
+        yield from ((number,) for number in range(count))
+        raise KeyError("no such column in the file")
+
+    with dsdb.connect(directory) as runner:
+        runner.execute("SELECT 1 FROM t")
+        with pytest.raises(KeyError):
+            runner.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", rows())
+        with nullcontext() if can_commit else pytest.raises(dsdb.ProgrammingError, match=r"rolled back.*no such column in the file"):
+            runner.commit()
+    assert changed(connection) == []
+
+
+def test_commit_after_a_failure_names_its_cause(connection: Connection, directory: str) -> None:
+    with dsdb.connect(directory) as runner:
+        with pytest.raises(dsdb.IntegrityError):
+            runner.cursor().executemany("UPDATE t SET n = ? WHERE id = 1", [(1,), (-1,)])
+        with pytest.raises(dsdb.ProgrammingError) as caught:
+            runner.commit()
+    assert isinstance(caught.value.__cause__, dsdb.IntegrityError)
+    assert caught.value.__cause__.sqlstate == "23514"
+
+
+def test_returning_runs_for_all_rows_and_a_query_is_refused(connection: Connection) -> None:
+    connection.execute("INSERT INTO t SELECT i, 0, i FROM generate_series(?, 4999) AS g(i)", [ROWS])
+    cursor = connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id < ? RETURNING id", [(1,), (5000,), (2,)])
+    assert cursor.rowcount == 5003
+    assert connection.execute("SELECT sum(n) FROM t").fetchone() == (5003,)
+    with pytest.raises(dsdb.ProgrammingError, match="give no rows"):
+        cursor.executemany("SELECT n FROM t WHERE id = ?", [(1,), (2,)])

@@ -2,7 +2,7 @@
 
     INSERT INTO t (…) VALUES (?, …)     1,000 rows and more: as Arrow tables (`bulk_rows`)
                                         fewer: one statement with up to ROWS_MAX rows, which succeeds or fails as a whole
-    other INSERT, UPDATE, DELETE        pipelined: sent together, and run up to the first failure, in a transaction many at a time
+    other INSERT, UPDATE, DELETE        pipelined: sent together, and run up to the first failure, many at a time
     other statements                    one at a time
 
 `execute` of an INSERT with a long list of VALUES also sends an Arrow table (`with_table`).
@@ -41,7 +41,7 @@ class Runner(Protocol):
         """Whether the open transaction has failed, so that it can run no more statements."""
 
     def run_rows(self, sql: str, parameters: Sequence[Any]) -> int:
-        """Run a statement that returns no rows.  Returns the number of affected rows."""
+        """Run a statement that is no query.  Returns the number of affected rows."""
 
     def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""

@@ -85,6 +85,9 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._input_reader: InputReader | None = None
         # Whether a statement of the current pipeline has failed.
         self._is_pipeline_failed = False
+        # The first stream of the current pipeline, and whether the client has cancelled its rest.
+        self._pipeline_stream = 0
+        self._is_pipeline_cancelled = False
 
     async def _serve(self) -> None:
         while self._side.is_open or self._inbox:
@@ -112,7 +115,9 @@ class NativeConnection(ClientConnection[ClientMessage]):
         if message.chained and self._is_pipeline_failed:
             self._queue(self._error(message.stream, FeatureNotSupportedError("not run: a statement before it in the pipeline has failed")))
             return
-        if message.stream in self._cancelled:
+        if not message.chained:
+            self._pipeline_stream, self._is_pipeline_cancelled = message.stream, False
+        if message.stream in self._cancelled or self._is_pipeline_cancelled:
             self._cancelled.discard(message.stream)
             self._is_pipeline_failed = True
             self._state.fail_transaction()
@@ -342,13 +347,15 @@ class NativeConnection(ClientConnection[ClientMessage]):
         return 0 if announced and self._reader.begins_with(TABLE_BATCH) else announced
 
     def _cancel(self, message: Cancel) -> None:
-        stream = message.stream
-        if message.rows_only and stream == self.session.running_id and self._rows_scope is not None:
+        stream, running = message.stream, self.session.running_id
+        if message.rows_only and stream == running and self._rows_scope is not None:
             self._rows_scope.cancel()
-        elif stream == self.session.running_id:
-            self.session.interrupt(QueryCanceledError("canceling statement due to user request"))
         elif any(type(waiting) is Execute and waiting.stream == stream for waiting in self._inbox):
             self._cancelled.add(stream)
+        elif stream == running or (self._pipeline_stream <= stream <= self._side.last_stream and not message.rows_only):
+            self._is_pipeline_cancelled = True
+            if running:
+                self.session.interrupt(QueryCanceledError("canceling statement due to user request"))
 
     def _add_credit(self, message: Credit) -> None:
         if message.stream == self.session.running_id and message.credit_bytes > 0:

@@ -1,0 +1,30 @@
+"""Keeps the SET statements of a session, so that the driver can run them again after a reconnect."""
+
+from typing import Any
+
+from dsdb.driver.statement_text import is_setting
+
+SETTINGS_MAX = 100
+
+
+class KeptSettings:
+    """SET statements by their text, with the types and values of their parameters."""
+
+    def __init__(self) -> None:
+        self.committed: dict[str, tuple[bytes, list[Any]]] = {}
+        self.uncommitted: dict[str, tuple[bytes, list[Any]]] = {}
+        """Those of the open transaction, which a rollback undoes."""
+
+    def keep(self, sql: str, types: bytes, values: list[Any], *, in_transaction: bool) -> None:
+        """Keep a statement that has run, if it is a single SET or RESET."""
+        kept = self.uncommitted if in_transaction else self.committed
+        if is_setting(sql) and len(kept) < SETTINGS_MAX:
+            kept.pop(sql, None)
+            kept[sql] = (types, values)
+
+    def note_end(self, tag: str, *, in_transaction: bool) -> None:
+        """Keep or drop the settings of a transaction, depending on the tag of its last statement."""
+        if tag == "COMMIT":
+            self.committed.update(self.uncommitted)
+        if not in_transaction:
+            self.uncommitted.clear()
