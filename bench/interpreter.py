@@ -11,7 +11,7 @@ import sys
 import time
 from pathlib import Path
 
-OLDEST, NEWEST = (3, 11), (3, 13)
+OLDEST, NEWEST = (3, 11), (3, 14)
 """Versions that dsdb is tested with."""
 PLACES = (
     "/usr/bin",

@@ -6,6 +6,7 @@
 Not here: transactions and queries (`ports`).
 """
 
+import builtins
 from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import Protocol
@@ -218,7 +219,7 @@ class OpenTransactionInfo(msgspec.Struct, frozen=True, kw_only=True):
 
     node_id: int
     session_id: int
-    attempt: bytes | None
+    attempt: builtins.bytes | None  # since Python 3.14 a plain `bytes` would mean the field below
     started_us: int
     state: str
     statement: str

@@ -12,6 +12,7 @@ A Transaction and a StageRunner raise the errors at the end of this file, SqlErr
 Not here: the interfaces to the cluster itself (`cluster_ports`).
 """
 
+import builtins
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from enum import StrEnum
@@ -418,7 +419,7 @@ class CatalogSnapshot(Protocol):
 class TransactionState(msgspec.Struct, frozen=True, kw_only=True):
     """State of a transaction.  writes: keys that it has written; bytes: memory that these writes take."""
 
-    attempt: bytes
+    attempt: builtins.bytes  # since Python 3.14 a plain `bytes` would mean the field below
     read_timestamp: Timestamp | None
     writes: int
     bytes: int

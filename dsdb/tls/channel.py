@@ -83,7 +83,7 @@ class TlsChannel:
                 # Return the data before the end first.  The next read finds the end again.
                 return b"".join(parts)
             except ssl.SSLError as error:
-                raise HandshakeError(describe(error)) from None
+                raise HandshakeError(describe(error, is_open=True)) from None
             if not part:
                 return b"".join(parts)
             if not parts and self.is_drained:

@@ -16,6 +16,7 @@ _VERIFY = {
 _HOST_MISMATCH = (62, 64)
 
 CLOSED = "the other side closed the connection"
+_CHANGED = "bytes were changed on their way"
 _REASONS = {
     "ALERT_CERTIFICATE_REQUIRED": "the other side wants a certificate, and was given none",
     "ALERT_CERTIFICATE_EXPIRED": "the other side refuses our certificate: it has expired",
@@ -34,19 +35,21 @@ _REASONS = {
     "HTTP_REQUEST": "the other side does not speak TLS",
     "KEY_VALUES_MISMATCH": "the key is another certificate's",
     "NO_START_LINE": "it has no certificate or no key",
-    "DECRYPTION_FAILED_OR_BAD_RECORD_MAC": "bytes were changed on their way",
+    "DECRYPTION_FAILED_OR_BAD_RECORD_MAC": _CHANGED,
     "UNEXPECTED_EOF_WHILE_READING": CLOSED,
 }
 """By the end of OpenSSL's error name, because its beginning differs between versions."""
 
 
-def describe(error: ssl.SSLError, *, host: str | None = None) -> str:
-    """Return a sentence that explains a TLS error.  host: the requested host name."""
+def describe(error: ssl.SSLError, *, host: str | None = None, is_open: bool = False) -> str:
+    """Return a sentence that explains a TLS error.  host: the requested host name.  is_open: the handshake is complete."""
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code in _HOST_MISMATCH:
             return f"the other side's certificate does not name {host or 'its host'}"
         return f"the other side's certificate {_VERIFY.get(error.verify_code, f'is not accepted: {error.verify_message}')}"
     reason = (error.reason or "").replace(" ", "_").upper()
+    if is_open and reason == "RECORD_LAYER_FAILURE":  # newer versions of OpenSSL give no closer reason
+        return _CHANGED
     for ending, sentence in _REASONS.items():
         if reason.endswith(ending):
             return sentence

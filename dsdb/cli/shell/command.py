@@ -70,12 +70,9 @@ def run_shell(url: str, *, statements: tuple[str, ...], file: IO[bytes] | None, 
     except Error as error:
         err.write(describe_error(error, "") + "\n")
         return 1
-    except BrokenPipeError:
-        # The reader of our output has closed the pipe.  Python would report it again at exit.
-        sys.stderr.close()
-        return 1
     except OSError as error:
-        err.write(f"ERROR: the output cannot be written: {error.strerror or error}\n")
+        if not isinstance(error, BrokenPipeError):  # otherwise the reader of our output has seen enough
+            err.write(f"ERROR: the output cannot be written: {error.strerror or error}\n")
         # At exit Python would try to write its buffer again, and print a traceback.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
