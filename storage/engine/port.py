@@ -117,7 +117,10 @@ class Engine(Reader, Protocol):
         """
 
     def sync(self) -> None:
-        """Make all earlier writes durable.  Blocks, and releases the GIL.  Raises DiskError if the store must stop."""
+        """Make all earlier writes durable.  Blocks, and releases the GIL.
+
+        Raises DiskFullError after a refused write: sync again once a write was accepted.  Raises DiskError if the store must stop.
+        """
 
     def compact(self, family: Family, start: bytes, end: bytes) -> None:
         """Rewrite the files of [start, end) without deleted entries, so that reads need not skip them.  Blocks, and releases the GIL.

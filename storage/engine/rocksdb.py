@@ -341,6 +341,8 @@ class RocksEngine:
 
     def __init__(self, database: Rdict, directory: Path) -> None:
         self._synced = SyncNote(directory)
+        self._full: str | None = None
+        """The error of the last write, if a full disk refused it."""
         self._database: Rdict | None = database
         """None once closed."""
         self._families = {family: database.get_column_family(family.value) for family in _FAMILIES}
@@ -495,13 +497,19 @@ class RocksEngine:
             failure = classify(error)
             if isinstance(failure, WriteStallError):
                 self._stalls += 1
+            elif isinstance(failure, DiskFullError):
+                self._full = str(failure)
             raise failure from None
+        self._full = None
         batch.is_written = True
 
     def sync(self) -> None:
         """Make all earlier writes durable.  Blocks, and releases the GIL."""
         database = self._open_database()
         sequence = database.latest_sequence_number()
+        if self._full is not None:
+            # RocksDB would fail the sync, and then refuse all writes until it is opened again.
+            raise DiskFullError(self._full)
         try:
             database.flush_wal(True)
         except Exception as error:  # rocksdict raises bare Exception

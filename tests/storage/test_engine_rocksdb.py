@@ -383,6 +383,8 @@ def test_writes_resume_when_a_full_disk_has_some_room_again(tmp_path: Path) -> N
         with pytest.raises(DiskFullError):  # noqa: PT012  # the last page of the log may have room for some writes
             for number in range(100):
                 write(engine, range(number, number + 1), bytes(1000))
+        with pytest.raises(DiskFullError):
+            engine.sync()
         os.truncate(disk / "other", (disk / "other").stat().st_size - (11 << 20))
         refused = 0
         while refused < 300:  # RocksDB checks for space every five seconds
@@ -392,6 +394,7 @@ def test_writes_resume_when_a_full_disk_has_some_room_again(tmp_path: Path) -> N
             except DiskFullError:
                 refused += 1
                 time.sleep(0.1)
+        engine.sync()
         assert count(engine) == 1001
         engine.close()
 

@@ -92,6 +92,33 @@ def test_a_full_disk_refuses_writes_and_serves_reads() -> None:
     simulate(1, body)
 
 
+def test_a_sync_that_a_full_disk_refuses_is_repeated_after_the_next_write() -> None:
+    async def body(cluster: Cluster) -> None:
+        moody = await start_moody(cluster)
+        await cluster.put(key(1), b"there")
+        sync, refusals, acknowledged = moody.sync, [], []
+
+        def refuse() -> None:
+            moody.trouble, moody.sync = DiskFullError("another writer has filled the disk"), sync
+            refusals.append(moody.trouble)
+            raise moody.trouble
+
+        async def put() -> None:
+            await cluster.put(key(2), b"waits")
+            acknowledged.append(trio.current_time())
+
+        moody.sync = refuse
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(put)
+            await trio.sleep(2.5)
+            assert refusals
+            assert not acknowledged
+            moody.trouble = None
+        assert await cluster.get(key(2)) == b"waits"
+
+    simulate(1, body)
+
+
 def test_a_store_ends_with_the_error_of_a_turn_that_a_frame_brought() -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.put(key(1), b"there")

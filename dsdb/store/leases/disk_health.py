@@ -18,6 +18,8 @@ STALL_S = 1.0
 """A busy engine counts as refusing writes after this long.  Usually it is busy for milliseconds."""
 SYNC_S = 2.0
 """The same for a sync that does not end, because the disk hangs."""
+PROBE_KEY = b"\xff" * 8192
+"""Deleting this key, which never exists, tests for room.  It is longer than the rest of a page at the end of the engine's log."""
 
 
 class DiskHealth:

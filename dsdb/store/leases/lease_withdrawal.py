@@ -22,6 +22,7 @@ from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId, TimeoutNow
 from dsdb.storage.errors import DiskFullError, WriteStallError
 from dsdb.store.context import StoreContext
+from dsdb.store.leases.disk_health import PROBE_KEY
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.raft_loop.peer_outbox import Outbox
 from dsdb.store.replica.replica import Replica
@@ -37,8 +38,6 @@ AT_ONCE = 32
 REMIND_S = 0.5
 """If no successor was elected after this long, the next best one is asked."""
 REMINDERS_MAX = 6
-PROBE_KEY = b"\xff" * 8192
-"""Deleting this key, which never exists, tests for room.  It is longer than the rest of a page at the end of the engine's log."""
 
 
 class _Succession:

@@ -40,6 +40,7 @@ from dsdb.raft.ready import Ready, StableMark
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
 from dsdb.store.context import StoreContext
+from dsdb.store.leases.disk_health import PROBE_KEY
 from dsdb.store.raft_loop.append_batching import AppendBatching
 from dsdb.store.raft_loop.events import LoopEvents
 from dsdb.store.raft_loop.peer_outbox import Outbox
@@ -236,6 +237,11 @@ class RaftLoop:
         self._context.disk_health.begin_sync()
         try:
             await self._disk.run(self._context.engine.sync)
+        except DiskFullError as error:
+            marks, held = unsynced
+            self._marks, self._held, self._needs_sync = marks | self._marks, held + self._held, True
+            self._stall_sync(error)
+            return
         finally:
             self._is_syncing = False
             self._context.disk_health.end_sync()
@@ -245,10 +251,24 @@ class RaftLoop:
         """Sync in the calling task if there is little to sync and the disk has been fast.  Saves switches of two tasks and a thread."""
         if not self._needs_sync or self._is_syncing or self.is_stalled or self._unsynced_bytes > PROMPT_BYTES_MAX:
             return False
-        if not self._disk.try_run_inline(self._context.engine.sync):
+        try:
+            if not self._disk.try_run_inline(self._context.engine.sync):
+                return False
+        except DiskFullError as error:
+            self._stall_sync(error)
             return False
         self._synced(self._take_unsynced())
         return True
+
+    def _stall_sync(self, error: DiskFullError) -> None:
+        """Postpone the sync until the engine accepts a write."""
+        self._batch.delete(META, PROBE_KEY)
+        self._stall(error)
+
+    def _stall(self, error: WriteStallError | DiskFullError) -> None:
+        config = self._context.config
+        self._context.disk_health.refuse(error)
+        self.is_stalled, self._pause_s = True, config.disk_full_probe_s if isinstance(error, DiskFullError) else config.stall_backoff_s
 
     def count_unsynced(self, size_bytes: int) -> None:
         """Count bytes that another writer has put into the engine; the next sync has to write them too."""
@@ -326,9 +346,7 @@ class RaftLoop:
             try:
                 context.engine.write(self._batch)
             except (WriteStallError, DiskFullError) as error:
-                context.disk_health.refuse(error)
-                is_full = isinstance(error, DiskFullError)
-                self.is_stalled, self._pause_s = True, context.config.disk_full_probe_s if is_full else context.config.stall_backoff_s
+                self._stall(error)
                 return False
             self._unsynced_bytes += self._batch.size_bytes
             self._batch = context.engine.new_batch()
