@@ -38,7 +38,16 @@ from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Io
 from dsdb.driver.kept_settings import KeptSettings
 from dsdb.driver.named_tables import with_files
-from dsdb.driver.outcomes import LOST, UNDONE, encode_execute, error_of_message, lost_alone, lost_in_transaction
+from dsdb.driver.outcomes import (
+    LOST,
+    UNDONE,
+    encode_execute,
+    encode_pipeline,
+    error_of_message,
+    lost_alone,
+    lost_in_pipeline,
+    lost_in_transaction,
+)
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Streamed
 from dsdb.driver.retries import RUN_ATTEMPTS_MAX, run_again
@@ -81,8 +90,7 @@ class Connection(ConnectionExtensions):
         self._is_lost = False
         # The last error of a statement, without its traceback.
         self._failure: errors.Error | None = None
-        self.cancels = 0
-        """How often `cancel` was called."""
+        self.cancels = 0  # calls of `cancel`
         self._wire: Wire = open_wire(target, io)
 
     # PEP 249
@@ -199,8 +207,7 @@ class Connection(ConnectionExtensions):
     def cancel(self) -> None:
         """Cancel the running statement, which then fails with SQLSTATE 57014.  Does nothing if none runs.  Any thread may call this."""
         self.cancels += 1
-        stream = self._current_stream
-        if stream and not self._wire.is_closed:
+        if (stream := self._current_stream) and not self._wire.is_closed:
             with contextlib.suppress(WireClosedError):
                 self._wire.send(encode_message(Cancel(stream=stream)))
 
@@ -245,6 +252,11 @@ class Connection(ConnectionExtensions):
 
     # Called by cursors.
 
+    @property
+    def commits_each_statement(self) -> bool:
+        """Whether the next statement commits on its own."""
+        return self._begins() is Begin.NO and not self.in_transaction
+
     def run_statement(self, sql: str, parameters: Sequence[Any], given: Sequence[Given] = ()) -> Answer:
         """Send a statement with its parameters and tables, and return its answer.  Results that stream are not read yet."""
         sql, files = with_files(sql, parameters)
@@ -276,19 +288,8 @@ class Connection(ConnectionExtensions):
         with self._lock:
             self._check_open()
             self._drain()
-            wire = self._usable_wire()
-            streams = [wire.side.open_stream() for _ in dumped]
-            begin = self._begins()
-            executes = [
-                Execute(stream=stream, sql=sql, types=types, values=values, chained=at > 0, begin=begin)
-                for at, (stream, (types, values)) in enumerate(zip(streams, dumped))
-            ]
-            try:
-                data = b"".join([encode_execute(wire, execute) for execute in executes])
-            except errors.DatabaseError:
-                for stream in streams:
-                    wire.side.drop_stream(stream)
-                raise
+            wire, begin = self._usable_wire(), self._begins()
+            streams, data = encode_pipeline(wire, sql, dumped, begin)
             self._current_stream = streams[0]
             try:
                 wire.send(data)
@@ -299,21 +300,24 @@ class Connection(ConnectionExtensions):
             return self._pipeline_answers(sql, streams, begin)
 
     def _pipeline_answers(self, sql: str, streams: list[int], begin: Begin) -> int:
-        row_count, failure = 0, None
+        counts: list[int] = []
+        failure = None
         for stream in streams:
             self._current_stream = stream
             try:
                 message = self._receive(stream)
                 assert type(message) is Rows, message
-                row_count += message.row_count or 0
+                counts.append(message.row_count or 0)
             except WireClosedError as error:
-                raise self._lost(sql, error, begin) from None
+                failure = lost_in_pipeline(self._lost(sql, error, begin), error, failure)
+                break
             except errors.DatabaseError as error:
                 failure = failure or error
         self._current_stream = 0
         if failure is not None:
+            failure.rows_done = len(counts)
             raise failure
-        return row_count
+        return sum(counts)
 
     def receive_rest(self) -> None:
         """Receive the rest of the current result, and keep it in memory."""

@@ -7,7 +7,7 @@ from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
 
 from dsdb.driver.copying import is_copy, run_copy
 from dsdb.driver.data_frames import pandas_frame, polars_frame
-from dsdb.driver.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError, error_of
+from dsdb.driver.errors import DataError, Error, InterfaceError, NotSupportedError, ProgrammingError, error_of
 from dsdb.driver.files.client_columns import for_clients
 from dsdb.driver.frames.html_table import ROWS_SHOWN, html_table
 from dsdb.driver.giving import Given
@@ -16,7 +16,6 @@ from dsdb.driver.named_tables import with_variables
 from dsdb.driver.parameters.executemany import ROWS_MAX, run_many, with_table
 from dsdb.driver.parameters.names import Parameters, with_numbered_rows, with_numbers
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_rows
-from dsdb.driver.statement_text import is_read_only
 from dsdb.driver.values import Description
 from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
@@ -38,6 +37,10 @@ class StatementConnection(IngestConnection, Protocol):
     @property
     def transaction_status(self) -> TransactionStatus:
         """Whether a transaction is open or has failed."""
+
+    @property
+    def commits_each_statement(self) -> bool:
+        """Whether the next statement commits on its own."""
 
     @property
     def is_embedded(self) -> bool:
@@ -133,11 +136,16 @@ class Cursor:
         """
         self._reset()
         self._cancels, self._has_sent_rows = self._connection.cancels, False
+        is_autocommit = self._connection.commits_each_statement
         try:
             self._row_count = run_many(self, *with_numbered_rows(sql, parameters))
         except BaseException as error:
             if self._has_sent_rows:
                 self._connection.fail_transaction(error)
+            if isinstance(error, Error) and not is_autocommit:
+                error.rows_done = None
+            elif isinstance(error, Error) and error.rows_done:
+                error.add_note(f"The first {error.rows_done} rows of executemany are committed.")
             raise
         finally:
             self._cancels = None
@@ -355,7 +363,7 @@ class Cursor:
         """Run a statement that is no query, and drop the rows of its RETURNING.  Returns the number of affected rows."""
         self._check_not_cancelled()
         result = self._connection.run_statement(sql, parameters).next_result()
-        if result is None or (result.shape.columns and is_read_only(sql)):
+        if result is None or (result.shape.columns and "returning" not in sql.lower()):
             raise ProgrammingError("executemany is for statements that give no rows", hint="Use execute.")
         self._has_sent_rows = True
         return sum(batch.num_rows for batch in _batches(result)) if isinstance(result, Streamed) else result.row_count or 0

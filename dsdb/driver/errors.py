@@ -23,6 +23,7 @@ class Error(Exception):
     sqlstate: five characters, as in PostgreSQL, or None.  detail, hint: more text, or None.
     position: the place in the statement, in characters from 1, or None.
     schema_name, table_name, column_name, constraint_name: what a violated constraint is about, as in psycopg's `diag`, or None.
+    rows_done: how many rows of an `executemany` in autocommit are committed; the later ones are not, unless the SQLSTATE is 40003.
     """
 
     def __init__(
@@ -44,6 +45,7 @@ class Error(Exception):
         self.table_name: str | None = None
         self.column_name: str | None = None
         self.constraint_name: str | None = None
+        self.rows_done: int | None = None
 
     def __str__(self) -> str:
         parts = [self.message]

@@ -34,6 +34,11 @@ def changed(connection: Connection) -> list[int]:
     return [row[0] for row in connection.execute("SELECT id FROM t WHERE n > 0 ORDER BY id").fetchall()]
 
 
+def wait_for_a_waiter(connection: Connection) -> None:
+    while not connection.execute("SELECT 1 FROM system.locks WHERE waiters > 0").fetchall():
+        time.sleep(0.01)
+
+
 def test_runs_share_commits_and_see_each_other(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     from dsdb.txn import KvTransaction
 
@@ -55,8 +60,19 @@ def test_the_runs_before_a_failure_stay_and_the_later_ones_do_not_run(
     with pytest.raises(dsdb.DatabaseError) as caught:
         connection.cursor().executemany("UPDATE t SET n = ?, code = coalesce(?::INT, code) WHERE id = ?", rows)
     assert caught.value.sqlstate == sqlstate
+    assert caught.value.rows_done == failing
     assert not connection.in_transaction
     assert changed(connection) == list(range(failing))
+
+
+@pytest.mark.parametrize(("count", "failing"), [(10, 9), (200, 150), (1200, 1100)])
+@pytest.mark.parametrize("wrong", [(0, 0), (-1, "x"), (-1, object()), (-1,)], ids=["duplicate", "text", "object", "short"])
+def test_an_insert_can_be_resumed_at_rows_done(connection: Connection, count: int, failing: int, wrong: tuple) -> None:
+    rows = [(ROWS + number, 1) for number in range(count)]
+    with pytest.raises(dsdb.Error) as caught:
+        connection.cursor().executemany("INSERT INTO t (id, n) VALUES (?, ?)", [*rows[:failing], wrong, *rows[failing + 1 :]])
+    connection.cursor().executemany("INSERT INTO t (id, n) VALUES (?, ?)", rows[caught.value.rows_done :])
+    assert changed(connection) == [row[0] for row in rows]
 
 
 def test_a_deferred_constraint_must_hold_after_each_run(connection: Connection) -> None:
@@ -98,8 +114,7 @@ def test_cancel_stops_a_run_that_waits_behind_finished_ones(connection: Connecti
         runner.execute("SET lock_timeout = '30s'")
 
         def cancel_when_it_waits() -> None:
-            while not connection.execute("SELECT 1 FROM system.locks WHERE waiters > 0").fetchall():
-                time.sleep(0.01)
+            wait_for_a_waiter(connection)
             runner.cancel()
 
         canceller = threading.Thread(target=cancel_when_it_waits, daemon=True)
@@ -110,6 +125,24 @@ def test_cancel_stops_a_run_that_waits_behind_finished_ones(connection: Connecti
         assert caught.value.sqlstate == "57014"
         runner.rollback()
         assert changed(runner) == ([0] if autocommit else [])
+
+
+def test_the_outcome_is_known_if_the_node_ends_the_session(connection: Connection, directory: str) -> None:
+    with dsdb.connect(directory) as holder, dsdb.connect(directory, autocommit=True) as runner:
+        holder.execute("SELECT * FROM t WHERE id = 1 FOR UPDATE")
+        (pid,) = runner.execute("SELECT pg_backend_pid()").fetchone()
+
+        def end_when_it_waits() -> None:
+            wait_for_a_waiter(connection)
+            connection.execute("SELECT pg_terminate_backend(?)", [pid])
+
+        ender = threading.Thread(target=end_when_it_waits, daemon=True)
+        ender.start()
+        with pytest.raises(dsdb.OperationalError) as caught:
+            runner.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", [(0,), (1,), (2,), (3,)])
+        ender.join()
+    assert (caught.value.sqlstate, caught.value.rows_done) == ("57P01", 1)
+    assert changed(connection) == [0]
 
 
 def test_cancel_between_two_groups_stops_the_later_ones(connection: Connection) -> None:
@@ -142,8 +175,9 @@ def test_a_transaction_cannot_commit_a_part_of_the_rows(connection: Connection, 
 
 def test_commit_after_a_failure_names_its_cause(connection: Connection, directory: str) -> None:
     with dsdb.connect(directory) as runner:
-        with pytest.raises(dsdb.IntegrityError):
+        with pytest.raises(dsdb.IntegrityError) as failure:
             runner.cursor().executemany("UPDATE t SET n = ? WHERE id = 1", [(1,), (-1,)])
+        assert failure.value.rows_done is None
         with pytest.raises(dsdb.ProgrammingError) as caught:
             runner.commit()
     assert isinstance(caught.value.__cause__, dsdb.IntegrityError)

@@ -15,7 +15,7 @@ import itertools
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
-from dsdb.driver.errors import DatabaseError, ProgrammingError
+from dsdb.driver.errors import DatabaseError, Error, ProgrammingError
 from dsdb.driver.parameters import bulk_rows
 from dsdb.driver.statement_text import InsertText, insert_of_rows, insert_text, is_pipelined
 from dsdb.sql.types.sql_type import SqlType
@@ -53,22 +53,48 @@ class Runner(Protocol):
         """Return the types of a query's columns."""
 
 
-def run_many(runner: Runner, sql: str, rows: Iterable[Sequence[Any]]) -> int:
-    """Run a statement once for each list of parameters.  Returns the number of affected rows."""
-    insert = insert_text(sql)
-    total = 0
-    if insert is not None:
-        iterator = iter(rows)
-        while many := list(itertools.islice(iterator, bulk_rows.ROWS_MAX)):
-            done = _as_table(runner, insert, many) if len(many) >= bulk_rows.ROWS_MIN else None
-            total += _as_values(runner, sql, insert, many) if done is None else done
-    elif is_pipelined(sql):
+class _Progress:
+    """Sends the statements of one `executemany`, and counts what they have done."""
+
+    def __init__(self, runner: Runner) -> None:
+        self.runner = runner
+        self.affected = 0
+        self.rows_done = 0
+
+    def run(self, sql: str, parameters: Sequence[Any], rows: int) -> None:
+        """Run one statement that stands for so many rows of parameters."""
+        self.affected += self.runner.run_rows(sql, parameters)
+        self.rows_done += rows
+
+    def run_each(self, sql: str, rows: Iterable[Sequence[Any]]) -> None:
+        """Run a statement for each row, in pipelines."""
         for chunk in _chunks(rows, PIPELINE_MAX):
-            total += runner.run_pipeline(sql, chunk)
-    else:
-        for parameters in rows:
-            total += runner.run_rows(sql, parameters)
-    return total
+            try:
+                self.affected += self.runner.run_pipeline(sql, chunk)
+            except Error as error:
+                self.rows_done += error.rows_done or 0
+                raise
+            self.rows_done += len(chunk)
+
+
+def run_many(runner: Runner, sql: str, rows: Iterable[Sequence[Any]]) -> int:
+    """Run a statement once for each list of parameters.  Returns the number of affected rows.  Sets `rows_done` of an Error."""
+    insert, progress = insert_text(sql), _Progress(runner)
+    try:
+        if insert is not None:
+            iterator = iter(rows)
+            while many := list(itertools.islice(iterator, bulk_rows.ROWS_MAX)):
+                if len(many) < bulk_rows.ROWS_MIN or not _as_table(progress, insert, many):
+                    _as_values(progress, sql, insert, many)
+        elif is_pipelined(sql):
+            progress.run_each(sql, rows)
+        else:
+            for parameters in rows:
+                progress.run(sql, parameters, 1)
+    except Error as error:
+        error.rows_done = progress.rows_done
+        raise
+    return progress.affected
 
 
 def with_table(runner: Runner, sql: str, parameters: Sequence[Any]) -> tuple[str, Sequence[Any]]:
@@ -84,14 +110,16 @@ def with_table(runner: Runner, sql: str, parameters: Sequence[Any]) -> tuple[str
     return (sql, parameters) if text is None else (text, [table])
 
 
-def _as_table(runner: Runner, insert: InsertText, rows: list[Sequence[Any]]) -> int | None:
-    """Insert the rows as a table.  Returns None, without an effect, if this is not possible."""
+def _as_table(progress: _Progress, insert: InsertText, rows: list[Sequence[Any]]) -> bool:
+    """Insert the rows as a table.  Returns False, without an effect, if this is not possible."""
     _check_width(rows, insert.width)
     table = bulk_rows.table_of(rows)
-    if table is None:
-        return None
-    text = _insert_select(runner, insert, table)
-    return None if text is None else sum(runner.run_rows(text, [part]) for part in bulk_rows.parts(table))
+    text = None if table is None else _insert_select(progress.runner, insert, table)
+    if table is None or text is None:
+        return False
+    for part in bulk_rows.parts(table):
+        progress.run(text, [part], part.num_rows)
+    return True
 
 
 def _insert_select(runner: Runner, insert: InsertText, table: "pa.Table") -> str | None:
@@ -99,28 +127,23 @@ def _insert_select(runner: Runner, insert: InsertText, table: "pa.Table") -> str
     return bulk_rows.insert_select(insert, table, runner.types_of(insert.columns_query)) if runner.can_read(insert.table) else None
 
 
-def _as_values(runner: Runner, sql: str, insert: InsertText, rows: list[Sequence[Any]]) -> int:
-    total = 0
+def _as_values(progress: _Progress, sql: str, insert: InsertText, rows: list[Sequence[Any]]) -> None:
     for chunk in _chunks(rows, min(ROWS_MAX, max(1, PARAMETERS_MAX // insert.width))):
         flat = _flattened(chunk, insert.width)
-        if flat is None or len(chunk) == 1:
-            total += _pipelined(runner, sql, chunk)
-        else:
-            total += _as_one(runner, sql, insert, chunk, flat)
-    return total
+        if flat is None or len(chunk) == 1 or not _as_one(progress, insert, flat):
+            progress.run_each(sql, chunk)
 
 
-def _as_one(runner: Runner, sql: str, insert: InsertText, chunk: list[Sequence[Any]], flat: list[Any]) -> int:
+def _as_one(progress: _Progress, insert: InsertText, flat: list[Any]) -> bool:
+    """Insert rows with one statement.  Returns False if the node refuses that without an effect."""
+    rows = len(flat) // insert.width
     try:
-        return runner.run_rows(insert.of_rows(len(chunk)), flat)
+        progress.run(insert.of_rows(rows), flat, rows)
     except DatabaseError as error:
-        if error.sqlstate not in _REFUSED_AS_ONE or runner.has_failed:
+        if error.sqlstate not in _REFUSED_AS_ONE or progress.runner.has_failed:
             raise
-        return _pipelined(runner, sql, chunk)
-
-
-def _pipelined(runner: Runner, sql: str, chunk: list[Sequence[Any]]) -> int:
-    return sum(runner.run_pipeline(sql, chunk[at : at + PIPELINE_MAX]) for at in range(0, len(chunk), PIPELINE_MAX))
+        return False
+    return True
 
 
 def _chunks(rows: Iterable[Sequence[Any]], size: int) -> Iterator[list[Sequence[Any]]]:
