@@ -4,6 +4,7 @@ import random
 import re
 import sqlite3
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from pathlib import Path
 
 from bench import bank, rows
@@ -55,9 +56,8 @@ class SqliteSide:
     def check(self, workload: str) -> None:
         """Check the balances after transfers."""
         if (accounts := bank.ACCOUNTS.get(workload)) is not None:
-            connection = _connect(self._file)
-            bank.check(self.name, accounts, connection.execute(bank.sum_query(accounts)).fetchone())
-            connection.close()
+            with closing(_connect(self._file)) as connection:
+                bank.check(self.name, accounts, connection.execute(bank.sum_query(accounts)).fetchone())
 
     def contenders(self, workload: str, clients: int) -> list[Contender]:
         """Return the contenders."""

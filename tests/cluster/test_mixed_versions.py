@@ -16,6 +16,8 @@ ROOT = Path(__file__).parents[2]
 @pytest.fixture
 def released(tmp_path: Path) -> tuple[str, ...]:
     """Unpack the first release.  Return its command."""
+    if sys.version_info >= (3, 14):
+        pytest.skip("nodes of the first release do not start on Python 3.14")
     source = tmp_path / "released"
     source.mkdir()
     packed = subprocess.run(["git", "-C", str(ROOT), "archive", RELEASE, "dsdb", "sql", "storage"], capture_output=True)

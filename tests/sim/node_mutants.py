@@ -571,15 +571,21 @@ class _TooLong(BaseException):
 
 @contextlib.contextmanager
 def _bounded(limit_s: float) -> Iterator[None]:
+    """Raise _TooLong after so much CPU time.  The signal may break any task, so later errors mean nothing, and it comes again."""
+    stops: list[None] = []
+
     def stop(*_: object) -> None:
+        stops.append(None)
         raise _TooLong
 
     before = signal.signal(signal.SIGPROF, stop)
-    signal.setitimer(signal.ITIMER_PROF, limit_s)
+    signal.setitimer(signal.ITIMER_PROF, limit_s, 1.0)
     try:
         yield
-    except trio.TrioInternalError as error:
-        raise _TooLong from error
+    except Exception as error:
+        if stops:
+            raise _TooLong from error
+        raise
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
         signal.signal(signal.SIGPROF, before)

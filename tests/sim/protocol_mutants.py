@@ -32,7 +32,7 @@ from tests.sim import node_mutants
 from tests.sim.node_mutants import _bounded, _TooLong
 from tests.sim.protocol_sim import simulate
 
-SEED_S = 60.0
+SEED_S = 30.0
 """CPU time after which a seed is given up: a broken cluster may retry for ever."""
 
 
