@@ -1,4 +1,4 @@
-"""Wraps functions of the product during a simulation, to count rare events, change limits and trigger faults.
+"""Wraps functions of the product during a simulation, to count rare events, change limits, trigger faults and check rule 23.
 
     simulate ─▶ Hooks.install ─▶ the nodes run, with wrappers that see arguments and results ─▶ Hooks.undo
 
@@ -31,7 +31,8 @@ from dsdb.store.load import key_sample, range_load
 from dsdb.store.load.range_load import LoadWatch
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.store.maintenance.folding import Folding
-from dsdb.store.replica.commands import EndTxnCommand
+from dsdb.store.raft_loop.loop import RaftLoop
+from dsdb.store.replica.commands import CommitCommand, EndTxnCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.state_machine import StateMachine
 from dsdb.store.requests import evaluate
@@ -42,6 +43,7 @@ from dsdb.txn import KvTransaction, parallel_commit
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.parallel_commit import ParallelCommit
+from tests.checkers.history import Violation
 
 RARE_OF_SCHEMAS = (
     "rare: host died during a schema change",
@@ -184,6 +186,32 @@ class Hooks:
         self._wrap_flushes()
         self._wrap_commits()
         self._wrap_schema_changes()
+        self._check_closed_timestamps()
+
+    def _check_closed_timestamps(self) -> None:
+        """Fail if a replica applies a commit at a timestamp that it knew as closed (rule 23).  Clients rarely read at just that moment."""
+        applying: list[Replica] = []
+
+        def apply(original: Any) -> Any:
+            def wrapped(loop: RaftLoop, replica: Replica, *args: Any) -> Any:
+                applying[:] = [replica]
+                return original(loop, replica, *args)
+
+            return wrapped
+
+        def apply_commit(original: Any) -> Any:
+            def wrapped(machine: StateMachine, batch: Any, term: int, command: CommitCommand, done: int) -> Any:
+                (replica,) = applying
+                closed = max(machine.applied.closed, replica.context.closed_receiver.closed(replica.range_id, machine.applied.index))
+                result, size = original(machine, batch, term, command, done)
+                if size and command.ts <= closed:
+                    raise Violation(f"a commit lies below a closed timestamp: {command.ts} <= {closed} in range {replica.range_id}")
+                return result, size
+
+            return wrapped
+
+        self.wrap(RaftLoop, "_apply", apply)
+        self.wrap(StateMachine, "_apply_commit", apply_commit)
 
     def delay_versions(self, chance: random.Random) -> None:
         """Let nodes use an older version of the catalogue for a while after each change, beside others with the newest one."""
