@@ -12,6 +12,8 @@ import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.execute.executor import StatementExecutor
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.ports import RangeUnavailableError
+from dsdb.txn import KvTransaction
 
 PATIENCE_S = 30.0
 
@@ -281,3 +283,16 @@ def test_a_session_says_how_long_a_statement_waits() -> None:
     session = SessionState()
     session.change_setting("lock_timeout", "2s")
     assert session.lock_timeout_ms == 2000
+
+
+def test_a_commit_that_fails_before_it_begins_releases_its_rows(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def unreachable(_: KvTransaction) -> None:
+        raise RangeUnavailableError("the oracle does not answer")
+
+    with begun(directory) as holder, dsdb.connect(directory, autocommit=True) as other:
+        holder.execute("UPDATE t SET n = 77 WHERE id = 3")
+        with monkeypatch.context() as patch:
+            patch.setattr(KvTransaction, "wait_for_large", unreachable)
+            assert sqlstate(lambda: holder.execute("COMMIT")) == "57P03"
+        other.execute("SET lock_timeout = '20s'")
+        assert other.execute("SELECT n FROM t WHERE id = 3 FOR UPDATE").fetchone() != (77,)

@@ -433,8 +433,9 @@ class SessionTransactions:
             is_unknown = isinstance(error, UnknownOutcomeError | AmbiguousCommitError)
             transaction.end_imports(ImportEnd.UNKNOWN if is_unknown else ImportEnd.FAILED, str(error))
             session.restore_settings(transaction.settings)
+            # The error may have come before the commit began.  Then the locks and flushed writes are still held.
+            await transaction.txn.rollback()
             if isinstance(error, SqlError):
-                await transaction.txn.rollback()
                 raise
             catalog = transaction.shown_catalog
             assert catalog is not None
