@@ -11,9 +11,11 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+import trio
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
+from dsdb.env.poller import install_poller
 from tests import forked, kept_databases
 
 # Forked nodes start in a tenth of the time, and those of this process in a quarter.
@@ -49,6 +51,23 @@ class _Failures(logging.Handler):
         # The failure of a vital task is critical and stops its node, which a test notices.
         if record.levelno == logging.ERROR:
             self.records.append(logging.Formatter().format(record))
+
+
+@pytest.fixture(params=["tasks", "poller"])
+def both_loops(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run a test twice: in trio's plain event loop, and with the poller that `dsdb start` installs."""
+    run = trio.run
+
+    async def with_poller(main: Any, *arguments: Any) -> Any:
+        install_poller()
+        return await main(*arguments)
+
+    def run_with_poller(*arguments: Any, **options: Any) -> Any:
+        is_simulated = "clock" in options
+        return run(*arguments, **options) if is_simulated else run(with_poller, *arguments, **options)
+
+    if request.param == "poller":
+        monkeypatch.setattr(trio, "run", run_with_poller)
 
 
 @pytest.fixture(autouse=True)

@@ -33,6 +33,7 @@ from dsdb.cli.garbage_collector import SettledHeap
 from dsdb.cli.key_options import key_options, key_source
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.env import Address, memory_bytes, parse_address
+from dsdb.env.poller import install_poller
 from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
@@ -260,6 +261,7 @@ def _leave_after(seconds: float) -> None:
 
 
 async def _serve(config: NodeConfig) -> None:
+    install_poller()
     node = Node(config)
     if config.join:
         click.echo(f"dsdb: asks {', '.join(map(str, config.join))} for the cluster (--join)")

@@ -1,9 +1,11 @@
-"""Lets the periodic tasks of a node wake together.
+"""Cheap sleeps for the periodic tasks of a node.
 
 Waking an idle process costs several times as much as the check that such a task makes, so their timers end at common moments, the beats.
 """
 
 import trio
+
+from dsdb.env.poller import current_poller
 
 BEAT_S = 0.25
 """Time between two beats."""
@@ -17,4 +19,15 @@ def beat_after(seconds: float) -> float:
 
 async def sleep_to_beat(seconds: float) -> None:
     """Sleep for about so long, give or take half of BEAT_S."""
-    await trio.sleep_until(beat_after(seconds))
+    await sleep_until(beat_after(seconds))
+
+
+async def sleep(seconds: float) -> None:
+    """Sleep as `trio.sleep` does, for a short time."""
+    await sleep_until(trio.current_time() + seconds)
+
+
+async def sleep_until(deadline: float) -> None:
+    """Sleep as `trio.sleep_until` does.  A timer of the poller needs no cancel scope and no exception."""
+    poller = current_poller()
+    await (trio.sleep_until(deadline) if poller is None else poller.timer(deadline).wait())

@@ -1,19 +1,20 @@
 """The network: addresses, listeners and connections, as Protocols and over TCP.
 
-Streams are trio's, with one addition.  `send_nowait` writes as much as the kernel takes at once, so that a small reply leaves without a
-switch to a writer task, which costs more than the send.
+Streams are trio's, with two additions, because a task switch costs more than a small message.  `send_nowait` writes as much as the kernel
+takes at once, without a writer task.  `receive_each` hands the bytes to a function, which the poller calls without waking the reader task.
 """
 
 import abc
 import errno
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol
 
 import trio
 
 from dsdb.env import open_files
+from dsdb.env.poller import Watch, current_poller
 from dsdb.tls.host import split_host_port
 from dsdb.tls.identity import Identity
 
@@ -47,7 +48,7 @@ def parse_address(text: str, *, default_port: int) -> Address:
 
 
 class NodeStream(trio.abc.Stream):
-    """A byte stream to a peer: trio's Stream, plus a send that does not wait."""
+    """A byte stream to a peer: trio's Stream, plus a send that does not wait, and a receive that calls a function."""
 
     @property
     def identity(self) -> Identity | None:
@@ -62,6 +63,14 @@ class NodeStream(trio.abc.Stream):
     @abc.abstractmethod
     def send_nowait(self, data: bytes | bytearray | memoryview) -> int:
         """Send as much as possible without waiting.  Return the number of bytes sent, maybe 0.  Raises trio.BrokenResourceError."""
+
+    async def receive_each(self, take: Callable[[bytes], bool]) -> None:
+        """Pass all received bytes to a function until it returns False, as it must for b"", the end of the stream.
+
+        The function may run outside any task.  Raises its errors, and those of `receive_some`.
+        """
+        while take(bytes(await self.receive_some())):
+            pass
 
 
 class NodeListener(Protocol):
@@ -105,6 +114,8 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, PROBES)
         self._sock = sock
         self._is_drained = True  # the last receive emptied the kernel's buffer, so wait before the next one
+        poller = current_poller()
+        self._watch = None if poller is None else Watch(poller, sock)
 
     @property
     def sock(self) -> socket.socket:
@@ -122,39 +133,53 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive at least one byte, or b"" at the end of the stream."""
-        bytes_max = max_bytes or (RECEIVE_BYTES if self._is_drained else RECEIVE_BYTES_MORE)
         while True:
             if self._is_drained:
                 file = self._sock.fileno()
                 if file == -1:
                     raise trio.ClosedResourceError("this connection was already closed")
-                await trio.lowlevel.wait_readable(file)
-            try:
-                data = self._sock.recv(bytes_max)
-            except (BlockingIOError, InterruptedError):
-                self._is_drained = True
-            except OSError as error:
-                raise self._broken(error) from error
-            else:
-                self._is_drained = len(data) < bytes_max
+                if self._watch is None:
+                    await trio.lowlevel.wait_readable(file)
+                else:
+                    await self._watch.wait_readable()
+            data = self._receive_nowait(max_bytes)
+            if data is not None:
                 return data
 
-    async def receive_into(self, buffer: memoryview) -> int:
-        """Receive into a buffer.  Return the number of bytes, 0 at the end of the stream."""
-        while True:
-            try:
-                return self._sock.recv_into(buffer)
-            except (BlockingIOError, InterruptedError):
-                await self._wait(trio.lowlevel.wait_readable)
-            except OSError as error:
-                raise self._broken(error) from error
+    async def receive_each(self, take: Callable[[bytes], bool]) -> None:
+        """Pass all received bytes to a function until it returns False."""
+        watch = self._watch
+        if watch is None:
+            return await super().receive_each(take)
+
+        def read() -> bool:
+            data = self._receive_nowait(None)
+            if not self._is_drained:
+                watch.expect_more()
+            return data is None or take(data)
+
+        if not self._is_drained:
+            watch.expect_more()
+        return await watch.wait_readable(read)
+
+    def _receive_nowait(self, max_bytes: int | None) -> bytes | None:
+        bytes_max = max_bytes or (RECEIVE_BYTES if self._is_drained else RECEIVE_BYTES_MORE)
+        try:
+            data = self._sock.recv(bytes_max)
+        except (BlockingIOError, InterruptedError):
+            self._is_drained = True
+            return None
+        except OSError as error:
+            raise self._broken(error) from error
+        self._is_drained = len(data) < bytes_max
+        return data
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         """Send all bytes."""
         with memoryview(data) as view:
             sent = self.send_nowait(view)
             while sent < len(view):
-                await self._wait(trio.lowlevel.wait_writable)
+                await self.wait_send_all_might_not_block()
                 sent += self.send_nowait(view[sent:])
 
     async def send_parts(self, parts: Sequence[bytes | memoryview]) -> None:
@@ -164,7 +189,7 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
             try:
                 sent = self._sock.sendmsg(rest[:PARTS_MAX])
             except (BlockingIOError, InterruptedError):
-                await self._wait(trio.lowlevel.wait_writable)
+                await self.wait_send_all_might_not_block()
                 continue
             except OSError as error:
                 raise self._broken(error) from error
@@ -187,7 +212,12 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
 
     async def wait_send_all_might_not_block(self) -> None:
         """Wait until the kernel takes more bytes."""
-        await self._wait(trio.lowlevel.wait_writable)
+        if self._sock.fileno() == -1:
+            raise trio.ClosedResourceError("this connection was already closed")
+        if self._watch is None:
+            await trio.lowlevel.wait_writable(self._sock)
+        else:
+            await self._watch.wait_writable()
 
     async def send_eof(self) -> None:
         """Close the sending direction.  Bytes from the peer still arrive."""
@@ -204,23 +234,17 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
 
     def close(self) -> None:
         """Close the connection without a checkpoint."""
-        if self._sock.fileno() != -1:
+        if self._watch is not None:
+            self._watch.close()
+            self._watch = None
+        elif self._sock.fileno() != -1:
             trio.lowlevel.notify_closing(self._sock)
-            self._sock.close()
-
-    async def _wait(self, wait: "_Wait") -> None:
-        if self._sock.fileno() == -1:
-            raise trio.ClosedResourceError("this connection was already closed")
-        await wait(self._sock)
+        self._sock.close()
 
     def _broken(self, error: OSError) -> Exception:
         if error.errno == errno.EBADF or self._sock.fileno() == -1:
             return trio.ClosedResourceError("this connection was already closed")
         return trio.BrokenResourceError(f"connection broken: {os.strerror(error.errno or 0)}")
-
-
-class _Wait(Protocol):
-    async def __call__(self, sock: socket.socket, /) -> None: ...
 
 
 class TcpListener:

@@ -13,6 +13,7 @@ Not here: the permissions of each role (`dsdb.node.connections`), and the time l
 """
 
 import ssl
+from collections.abc import Callable
 
 import trio
 
@@ -64,18 +65,38 @@ class TlsStream(NodeStream, trio.abc.HalfCloseableStream):
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive at least one byte, or b"" at the end of the stream."""
-        bytes_max = max_bytes or RECEIVE_BYTES_MORE
-        while True:
-            if self._may_have_more:
-                try:
-                    data = self._channel.read(bytes_max)
-                except HandshakeError as error:
-                    raise UntrustedError(str(error)) from None
-                self._may_have_more = not self._channel.is_drained
-                if data is not None:
-                    return data
+        while (data := self._decrypt(max_bytes or RECEIVE_BYTES_MORE)) is None:
             self._channel.feed(await self._transport.receive_some())
             self._may_have_more = True
+        return data
+
+    async def receive_each(self, take: Callable[[bytes], bool]) -> None:
+        """Pass all received bytes to a function until it returns False."""
+
+        def take_decrypted() -> bool:
+            while (data := self._decrypt(RECEIVE_BYTES_MORE)) is not None:
+                if not take(data):
+                    return False
+            return True
+
+        def take_encrypted(data: bytes) -> bool:
+            self._channel.feed(data)
+            self._may_have_more = True
+            return take_decrypted()
+
+        if take_decrypted():
+            await self._transport.receive_each(take_encrypted)
+
+    def _decrypt(self, bytes_max: int) -> bytes | None:
+        """Return bytes that the channel has already received; None if it needs more."""
+        if not self._may_have_more:
+            return None
+        try:
+            data = self._channel.read(bytes_max)
+        except HandshakeError as error:
+            raise UntrustedError(str(error)) from None
+        self._may_have_more = not self._channel.is_drained
+        return data
 
     def send_nowait(self, data: bytes | bytearray | memoryview) -> int:
         """Encrypt the bytes, and send as much as the kernel takes now.  Return the number of bytes sent."""

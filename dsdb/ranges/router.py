@@ -169,11 +169,8 @@ class Router:
                 return None
             raise
 
-    def begin(self, key: bytes, make: Callable[[RangeDescriptor], Request], deadline_s: float, *, is_held: bool = True) -> FirstTry | None:
-        """Make the first try of `send` without waiting; pass the result to `send`.  Return None, without an effect, if that needs a wait.
-
-        is_held: a request to another node leaves with the next `send`, together with others that were begun.
-        """
+    def begin(self, key: bytes, make: Callable[[RangeDescriptor], Request], deadline_s: float) -> FirstTry | None:
+        """Make the first try of `send` without waiting; pass the result to `send`.  Return None, without an effect, if it must wait."""
         entry = self.cache.lookup(key)
         target = None if entry is None or entry.leaseholder is None else entry.desc.replica_on(entry.leaseholder)
         if entry is None or target is None:
@@ -189,7 +186,7 @@ class Router:
         try:
             if target.node_id != self.node_id:
                 deadline = now + min(CALL_TIMEOUT_S, deadline_s)
-                answer = self._peers.begin_call(target.node_id, KV_CALL, request, deadline=deadline, is_held=is_held)
+                answer = self._peers.begin_call(target.node_id, KV_CALL, request, deadline=deadline)
             elif deadline_s >= LOCAL_WRITE_S_MAX:
                 answer = self._local.try_start(request)
             else:
@@ -214,8 +211,7 @@ class Router:
         Raises KvError: the range's own error, Unavailable, AmbiguousResult, or RangeKeyMismatch if the request does not fit the current
         range.  After a mismatch the caller must split the request again.
         """
-        first = first or self.begin(key, make, deadline_s, is_held=False)
-        self._peers.flush()
+        first = first or self.begin(key, make, deadline_s)
         failure = None
         if first is not None:
             try:

@@ -20,7 +20,7 @@ from typing import Any
 import msgspec
 import trio
 
-from dsdb.env import Address, Clock, Network, NodeStream, TlsNetwork, UntrustedError
+from dsdb.env import Address, Clock, Network, NodeStream, TlsNetwork, UntrustedError, beats
 from dsdb.env.pending import Pending
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.ids import NodeId
@@ -89,8 +89,6 @@ class Peers:
         self._nursery: trio.Nursery | None = None
         self._sweep_wanted: trio.Event | None = None
         """Wakes the sweeper, which sleeps while no call waits for an answer."""
-        self._holding: list[SendQueue] = []
-        """Connections with calls that wait for `flush`."""
         self.hello = Hello("", NodeId(0))
         """Identifies this node when it connects; set once its identity is known."""
         self.on_refusal: Callable[[str], None] = lambda _: None
@@ -104,7 +102,7 @@ class Peers:
             task_status.started()
             try:
                 while True:
-                    await trio.sleep(SWEEP_INTERVAL_S)
+                    await beats.sleep(SWEEP_INTERVAL_S)
                     now = self._clock.now()
                     for peer in self._peers.values():
                         peer.sweep(now)
@@ -126,14 +124,14 @@ class Peers:
         """
         connection = await self._peer(node_id).connected()
         self._wake_sweeper()
-        return await connection.begin_call(method, request, self._clock.now() + timeout_s, is_held=False).wait()
+        return await connection.begin_call(method, request, self._clock.now() + timeout_s).wait()
 
     def begin_call(
-        self, node_id: NodeId, method: Method[RequestT, ReplyT], request: RequestT, *, deadline: float, is_held: bool = False
+        self, node_id: NodeId, method: Method[RequestT, ReplyT], request: RequestT, *, deadline: float
     ) -> Pending[ReplyT] | None:
         """Begin a call without waiting, and return its reply to come.  Return None, and send nothing, if there is no connection yet.
 
-        deadline: by this node's clock.  is_held: send it with the next `flush`, in one system call with others to the same node.
+        deadline: by this node's clock.
         """
         peer = self._peers.get(node_id)
         connection = None if peer is None else peer.connection
@@ -141,14 +139,7 @@ class Peers:
             return None
         if self._sweep_wanted is not None:
             self._wake_sweeper()
-        if is_held:
-            self._holding.append(connection.send_queue)
-        return connection.begin_call(method, request, deadline, is_held=is_held)
-
-    def flush(self) -> None:
-        """Send the calls that were held."""
-        while self._holding:
-            self._holding.pop().flush()
+        return connection.begin_call(method, request, deadline)
 
     def send(self, node_id: NodeId, method: Method[RequestT, None], message: RequestT) -> bool:
         """Send a one-way message if there is a connection, else start to connect.  Return whether it was sent."""
@@ -444,17 +435,14 @@ class _Connection:
         self._was_heard = True  # the peer sent something since the last sweep
         self._silent_since: float | None = None  # start of the silence by this node's clock, while the peer owes answers
 
-    def begin_call(self, method: Method[RequestT, ReplyT], request: RequestT, deadline: float, *, is_held: bool) -> _Call[ReplyT]:
+    def begin_call(self, method: Method[RequestT, ReplyT], request: RequestT, deadline: float) -> _Call[ReplyT]:
         if self._is_closed:
             raise NotSent(f"the connection to node {self._node_id} has just closed")
         call_id = self._next_call_id
         self._next_call_id = (call_id + 1) & 0xFFFFFFFF or 1
         frame = encode_frame(REQUEST, method.number, call_id, method.encode(request))
         call = self._calls[call_id] = _Call(self, call_id, method, deadline)
-        if is_held:
-            self.send_queue.hold(frame)
-        else:
-            self.send_queue.send(frame)
+        self.send_queue.send(frame)
         return call
 
     def cancel(self, call: _Call[Any]) -> None:
@@ -469,11 +457,15 @@ class _Connection:
 
     async def read(self, frames: FrameReader) -> None:
         """Process replies until the connection ends."""
+
+        def take(data: bytes) -> bool:
+            self._was_heard = True
+            for frame in frames.feed(data):
+                self._handle(frame)
+            return bool(data)
+
         try:
-            while data := await self.stream.receive_some():
-                self._was_heard = True
-                for frame in frames.feed(data):
-                    self._handle(frame)
+            await self.stream.receive_each(take)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass
         except (FrameError, msgspec.DecodeError, msgspec.ValidationError) as error:

@@ -1,7 +1,10 @@
-"""The sending side of a connection: the first frame of an event-loop turn is sent at once, later ones of that turn together.
+"""The sending side of a connection: frames of one event-loop turn share a system call, which costs as much as ten task switches.
 
-    send a ─▶ kernel                                 the first in a turn is sent by its own task, without a task switch
-    send b, send c ─▶ buffer ─▶ writer ─▶ kernel     later ones share one system call, which costs as much as ten task switches
+    with a poller   send a, send b ─▶ buffer ─▶ kernel             at the end of the turn, without a task
+    without         send a ─▶ kernel                               the first in a turn is sent at once, which saves a task switch
+                    send b, send c ─▶ buffer ─▶ writer ─▶ kernel
+
+The writer task also sends what the kernel did not take at once.
 
 Invariants:
 - Bytes are sent in the order of the calls to `send`.
@@ -11,6 +14,7 @@ Invariants:
 import trio
 
 from dsdb.env import NodeStream
+from dsdb.env.poller import current_poller
 
 
 class _TurnCounter(trio.abc.Instrument):
@@ -44,7 +48,8 @@ class SendQueue:
         self._stream = stream
         self._buffer_bytes_max = buffer_bytes_max
         self._buffer = bytearray()
-        self._turns = _turn_counter()
+        self._poller = current_poller()
+        self._turns = _turn_counter() if self._poller is None else _TurnCounter()
         self._sent_in = 0  # the turn in which a send last went straight to the kernel; later sends of that turn are buffered
         self._is_writing = False  # the writer is sending, so new bytes are buffered
         self._is_broken = False
@@ -59,32 +64,39 @@ class SendQueue:
         """Send bytes now, or queue them for the writer.  On a broken connection do nothing, because its reader reports that."""
         if self._is_broken:
             return
-        turn = self._turns.count
-        if self._is_writing or self._buffer or self._sent_in == turn:
-            self._buffer += data
+        is_first = not (self._is_writing or self._buffer)
+        self._buffer += data
+        if not is_first:
+            return
+        if self._poller is not None:
+            self._poller.send_soon(self.flush)
+        elif self._sent_in == self._turns.count:
+            self._wake_writer()
         else:
-            self._sent_in = turn
-            try:
-                sent = self._stream.send_nowait(data)
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
-                self._is_broken = True
-                return
-            if sent == len(data):
-                return
+            self._sent_in = self._turns.count
+            self.flush()
+
+    def flush(self) -> None:
+        """Send as much as the kernel takes now, and leave the rest to the writer."""
+        if self._is_writing or not self._buffer:
+            return
+        data, self._buffer = self._buffer, bytearray()
+        try:
+            sent = self._stream.send_nowait(data)
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            self._is_broken = True
+            return
+        if sent < len(data):
             self._buffer += memoryview(data)[sent:]
+            if self._poller is None:
+                self._wake_writer()
+            else:
+                self._poller.call_soon(self._wake_writer)
+
+    def _wake_writer(self) -> None:
         task, self._writer = self._writer, None
         if task is not None:
             trio.lowlevel.reschedule(task)
-
-    def hold(self, data: bytes) -> None:
-        """Queue bytes that further ones follow at once.  The caller calls `flush` before it waits."""
-        self._buffer += data
-
-    def flush(self) -> None:
-        """Send the bytes that were held, as `send` does."""
-        if self._buffer:
-            data, self._buffer = bytes(self._buffer), bytearray()
-            self.send(data)
 
     async def run(self) -> None:
         """Send queued bytes until the connection breaks."""

@@ -10,6 +10,7 @@ Invariants:
 """
 
 import logging
+from collections import deque
 from collections.abc import AsyncIterator, Callable
 from functools import partial
 from typing import Any
@@ -125,6 +126,9 @@ class _Connection:
         self._send_queue = SendQueue(stream, buffer_bytes_max=SEND_QUEUE_BYTES_MAX)
         self._calls: dict[int, trio.CancelScope] = {}
         self._upload: trio.MemorySendChannel[bytes] | None = None
+        self._frames = FrameReader()
+        self._unhandled: deque[Frame] = deque()
+        """Frames that were received, from the first one that may have to wait."""
         self._sender = NodeId(0)
         self._is_member = False
         """Whether the peer's Hello named this cluster."""
@@ -140,20 +144,38 @@ class _Connection:
                 log.warning("closing a connection between nodes: %s", error)
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 pass  # the peer that waits for the replies is gone
+            self._send_queue.flush()
             nursery.cancel_scope.cancel()
 
     async def _read(self, nursery: trio.Nursery) -> None:
-        frames = FrameReader()
-        while data := await self._stream.receive_some():
-            for frame in frames.feed(data):
-                if frame.kind in _OF_METHODS:
-                    self._handle(frame, nursery)
-                elif frame.kind == FrameKind.CHUNK:
+        take = partial(self._take, nursery)
+        while True:
+            await self._stream.receive_each(take)
+            if not self._unhandled:
+                return
+            while self._unhandled:
+                frame = self._unhandled.popleft()
+                if frame.kind == FrameKind.CHUNK:
                     await self._handle_chunk(frame)
+                elif frame.kind in _OF_METHODS:
+                    self._handle(frame, nursery)
                 else:
                     self._handle_control(frame)
-            if self._send_queue.is_full:
-                raise FrameError("the peer does not read its replies")
+
+    def _take(self, nursery: trio.Nursery, data: bytes) -> bool:
+        """Handle received bytes.  Return False at their end, or at a chunk, which may have to wait for its consumer."""
+        if self._send_queue.is_full:
+            raise FrameError("the peer does not read its replies")
+        frames = iter(self._frames.feed(data))
+        for frame in frames:
+            if frame.kind in _OF_METHODS:
+                self._handle(frame, nursery)
+            elif frame.kind != FrameKind.CHUNK:
+                self._handle_control(frame)
+            else:
+                self._unhandled += (frame, *frames)
+                return False
+        return bool(data)
 
     def _handle_control(self, frame: Frame) -> None:
         if frame.kind == FrameKind.HELLO:

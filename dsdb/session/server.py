@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping
 
 import trio
 
+from dsdb.env import beats
 from dsdb.protocol.frames import MAGIC_BYTES
 from dsdb.protocol.postgres.messages import error_response, is_postgres
 from dsdb.session.limits import SessionLimits
@@ -135,7 +136,7 @@ class SessionServer:
                 with trio.move_on_at(min((session.idle_deadline for session in self._idle), default=NEVER)):
                     await self._sweep_asleep.wait()
             due = trio.current_time() + self.limits.sweep_seconds
-            await trio.sleep_until(due)
+            await beats.sleep_until(due)
             now = trio.current_time()
             self.slots.note_lag(now - due)
             for session in list(self._running):

@@ -21,6 +21,7 @@ from typing import NoReturn
 
 import trio
 
+from dsdb.env import beats
 from dsdb.env.clock import Clock
 from dsdb.env.disk import Offload
 from dsdb.env.tasks import BackgroundTasks
@@ -219,7 +220,7 @@ class Store(LoopEvents):
 
     async def _run_ticks(self) -> NoReturn:
         while True:
-            await trio.sleep(self.ticker.pause_s(self._context.clock.now()))
+            await beats.sleep(self.ticker.pause_s(self._context.clock.now()))
             if self._fatal is not None:
                 raise self._fatal
             self.ticker.tick()

@@ -21,6 +21,7 @@ from functools import partial
 import msgspec
 import trio
 
+from dsdb.env import beats
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, Unavailable
@@ -146,7 +147,7 @@ class TxnCleaner:
 
     async def _close_window(self) -> None:
         try:
-            await trio.sleep(WINDOW_S)
+            await beats.sleep(WINDOW_S)
         finally:
             self._is_window_open = False
         self._start(self._batches.take())

@@ -72,7 +72,7 @@ class OneRangeCommit:
             return None
         self._first_ts = first_ts
         request = self._request(entry, ts, plan.reads, has_other_reads=False)
-        self._first = first = sender.router.begin(self._least, lambda _: request, sender.patience_s, is_held=False)
+        self._first = first = sender.router.begin(self._least, lambda _: request, sender.patience_s)
         if first is None:
             return None
         reply = await first.answer.peek_shielded() if isinstance(first.answer, Pending) else first.answer

@@ -14,6 +14,7 @@ from dsdb.rpc.send_queue import SendQueue
 from dsdb.tls.authority import Authority, Validity
 from dsdb.tls.credentials import NodeCredentials
 
+pytestmark = pytest.mark.usefixtures("both_loops")
 YEAR = Validity(365)
 
 
@@ -171,5 +172,24 @@ def test_an_untrusted_certificate_is_reported_on_both_sides(credentials: NodeCre
                 await TlsNetwork(foreign).connect(listener.address)
         assert said == ["the other side refuses our certificate: it does not know the authority that signed it"]
         await listener.aclose()
+
+    run(body)
+
+
+def test_a_function_receives_what_was_decrypted_earlier_then_the_rest_and_the_end(credentials: NodeCredentials) -> None:
+    async def body() -> None:
+        async with pair(credentials) as (ours, theirs), trio.open_nursery() as nursery:
+            await ours.send_all(b"abcdef")
+            parts = [await theirs.receive_some(2)]
+            await theirs.receive_each(lambda data: bool(parts.append(data)))
+            assert parts == [b"ab", b"cdef"]
+
+            async def send() -> None:
+                await ours.send_all(bytes(3_000_000))
+                await ours.send_eof()
+
+            nursery.start_soon(send)
+            await theirs.receive_each(lambda data: parts.append(data) or bool(data))
+            assert b"".join(parts) == b"abcdef" + bytes(3_000_000)
 
     run(body)

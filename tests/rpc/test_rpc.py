@@ -20,6 +20,8 @@ from dsdb.rpc.server import Hello
 from tests.sim.network import SimNetwork, SimStream
 from tests.sim.simulated_time import run_in_simulated_time
 
+pytestmark = pytest.mark.usefixtures("both_loops")
+
 
 class Ask(msgspec.Struct, frozen=True, array_like=True):
     text: str
@@ -152,8 +154,7 @@ def test_one_task_has_several_calls_under_way_that_are_answered_later() -> None:
     async def body(server: Server, peers: Peers, cut: Callable[[], None]) -> None:
         assert peers.begin_call(NodeId(2), ECHO, Ask("a"), deadline=float("inf")) is None, "there is no connection yet"
         await peers.call(NodeId(2), ECHO, Ask("a"))
-        calls = [peers.begin_call(NodeId(2), ECHO, Ask("later"), deadline=float("inf"), is_held=True) for _ in range(3)]
-        peers.flush()
+        calls = [peers.begin_call(NodeId(2), ECHO, Ask("later"), deadline=float("inf")) for _ in range(3)]
         await peers.call(NodeId(2), ECHO, Ask("behind them"))
         server.pending[1].reject(KvError(Unavailable("asked to")))
         server.pending[0].settle(Answer("at last"))

@@ -415,11 +415,8 @@ class Wire:
     async def call(self, node_id: NodeId, method: Method[Any, Any], request: Any, *, timeout_s: float = 10.0) -> Any:
         return await self._network.call(self._process, node_id, method, request, timeout_s)
 
-    def begin_call(self, node_id: NodeId, method: Method[Any, Any], request: Any, *, deadline: float, is_held: bool) -> _Call | None:
+    def begin_call(self, node_id: NodeId, method: Method[Any, Any], request: Any, *, deadline: float) -> _Call | None:
         return self._network.begin_call(self._process, node_id, method, request, deadline - self._process.clock.now())
-
-    def flush(self) -> None:
-        """Do nothing: calls leave at once."""
 
     def is_connected(self, node_id: NodeId) -> bool:
         """Return whether this process believes that it is connected to a node."""

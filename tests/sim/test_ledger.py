@@ -1,6 +1,7 @@
 """What small statements cost on three simulated nodes: messages between nodes, Raft commands, writes, syncs and task switches.
 
-`python -m bench.ledger` measures the same with processes.  A change that lowers a number here is welcome: write the new number down.
+`python -m bench.ledger` measures the same with processes, whose poller saves most of these switches.
+A change that lowers a number here is welcome: write the new number down.
 """
 
 import random
@@ -31,7 +32,7 @@ MOST = {
     "point read": {"leaseholder": (1, 0, 0, 0, 1), "others": (1, 0, 0, 0, 3)},
     "insert": {"leaseholder": (2, 1, 2, 1, 3), "others": (2, 0, 1, 1, 4)},
     "update": {"leaseholder": (3, 1, 2, 1, 4), "others": (3, 0, 1, 1, 6)},
-    "transfer": {"leaseholder": (7, 3, 2, 1, 9.5), "others": (4, 0, 1, 1, 8.5)},
+    "transfer": {"leaseholder": (7, 3, 2, 1, 9.5), "others": (7, 0, 1, 1, 12.5)},
 }
 """By statement and host, in the order of NAMES.  One host leads all ranges; the client is at another one, and the third only follows."""
 SHARED = (0.6, 0.2, 0.5, 0.4, 0.9)

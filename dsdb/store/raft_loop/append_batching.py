@@ -18,8 +18,7 @@ import math
 from collections.abc import Callable
 from typing import NoReturn
 
-import trio
-
+from dsdb.env import beats
 from dsdb.env.pending import Pending
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.store.context import StoreContext
@@ -82,7 +81,7 @@ class AppendBatching:
         """Send the deferred commands at the end of each window."""
         while True:
             await self._window_opened.wait()
-            await trio.sleep(self._context.config.append_window_s)
+            await beats.sleep(self._context.config.append_window_s)
             self._window_opened = Pending()
             deferred, self._in_window = self._in_window, {}
             for range_id, replica in deferred.items():

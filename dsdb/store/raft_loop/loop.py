@@ -3,10 +3,10 @@
     dirty groups ─▶ ready() ─▶ one batch: log, hard states, applied commands ─▶ write ─▶ send, answer   (a turn: no await)
                                                                                   └─▶ sync ─▶ synced, acknowledge
 
-Two tasks run turns.  The flusher also syncs what they wrote; the stepper runs turns while the flusher waits for the disk.  So a lone
-command costs one task switch before its sync and none after it, and commands that arrive meanwhile share the next sync.  A frame from
-another store that finds both tasks idle gets its turn at once (`turn_now`).  While the disk is fast, the task that ran a turn syncs small
-writes itself (`_sync_promptly`, docs/decisions/storage.md); large writes and slow disks go through the disk thread.
+The poller runs a turn after the tasks and readers that gave it work.  While the disk is fast, it also syncs small writes
+(`_sync_promptly`, docs/decisions/storage.md).  Two tasks do the rest, and everything if there is no poller.  The flusher runs turns and
+syncs them in the disk thread; the stepper runs turns while the flusher waits for the disk.  Commands that arrive during a sync share the
+next one.
 
 Invariants:
 - Messages leave only after their turn's batch is written; `messages_after_sync` leave only after all earlier writes are durable.
@@ -26,16 +26,12 @@ from typing import NoReturn, TypeAlias
 import trio
 
 from dsdb.env.disk import Offload
+from dsdb.env.poller import Poller, current_poller
 from dsdb.kv.descriptor import ReplicaDescriptor, ReplicaKind
 from dsdb.kv.errors import AmbiguousResult
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.kv.merge_requests import MergeStep
-from dsdb.raft.messages import (
-    Entry,
-    EntryKind,
-    InstallSnapshot,
-    Message,
-)
+from dsdb.raft.messages import Entry, EntryKind, InstallSnapshot, Message
 from dsdb.raft.ready import Ready, StableMark
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
@@ -43,6 +39,7 @@ from dsdb.store.context import StoreContext
 from dsdb.store.leases.disk_health import PROBE_KEY
 from dsdb.store.raft_loop.append_batching import AppendBatching
 from dsdb.store.raft_loop.events import LoopEvents
+from dsdb.store.raft_loop.log_truncation import truncation_index
 from dsdb.store.raft_loop.peer_outbox import Outbox
 from dsdb.store.replica.commands import (
     ChecksumCommand,
@@ -119,6 +116,9 @@ class RaftLoop:
         """The flusher, while it is parked."""
         self._stepper: trio.lowlevel.Task | None = None
         """The stepper, while it is parked."""
+        self._poller: Poller | None = None
+        self._is_turn_due = False
+        """The poller will run a turn."""
         self._failure: Exception | None = None
         """The error that ended a turn in another task.  The flusher raises it, which stops the store."""
         self.syncs = 0
@@ -158,6 +158,13 @@ class RaftLoop:
 
     def schedule(self) -> None:
         """Have a turn run soon, which also sends the outbox."""
+        if self._poller is None:
+            self._wake_task()
+        elif not self._is_turn_due:
+            self._is_turn_due = True
+            self._poller.call_soon(self._turn_if_idle)
+
+    def _wake_task(self) -> None:
         if self._flusher is not None:
             task, self._flusher = self._flusher, None
             trio.lowlevel.reschedule(task)
@@ -166,7 +173,15 @@ class RaftLoop:
         # Otherwise the flusher is about to run and will process everything.
 
     def turn_now(self) -> None:
-        """Run a turn in the calling task if both loop tasks are idle.  That saves a lone message a task switch."""
+        """Do the same as `schedule`, but without a task switch even if there is no poller."""
+        if self._poller is None:
+            self._turn_if_idle()
+        else:
+            self.schedule()
+
+    def _turn_if_idle(self) -> None:
+        """Run a turn here if both loop tasks are idle, and wake one of them for the rest."""
+        self._is_turn_due = False
         is_idle = self._flusher is not None or (self._is_syncing and self._stepper is not None)
         if is_idle and not self.is_stalled:
             try:
@@ -178,7 +193,7 @@ class RaftLoop:
             else:
                 if not self._dirty and (self._is_syncing or not self._needs_sync) and not self.is_stalled:
                     return
-        self.schedule()
+        self._wake_task()
 
     def turn_first(self, range_id: RangeId) -> None:
         """Run a turn in the calling task, with the effects of a dirty range in the first batch."""
@@ -196,6 +211,7 @@ class RaftLoop:
 
     async def run_flusher(self) -> NoReturn:
         """Run turns, and make their writes durable."""
+        self._poller = current_poller()
         while True:
             if self._failure is not None:
                 raise self._failure
@@ -251,6 +267,8 @@ class RaftLoop:
         """Sync in the calling task if there is little to sync and the disk has been fast.  Saves switches of two tasks and a thread."""
         if not self._needs_sync or self._is_syncing or self.is_stalled or self._unsynced_bytes > PROMPT_BYTES_MAX:
             return False
+        if self._poller is not None:
+            self._poller.send_now()
         try:
             if not self._disk.try_run_inline(self._context.engine.sync):
                 return False
@@ -545,20 +563,9 @@ class RaftLoop:
 
     def _truncate(self, replica: Replica) -> None:
         """Delete the applied part of a log that has grown long, with the next turn's batch."""
-        config = self._context.config
-        raft_log = replica.log
-        applied = replica.machine.applied.index
-        length = applied - raft_log.first_index() + 1
-        if length < 2 * config.log_keep_entries and raft_log.bytes < config.log_bytes_max:
-            return
-        keep = config.log_keep_entries if raft_log.bytes < config.log_bytes_max else 0
-        up_to = applied - keep
-        if replica.is_leader and raft_log.bytes < 2 * config.log_bytes_max:
-            for progress in replica.raft.status().progress:
-                if progress.is_recently_active and progress.replica != replica.replica_id:
-                    up_to = min(up_to, progress.match)
-        if up_to >= raft_log.first_index():
-            raft_log.truncate(self._batch, up_to)
+        up_to = truncation_index(replica, self._context.config)
+        if up_to is not None:
+            replica.log.truncate(self._batch, up_to)
             self._after_write.append(replica.raft.compacted)
             self._dirty.add(replica.range_id)
 

@@ -1,0 +1,232 @@
+"""The poller: serves sockets, timers and buffered sends inside trio's wait for I/O, without switching to a task.
+
+    trio runs its tasks ─▶ poll: soon calls ─▶ sends ─▶ epoll ─▶ readers, timers ─▶ soon calls ─▶ sends ─▶ trio runs its tasks
+                                                          └─▶ events of other files go to trio
+
+In trio, a received message costs a task switch and a system call that registers the socket again.  Together they cost more than handling
+a small message.  The poller registers a socket once, edge-triggered, and calls its reader directly (docs/decisions/cluster.md).
+
+Trio has no public hook for this, so `install_poller` replaces one private attribute, trio's epoll object.  Where that attribute does not
+exist, and in simulations, there is no poller, and tasks do the same work.
+
+Invariants:
+- Callbacks run in trio's thread between two batches of tasks, and in no task.  They must not wait.
+- The loop never blocks while a soon call or a buffered send is pending.
+- A reader is called once per turn of the loop at most, so one busy socket cannot starve the others.
+"""
+
+import contextlib
+import heapq
+import itertools
+import select
+import socket
+import sys
+from collections.abc import Callable
+from typing import Any
+
+import outcome
+import trio
+
+from dsdb.env.pending import Pending
+
+# The flags of epoll, which `select` has on Linux only.
+_IN, _OUT, _ERROR, _HUNG_UP, _PEER_CLOSED, _EDGES = 0x1, 0x4, 0x8, 0x10, 0x2000, 1 << 31
+_ENDED = _ERROR | _HUNG_UP | _PEER_CLOSED
+_READING = _IN | _PEER_CLOSED | _EDGES
+
+_POLLER: "trio.lowlevel.RunVar[Poller | None]" = trio.lowlevel.RunVar("dsdb poller", None)
+
+
+def install_poller() -> "Poller | None":
+    """Give the current event loop a poller, which sockets use if they are opened afterwards.  Return None if trio does not use epoll."""
+    io_manager: Any = getattr(getattr(trio.lowlevel.current_task(), "_runner", None), "io_manager", None)
+    epoll = getattr(io_manager, "_epoll", None)
+    if sys.platform == "linux" and isinstance(epoll, select.epoll):
+        io_manager._epoll = poller = Poller(epoll)
+        _POLLER.set(poller)
+    return _POLLER.get()
+
+
+def current_poller() -> "Poller | None":
+    """Return the poller of the current event loop, if it has one."""
+    return _POLLER.get()
+
+
+class Poller:
+    """Stands between trio and its epoll object."""
+
+    def __init__(self, epoll: Any) -> None:
+        self._epoll = epoll
+        self._now = trio.lowlevel.current_clock().current_time
+        self.register, self.modify, self.unregister = epoll.register, epoll.modify, epoll.unregister
+        self.watches: dict[int, Watch] = {}
+        """By file number."""
+        self._soon: list[Callable[[], None]] = []
+        self._sends: list[Callable[[], None]] = []
+        self._timers: list[tuple[float, int, Pending[None]]] = []
+        """A heap, by trio's time."""
+        self._timer_numbers = itertools.count()
+        self._has_skipped = False
+        """The last `poll` returned without asking the kernel."""
+
+    def __getattr__(self, name: str) -> Any:
+        """Pass trio's other calls to the epoll object."""
+        return getattr(self._epoll, name)
+
+    def call_soon(self, call: Callable[[], None]) -> None:
+        """Call a function after the tasks or readers that run now.  It must not raise."""
+        self._soon.append(call)
+
+    def send_soon(self, send: Callable[[], None]) -> None:
+        """Call a function that sends buffered bytes, after the soon calls.  It must not raise, and must not wake a task."""
+        self._sends.append(send)
+
+    def send_now(self) -> None:
+        """Send all buffered bytes.  Call it before anything that blocks the loop."""
+        while self._sends:
+            sends, self._sends = self._sends, []
+            for send in sends:
+                send()
+
+    def timer(self, deadline: float) -> Pending[None]:
+        """Return a Pending that is settled at a time of trio's clock.  A timer cannot be removed, so use it for short times only."""
+        timer: Pending[None] = Pending()
+        heapq.heappush(self._timers, (deadline, next(self._timer_numbers), timer))
+        return timer
+
+    def poll(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
+        """Wait as `epoll.poll` does.  Handle the events of watched sockets, and return the others."""
+        if (self._soon or self._sends) and self._finish_turn():
+            # The calls may have woken tasks or set deadlines, so trio has to compute its timeout again.
+            if not self._has_skipped:
+                self._has_skipped = True
+                return []
+            timeout = 0
+        self._has_skipped = False
+        timers, watches = self._timers, self.watches
+        if timeout and timers:
+            timeout = min(timeout, max(timers[0][0] - self._now(), 0))
+        others = []
+        for event in self._epoll.poll(timeout, events_max + len(watches)):
+            watch = watches.get(event[0])
+            if watch is None:
+                others.append(event)
+            else:
+                watch.notify(event[1])
+        while timers and timers[0][0] <= self._now():
+            heapq.heappop(timers)[2].settle(None)
+        if self._soon or self._sends:
+            self._finish_turn()
+        return others
+
+    def _finish_turn(self) -> bool:
+        """Make the soon calls, then send.  Return whether there were soon calls, or sends have added some."""
+        calls, self._soon = self._soon, []
+        for call in calls:
+            call()
+        self.send_now()
+        return bool(calls or self._soon)
+
+
+class Watch:
+    """Waits for one socket through the poller.  At most one task waits to read, and one to write.
+
+    The kernel reports only changes.  So a task may wait to read only after a read has emptied the socket, or after `expect_more`.
+    """
+
+    __slots__ = ("_file", "_flags", "_has_ended", "_is_missed", "_poller", "_read", "_reader", "_sock", "_writer")
+
+    def __init__(self, poller: Poller, sock: socket.socket) -> None:
+        self._poller = poller
+        self._sock = sock  # keeps the socket open until `close`, so that no other file gets its number
+        self._file = sock.fileno()
+        self._flags = _READING
+        self._reader: trio.lowlevel.Task | None = None
+        self._writer: trio.lowlevel.Task | None = None
+        self._read: Callable[[], bool] | None = None
+        """Called instead of waking the reader."""
+        self._is_missed = False
+        """The socket may be readable, and the kernel will not report that again."""
+        self._has_ended = False
+        """The peer has closed its side.  The kernel reports that once, maybe together with the last bytes."""
+        try:
+            poller.register(self._file, _READING)
+        except FileExistsError:
+            poller.modify(self._file, _READING)  # trio has waited for the socket to connect
+        poller.watches[self._file] = self
+
+    def expect_more(self) -> None:
+        """Note that the last read may have left bytes in the socket."""
+        self._is_missed = True
+
+    async def wait_readable(self, read: Callable[[], bool] | None = None) -> None:
+        """Wait until the socket is readable.  Raises ClosedResourceError.
+
+        read: is called whenever the socket is readable, until it returns False or raises.  Its error is raised here.
+        """
+        if self._reader is not None:
+            raise trio.BusyResourceError("another task reads this connection")
+        if self._is_missed or self._has_ended:
+            self._report_again()
+        self._reader, self._read = trio.lowlevel.current_task(), read
+        await trio.lowlevel.wait_task_rescheduled(self._abort_read)
+
+    async def wait_writable(self) -> None:
+        """Wait until the socket takes more bytes.  Raises ClosedResourceError."""
+        if self._writer is not None:
+            raise trio.BusyResourceError("another task writes to this connection")
+        self._flags = _READING | _OUT
+        self._report_again()
+        self._writer = trio.lowlevel.current_task()
+        await trio.lowlevel.wait_task_rescheduled(self._abort_write)
+
+    def notify(self, flags: int) -> None:
+        """Handle an event of the socket."""
+        if flags != _IN:
+            self._has_ended = self._has_ended or bool(flags & _ENDED)
+            if self._writer is not None and flags & (_OUT | _ERROR | _HUNG_UP):
+                task, self._writer = self._writer, None
+                trio.lowlevel.reschedule(task)
+            if flags == _OUT:
+                return
+        if self._reader is None:
+            self._is_missed = True
+            return
+        try:
+            goes_on = self._read is not None and self._read()
+        except Exception as error:  # the root of a callback: its task gets the error
+            self._wake_reader(outcome.Error(error))
+            return
+        if not goes_on:
+            self._wake_reader(outcome.Value(None))
+        elif (self._is_missed or self._has_ended) and self._file >= 0:
+            self._report_again()
+
+    def close(self) -> None:
+        """Stop watching, before the socket is closed.  Waiting tasks get ClosedResourceError."""
+        del self._poller.watches[self._file]
+        with contextlib.suppress(OSError, ValueError):  # the event loop has ended
+            self._poller.unregister(self._file)
+        self._file = -1
+        self._wake_reader(outcome.Error(trio.ClosedResourceError("another task closed this connection")))
+        task, self._writer = self._writer, None
+        if task is not None:
+            trio.lowlevel.reschedule(task, outcome.Error(trio.ClosedResourceError("another task closed this connection")))
+
+    def _report_again(self) -> None:
+        """Have the kernel report the socket's current state as a new event."""
+        self._is_missed = False
+        self._poller.modify(self._file, self._flags)
+
+    def _wake_reader(self, result: "outcome.Outcome[None]") -> None:
+        task, self._reader, self._read = self._reader, None, None
+        if task is not None:
+            trio.lowlevel.reschedule(task, result)
+
+    def _abort_read(self, _: object) -> trio.lowlevel.Abort:
+        self._reader = self._read = None
+        return trio.lowlevel.Abort.SUCCEEDED
+
+    def _abort_write(self, _: object) -> trio.lowlevel.Abort:
+        self._writer = None
+        return trio.lowlevel.Abort.SUCCEEDED

@@ -1,0 +1,218 @@
+"""The poller reads sockets, fires timers and sends buffered bytes without task switches, and never leaves a waiting task behind."""
+
+import random
+import socket
+import sys
+
+import pytest
+import trio
+import trio.testing
+
+from dsdb.env import Address, TcpNetwork, TcpStream, beats
+from dsdb.env.network import RECEIVE_BYTES
+from dsdb.env.poller import current_poller, install_poller
+from dsdb.rpc.send_queue import SendQueue
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
+
+
+class Steps(trio.abc.Instrument):
+    def __init__(self):
+        self.count = 0
+
+    def before_task_step(self, task):
+        self.count += 1
+
+
+def run(body):
+    """Run `body(near, far, nursery)` with a poller and both ends of a TCP connection."""
+
+    async def main():
+        assert install_poller() is not None, "this version of trio has moved its epoll object, so nodes are slower"
+        network = TcpNetwork()
+        listener = await network.listen(Address("127.0.0.1", 0))
+        with trio.fail_after(20):
+            async with await network.connect(listener.address) as near, await listener.accept() as far, trio.open_nursery() as nursery:
+                await listener.aclose()
+                await body(near, far, nursery)
+                nursery.cancel_scope.cancel()
+        assert not current_poller().watches
+
+    trio.run(main)
+
+
+def test_messages_go_back_and_forth_without_task_switches():
+    async def body(near, far, nursery):
+        out, back = SendQueue(near, buffer_bytes_max=100), SendQueue(far, buffer_bytes_max=100)
+        nursery.start_soon(far.receive_each, lambda data: back.send(data) or True)
+        await trio.testing.wait_all_tasks_blocked()
+        steps, rounds = Steps(), []
+        trio.lowlevel.add_instrument(steps)
+
+        def answer(data):
+            rounds.append(data)
+            out.send(b"x")
+            return len(rounds) < 100
+
+        out.send(b"x")
+        await near.receive_each(answer)
+        assert rounds == [b"x"] * 100
+        assert steps.count == 1
+
+    run(body)
+
+
+def test_frames_of_one_turn_leave_in_one_send():
+    async def body(near, far, nursery):
+        sends, send = [], near.send_nowait
+        near.send_nowait = lambda data: sends.append(bytes(data)) or send(data)
+        queue = SendQueue(near, buffer_bytes_max=100)
+        for letter in (b"a", b"b", b"c"):
+            queue.send(letter)
+        assert await far.receive_some() == b"abc"
+        assert sends == [b"abc"]
+
+    run(body)
+
+
+@pytest.mark.parametrize("size", [1, RECEIVE_BYTES, RECEIVE_BYTES + 1])
+@pytest.mark.parametrize("is_reported", [False, True])
+def test_an_end_that_arrives_with_the_last_bytes_is_noticed(size, is_reported):
+    async def read_each(stream):
+        parts = []
+        await stream.receive_each(lambda data: parts.append(data) or bool(data))
+        return b"".join(parts)
+
+    async def read_some(stream):
+        return b"".join([data async for data in stream])
+
+    async def body(near, far, nursery):
+        for read in (read_each, read_some):
+            ours, theirs = socket.socketpair()
+            async with TcpStream(ours) as stream:
+                with theirs:
+                    theirs.sendall(b"x" * size)
+                if is_reported:
+                    await trio.lowlevel.checkpoint()  # the only event comes while nobody reads
+                assert await read(stream) == b"x" * size
+
+    run(body)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_all_bytes_arrive_in_order_however_they_are_read(seed):
+    chance = random.Random(seed)
+    pieces = [chance.randbytes(chance.choice([1, 100, RECEIVE_BYTES, 3_000_000 if at % 20 == 0 else 7])) for at in range(120)]
+
+    async def body(near, far, nursery):
+        queue, received, size = SendQueue(near, buffer_bytes_max=1 << 30), bytearray(), sum(map(len, pieces))
+
+        async def send():
+            for piece in pieces:
+                queue.send(piece)
+                for _ in range(chance.randrange(3)):
+                    await trio.lowlevel.checkpoint()
+
+        def take(data):
+            received.extend(data)
+            return len(received) < size and chance.random() < 0.7
+
+        near._sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 100_000)
+        nursery.start_soon(queue.run)
+        nursery.start_soon(send)
+        while len(received) < size:
+            with trio.move_on_after(chance.choice([0, 0.001, 30])):
+                if chance.random() < 0.5:
+                    await far.receive_each(take)
+                else:
+                    received += await far.receive_some(chance.choice([1, 1000, None]))
+            if chance.random() < 0.3:
+                await trio.lowlevel.checkpoint()
+        assert received == b"".join(pieces)
+
+    run(body)
+
+
+def test_the_error_of_a_reader_is_raised_in_its_task():
+    async def body(near, far, nursery):
+        await near.send_all(b"not a number")
+        with pytest.raises(ValueError, match="not a number"):
+            await far.receive_each(lambda data: int(data) > 0)
+
+    run(body)
+
+
+def test_a_reader_may_cancel_its_own_task_and_is_not_called_again():
+    async def body(near, far, nursery):
+        taken = []
+        await near.send_all(b"a")
+        with trio.CancelScope() as scope:
+            await far.receive_each(lambda data: taken.append(data) or bool(scope.cancel()))
+        await near.send_all(b"b")
+        await trio.testing.wait_all_tasks_blocked(0.01)
+        assert taken == [b"a"]
+        assert await far.receive_some() == b"b"
+
+    run(body)
+
+
+def test_closing_wakes_the_reader_and_the_writer():
+    async def body(near, far, nursery):
+        async def expect_closed(wait, *arguments):
+            with pytest.raises(trio.ClosedResourceError):
+                await wait(*arguments)
+
+        async with trio.open_nursery() as waiting:
+            waiting.start_soon(expect_closed, near.receive_each, bool)
+            waiting.start_soon(expect_closed, near.send_all, bytes(50_000_000))
+            await trio.testing.wait_all_tasks_blocked(0.01)
+            with pytest.raises(trio.BusyResourceError):
+                await near.receive_some()
+            await near.aclose()
+        await expect_closed(near.receive_each, bool)
+
+    run(body)
+
+
+def test_soon_calls_that_repeat_forever_starve_neither_sockets_nor_tasks():
+    async def body(near, far, nursery):
+        def again():
+            if not nursery.cancel_scope.cancel_called:
+                current_poller().call_soon(again)
+
+        again()
+        await near.send_all(b"a")
+        assert await far.receive_some() == b"a"
+        await beats.sleep(0.001)
+
+    run(body)
+
+
+def test_the_loop_does_not_block_after_a_soon_call_has_woken_a_task():
+    async def body(near, far, nursery):
+        began = trio.current_time()
+        for _ in range(3):
+            woken = trio.Event()
+            current_poller().call_soon(lambda woken=woken: current_poller().call_soon(woken.set))
+            await woken.wait()
+        assert trio.current_time() - began < 15, "only the time limit of the test ended the wait"
+
+    run(body)
+
+
+def test_sleeps_never_end_early_and_can_be_cancelled():
+    async def body(near, far, nursery):
+        ended, began = [], trio.current_time()
+
+        async def sleep(seconds):
+            await beats.sleep_until(began + seconds)
+            assert trio.current_time() >= began + seconds
+            ended.append(seconds)
+
+        with trio.move_on_after(0.001):
+            await sleep(3600)
+        for seconds in (0, 0.01, 0.03):
+            await sleep(seconds)
+        assert ended == [0, 0.01, 0.03]
+
+    run(body)
