@@ -61,6 +61,7 @@ from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE, Recovery
 from dsdb.node.cluster.steering import SCATTER, UNDERWAY, Steering
 from dsdb.node.connections import ConnectionDispatcher
 from dsdb.node.duplicate import DuplicateSearch
+from dsdb.node.full_disks import describe_full_disks
 from dsdb.node.http.loop_lag import LoopLag
 from dsdb.node.http.readiness import Readiness
 from dsdb.node.layouts import CatalogLayouts
@@ -382,6 +383,7 @@ class NodeParts:
             time_line=lambda: self.oracle.line,
             follower_read_ts=self.store.follower_read_ts,
             backups=NodeBackups(),
+            full_disks=partial(describe_full_disks, self.store, self.directory, self.peers),
             audit=self.audit,
         )
         self.executor = StatementExecutor(services)

@@ -537,6 +537,11 @@ class Store(LoopEvents):
         """Return whether the disk is full or hangs."""
         return self._context.disk_health.refuses_writes
 
+    def stores_refusing_writes(self) -> list[StoreId]:
+        """Return the stores whose disks are full or hang: this one, and others by their last frames."""
+        others = sorted(self._context.disk_health.peers)
+        return [self.identity.store_id, *others] if self.refuses_writes else others
+
     def statistics(self) -> dict[str, float]:
         """Return the metrics of the store and its engine.  May be called from another thread."""
         now = self._context.clock.now()

@@ -21,7 +21,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 import trio
 
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import SerializationError, SqlError
+from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.execute.attempt import run_attempt
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
@@ -72,6 +72,13 @@ class StatementExecutor:
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
+        try:
+            return await self._run(session, statement, parameters, begin)
+        except (CannotConnectNowError, UnknownOutcomeError) as error:
+            error.detail = error.detail or self._services.full_disks()
+            raise
+
+    async def _run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result:
         call = await resolve_execute(self._services, session, statement, parameters) if isinstance(statement.tree, CALLS) else None
         if call is not None:
             session.next_runs = None

@@ -144,6 +144,7 @@ class Services:
         time_line: Callable[[], TimeLine | None] = lambda: None,
         follower_read_ts: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP,
         backups: BackupService | None = None,
+        full_disks: Callable[[], str | None] = lambda: None,
     ) -> None:
         self.catalogs = catalogs
         self.begin = begin
@@ -163,6 +164,8 @@ class Services:
         self.follower_read_ts = follower_read_ts
         """A past timestamp at which any replica can serve reads, MIN_TIMESTAMP if none is known."""
         self.backups = backups
+        self.full_disks = full_disks
+        """Sentences that name the nodes whose disks take no writes; None if none is known."""
         self.sequences = SequenceCache(begin)
         self.is_stopping = False
         """Whether the node is about to end, so that others should continue its schema changes."""

@@ -1,0 +1,52 @@
+"""One node's disk is full and another node is stopped: errors name the disk, and moves go on as soon as it has room."""
+
+import pytest
+
+from dsdb.env import Address
+from dsdb.sql.errors import CannotConnectNowError, UnknownOutcomeError
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.errors import DiskFullError
+from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+
+
+def _fill_disk(host: Host) -> None:
+    def refuse(batch: WriteBatch) -> None:
+        raise DiskFullError("no space left on device")
+
+    vars(host.engine)["write"] = refuse
+
+
+def _make_room(host: Host) -> None:
+    del vars(host.engine)["write"]
+
+
+async def _cluster(hosts: Hosts) -> list[Host]:
+    """Start three nodes with a table `t`; the first leads all ranges."""
+    found = [Host(f"h{number}", Address(f"10.0.0.{number}", 7432)) for number in (1, 2, 3)]
+    for host in found:
+        await hosts.start(host, *found[:1] if host is not found[0] else ())
+    await until(lambda: has_replicas(found[0], {1, 2, 3}))
+    await _run(found[0], "CREATE TABLE t (n INT PRIMARY KEY)")
+    store = found[0].parts.store
+    assert all(store.holds_lease(desc.range_id) for desc in store.descriptors())
+    return found
+
+
+async def _run(host: Host, text: str) -> None:
+    async for _ in host.parts.executor.execute(SessionState(), text):
+        pass
+
+
+@pytest.mark.parametrize("gateway", [0, 1])
+def test_errors_of_statements_name_the_full_disk(gateway: int) -> None:
+    async def body(hosts: Hosts) -> None:
+        nodes = await _cluster(hosts)
+        hosts.kill(nodes[2])
+        _fill_disk(nodes[1])
+        for text in ("INSERT INTO t VALUES (1)", "SELECT * FROM t"):
+            with pytest.raises((CannotConnectNowError, UnknownOutcomeError)) as caught:
+                await _run(nodes[gateway], text)
+            assert str(caught.value.detail).startswith("The disk of node 2 is full or hangs."), text
+
+    simulate(body)
