@@ -154,8 +154,8 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Most of the time that folding may take, as a fraction.  It runs in a Python thread, which the loop has to wait for."""
     stall_backoff_s: float = 0.01
     """Pause after the engine refused a write because it is busy."""
-    disk_full_probe_s: float = 1.0
-    """Pause before a write is retried on a full disk."""
+    disk_full_probe_s: float = 0.1
+    """Pause before a write is retried on a full disk.  A refused write costs little, and the disk may have room only briefly."""
 
     def __post_init__(self) -> None:
         if self.support_interval_s * 2 > self.support_duration_s:

@@ -34,6 +34,7 @@ if sys.platform != "win32":
     import fcntl
 
 from dsdb.storage.engine.batch import Change, RecordedBatch
+from dsdb.storage.engine.free_space import FreeSpaceCheck
 from dsdb.storage.engine.log_repair import SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Family, KeysAndValues, WriteBatch, WriteObserver
 from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES, OPEN_FILES_MAX, database_options, family_options
@@ -343,6 +344,7 @@ class RocksEngine:
         self._synced = SyncNote(directory)
         self._full: str | None = None
         """The error of the last write, if a full disk refused it."""
+        self._free_space = FreeSpaceCheck(directory)
         self._database: Rdict | None = database
         """None once closed."""
         self._families = {family: database.get_column_family(family.value) for family in _FAMILIES}
@@ -472,6 +474,12 @@ class RocksEngine:
         assert isinstance(batch, RecordedBatch), type(batch)
         assert not batch.is_written, "a batch is written once"
         database = self._open_database()
+        if self._free_space.writes_left:
+            try:
+                self._free_space.check(batch.size_bytes)
+            except DiskFullError as error:
+                self._note_full(error)
+                raise
         handles = self._handles
         rocks_batch = rocksdict.WriteBatch(raw_mode=True)
         put = rocks_batch.put
@@ -498,10 +506,14 @@ class RocksEngine:
             if isinstance(failure, WriteStallError):
                 self._stalls += 1
             elif isinstance(failure, DiskFullError):
-                self._full = str(failure)
+                self._note_full(failure)
             raise failure from None
         self._full = None
         batch.is_written = True
+
+    def _note_full(self, error: DiskFullError) -> None:
+        self._full = str(error)
+        self._free_space.note_full()
 
     def sync(self) -> None:
         """Make all earlier writes durable.  Blocks, and releases the GIL."""

@@ -373,13 +373,18 @@ def small_disk(directory: Path, size_mib: int) -> Iterator[Path]:
         subprocess.run(["umount", "-l", str(directory)], check=True)
 
 
+def fill(path: Path) -> None:
+    """Write a file until its disk is full."""
+    with open(path, "wb", buffering=0) as file, contextlib.suppress(OSError):
+        while True:
+            file.write(bytes(1 << 16))
+
+
 def test_writes_resume_when_a_full_disk_has_some_room_again(tmp_path: Path) -> None:
     with small_disk(tmp_path, 100) as disk:
         engine = RocksEngine.open(disk / "store", create=True)
         write(engine, range(1000), random.Random(3).randbytes(1000))
-        with open(disk / "other", "wb", buffering=0) as other, contextlib.suppress(OSError):
-            while True:
-                other.write(bytes(1 << 16))
+        fill(disk / "other")
         with pytest.raises(DiskFullError):  # noqa: PT012  # the last page of the log may have room for some writes
             for number in range(100):
                 write(engine, range(number, number + 1), bytes(1000))
@@ -396,6 +401,15 @@ def test_writes_resume_when_a_full_disk_has_some_room_again(tmp_path: Path) -> N
                 time.sleep(0.1)
         engine.sync()
         assert count(engine) == 1001
+        # From now on the engine finds the disk full before RocksDB does, and so need not wait for it.
+        for number in (6000, 6001):
+            fill(disk / "again")
+            with pytest.raises(DiskFullError):
+                write(engine, range(number, number + 1), bytes(10_000))
+            (disk / "again").unlink()
+            write(engine, range(number, number + 1))
+            engine.sync()
+        assert count(engine) == 1003
         engine.close()
 
 

@@ -1,5 +1,7 @@
 """A store with a full or hanging disk gives its leases to other stores, and keeps those that no other store can take."""
 
+import contextlib
+
 import pytest
 import trio
 from store_cluster import Cluster, simulate
@@ -109,3 +111,18 @@ def test_a_read_that_waits_for_a_write_is_sent_on_when_the_lease_is_given_up() -
         assert isinstance(caught.value.detail, NotLeaseholder)
 
     simulate(3, body)
+
+
+def test_a_store_finds_room_that_its_disk_has_only_briefly() -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.put(b"\x10key", b"before")
+        for _ in range(3):
+            cluster.refuse_writes(1, FULL)
+            with trio.move_on_after(0.05), contextlib.suppress(KvError):
+                await cluster.put(b"\x10key", b"refused")
+            assert cluster.store(1).refuses_writes
+            cluster.take_writes(1)
+            await trio.sleep(0.3)
+            assert not cluster.store(1).refuses_writes
+
+    simulate(1, body)
