@@ -26,7 +26,7 @@ from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.scatter import scatter
 from dsdb.coordinator.status import MoveStatuses, NodeStatus, node_statuses, refusal_of, too_few_machines
 from dsdb.coordinator.store_reports import AskForReport, Member, ReportCollector
-from dsdb.coordinator.view import ClusterView, NodeState, RangeView
+from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import ReplicaDescriptor
@@ -52,7 +52,7 @@ MOVE_TIMEOUT_S = 330.0
 CONFIRM_S = 3.0
 """How long to wait until reports confirm a move that has succeeded."""
 BACKOFF_S, BACKOFF_MAX_S = 1.0, 60.0
-"""Back-off of a range after a failed move.  It doubles with each further failure."""
+"""Back-off of a range after a failed move.  It doubles with each further failure, and ends when a store recovers."""
 DEAD_AFTER_S = 300.0
 """A store that has not answered for this long is dead, and its replicas are replaced."""
 
@@ -171,7 +171,11 @@ class Coordinator:
         states = await read_node_states(self._router)
         view.set_placements(Placements(await read_range_settings(self._router)))
         members = self._members()
+        unhealthy = [store_id for store_id, store in view.stores.items() if store.state is not StoreState.LIVE]
         await collector.collect(members, states)
+        if any(view.stores[store_id].state is StoreState.LIVE for store_id in unhealthy):
+            # Moves fail while a store is silent or full, also those of other stores' ranges if it is part of their quorum.
+            self._backoffs.clear()
         if not collector.is_complete or not self._is_leader():
             return BUSY_INTERVAL_S
         self._warn(view)

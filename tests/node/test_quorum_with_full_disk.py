@@ -1,8 +1,10 @@
 """One node's disk is full and another node is stopped: errors name the disk, and moves go on as soon as it has room."""
 
 import pytest
+import trio
 
 from dsdb.env import Address
+from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.sql.errors import CannotConnectNowError, UnknownOutcomeError
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.storage.engine.port import WriteBatch
@@ -48,5 +50,32 @@ def test_errors_of_statements_name_the_full_disk(gateway: int) -> None:
             with pytest.raises((CannotConnectNowError, UnknownOutcomeError)) as caught:
                 await _run(nodes[gateway], text)
             assert str(caught.value.detail).startswith("The disk of node 2 is full or hangs."), text
+
+    simulate(body)
+
+
+def test_moves_that_failed_for_a_full_disk_are_repeated_once_it_has_room() -> None:
+    async def body(hosts: Hosts) -> None:
+        one, _, three = await _cluster(hosts)
+        hosts.kill(three)
+        await trio.sleep(3)
+        _fill_disk(one)
+        # Node 1 keeps its leases, because node 2 alone is no quorum, and the coordinator tries in vain to move them.
+        coordinator = one.parts.coordinator
+
+        async def backs_off_long() -> bool:
+            return any(end > trio.current_time() + 20 for end, _ in coordinator._backoffs.values())
+
+        await until(backs_off_long, timeout_s=120)
+        assert one.parts.store.holds_lease(SYSTEM_RANGE)
+        _make_room(one)
+        await trio.sleep(2)
+        # This needs a move of the same range: a split.
+        await _run(one, "ALTER TABLE t CONFIGURE PLACEMENT (replicas = 5)")
+
+        async def is_split() -> bool:
+            return len(one.parts.store.descriptors()) > 2
+
+        await until(is_split, timeout_s=5)
 
     simulate(body)
