@@ -40,7 +40,7 @@ from dsdb.node.shutdown_notice import describe_shutdown
 from dsdb.rpc.peer import REFUSALS
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
-from dsdb.storage.errors import StorageError
+from dsdb.storage.errors import DiskError, DiskFullError, OpenFilesError, StorageError
 
 if sys.platform != "win32":
     import fcntl
@@ -50,11 +50,13 @@ SWITCH_INTERVAL_S = 0.0005
 CACHE_PART = 16
 """The column cache gets a sixteenth of the machine's memory: queries need more, and several nodes may share the machine."""
 EXIT_UNEXPECTED = 70
-"""An error in dsdb itself (EX_SOFTWARE)."""
+"""An error in dsdb itself (EX_SOFTWARE), or of the disk."""
 CLEAN_STOP_S = 20.0
 """A node that still runs this long after the first signal ends at once.  Its own limits add up to 8 s, without closing its files."""
 QUICK_STOP_S = 2.0
 """The same after a second signal."""
+FAILED_STOP_S = 1.0
+"""The same after the store has failed.  A running commit cannot be cancelled, and would try in vain for ten seconds."""
 LAST_WORDS = "the process ends with code"
 ENDING_SIGNALS = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGXCPU")
 """Signals that stop the node."""
@@ -66,6 +68,8 @@ LINE_BYTES_MAX = 4096
 log = logging.getLogger("dsdb")
 _last_duties = contextlib.ExitStack()
 """What the process does when it ends, after it has closed its log."""
+_failing = threading.Lock()
+"""Held by the thread that ends the process after an error, so that the error is told once."""
 
 
 def _addresses(text: str | None) -> tuple[Address, ...]:
@@ -199,7 +203,7 @@ def start_command(
     try:
         trio.run(_serve, config)
     except BaseException as error:  # the root of the process: log every error
-        _leave(_told(error))
+        _fail(error)
     _leave(0)
 
 
@@ -229,6 +233,19 @@ def _hide(store: EncryptedStore) -> None:
             click.echo(f"dsdb: some files in {store.files} stay readable until the next clean stop or restart of the machine", err=True)
 
 
+def _fail(error: BaseException) -> NoReturn:
+    """End the process after an error."""
+    with _failing:
+        _leave(_told(error))
+
+
+def _fail_soon(error: Exception) -> None:
+    """End the process after an error if the node has not stopped within FAILED_STOP_S."""
+    timer = threading.Timer(FAILED_STOP_S, _fail, [error])
+    timer.daemon = True
+    timer.start()
+
+
 def _told(error: BaseException) -> int:
     """Tell in the log and at the terminal why the node ends; return the exit code."""
     first = _first(error)
@@ -238,9 +255,29 @@ def _told(error: BaseException) -> int:
         return 1
     if isinstance(first, KeyboardInterrupt):
         return 128 + signal.SIGINT
+    if (trouble := _disk_trouble(error)) is not None:
+        log.critical("%s", trouble)
+        click.echo(f"dsdb: {trouble}", err=True)
+        return EXIT_UNEXPECTED
     log.critical("the node ends by an error that nobody expected", exc_info=error)
     click.echo(f"dsdb: the node ends by an error that nobody expected: {type(first).__name__}: {first}; its log has more.", err=True)
     return EXIT_UNEXPECTED
+
+
+def _disk_trouble(error: BaseException) -> str | None:
+    """Describe an error of the disk, with the next step; None for other errors."""
+    if isinstance(error, BaseExceptionGroup):
+        return next(filter(None, map(_disk_trouble, error.exceptions)), None)
+    if isinstance(error, OpenFilesError):
+        return f"the node stops, because {error}"
+    if isinstance(error, DiskFullError):
+        return f"the node stops, because its disk is full: {error}. Make room, then start the node again."
+    if isinstance(error, DiskError):
+        return (
+            f"the node stops, because its disk failed: {error}. Check the disk and its file system (dmesg, df), then start the node again. "
+            "If the disk is lost, start a node with an empty store and --join, and decommission this one."
+        )
+    return None
 
 
 def _leave(code: int) -> NoReturn:
@@ -265,6 +302,7 @@ async def _serve(config: NodeConfig) -> None:
     node = Node(config)
     if config.join:
         click.echo(f"dsdb: asks {', '.join(map(str, config.join))} for the cluster (--join)")
+    node.on_store_failure = _fail_soon
     async with trio.open_nursery() as nursery:
         names = ENDING_SIGNALS if config.certs_dir is not None else (*ENDING_SIGNALS, "SIGHUP")
         nursery.start_soon(_obey_signals, node, names, nursery.cancel_scope)

@@ -11,6 +11,7 @@ import logging
 import random
 import secrets
 import socket
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -82,6 +83,8 @@ class Node:
         self.node_id = NodeId(0)
         self.parts: NodeParts | None = None
         """The parts of the node; None until `run` has opened the store."""
+        self.on_store_failure: Callable[[Exception], None] = lambda _: None
+        """Called at once with the error that stops the store.  `run` raises it only when running commits have given up."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Start, serve until `stop` or cancellation, and close everything.  Raises StartError."""
@@ -162,7 +165,7 @@ class Node:
             async with trio.open_nursery() as nursery:
                 # All tasks that belong to no session, for instance those for other nodes, share an account.
                 ACCOUNT.set(Account(parts.sessions.memory))
-                await parts.start(nursery)
+                await parts.start(nursery, partial(self._run_store, parts.store))
                 await self._check_join(parts)
                 if opened.is_founder:
                     self.has_founded = True
@@ -186,6 +189,13 @@ class Node:
             parts.engine.close()
             parts.audit.close()
         log.info("stopped")
+
+    async def _run_store(self, store: Store, *, task_status: trio.TaskStatus[None]) -> None:
+        try:
+            await store.run(task_status=task_status)
+        except Exception as error:  # the root of a task
+            self.on_store_failure(error)
+            raise
 
     def _open_http(self) -> "HttpServer | None":
         if self._config.http is None:

@@ -22,7 +22,7 @@ from dsdb.coordinator.events import EventLog
 from dsdb.coordinator.store_reports import REPORT, Member, ReportReply, ReportRequest
 from dsdb.coordinator.view import NodeState
 from dsdb.env import Address, Clock, Network, Offload
-from dsdb.env.tasks import BackgroundTasks
+from dsdb.env.tasks import BackgroundTasks, Work
 from dsdb.flow import (
     FRAGMENT,
     JOIN_PARTS,
@@ -397,12 +397,12 @@ class NodeParts:
             self.executor, node_id=self.identity.node_id, server_version=version, limits=limits, roles=roles, audit=self.audit
         )
 
-    async def start(self, nursery: trio.Nursery) -> None:
-        """Start the tasks of all parts, from the lowest layer up."""
+    async def start(self, nursery: trio.Nursery, run_store: Work) -> None:
+        """Start the tasks of all parts, from the lowest layer up.  run_store: runs `Store.run`."""
         await self.tasks.start(nursery, "event loop lag", self.lag.run)
         await self.tasks.start(nursery, "connections to nodes", self.peers.run)
         await self._meet_before_start()
-        await nursery.start(self.store.run)  # if one of its vital tasks fails, it raises and ends the node
+        await nursery.start(run_store)  # if one of its vital tasks fails, it raises and ends the node
         for name, run in (
             ("timestamps issued", self.issuer.run),
             ("commits cleaned up", self.cleaner.run),
