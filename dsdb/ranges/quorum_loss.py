@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
+from dsdb.rpc.errors import node_instead
 
 
 def describe_quorum_loss(
@@ -11,14 +12,15 @@ def describe_quorum_loss(
 ) -> str | None:
     """Return a sentence that names the range's missing nodes, None if it has a quorum.
 
-    refusal_by: why a node that runs refuses this one.  Then that is the fault, and the node is not down.
+    refusal_by: why a node that runs refuses this one.  Then that is the fault, and the node is not down, unless
+    the refusal comes from another node that has its address now.
     """
     if descriptor.has_quorum(is_connected):
         return None
     voters = sorted({replica.node_id for replica in descriptor.voters})
     down = [node_id for node_id in voters if not is_connected(node_id)]
     for node_id in down:
-        if (reason := refusal_by(node_id)) is not None:
+        if (reason := refusal_by(node_id)) is not None and node_instead(reason) is None:
             return f'node {node_id} runs, but it and this node refuse each other: "{reason}"'
     name = "the system range" if descriptor.range_id == SYSTEM_RANGE else f"range {descriptor.range_id}"
     nodes = f"node{'s' if len(down) > 1 else ''} {', '.join(map(str, down))}"

@@ -1,5 +1,10 @@
 """Errors of a call: before the request was sent, after it was sent, or returned by the other node."""
 
+import re
+
+_OTHER_NODE = re.compile(r"node (\d+) is at this address, not node \d+")
+"""How a node of the same cluster refuses a connection that wants another node, in all versions."""
+
 
 class RpcError(Exception):
     """Base class of all errors of a call."""
@@ -43,3 +48,9 @@ class Declined(RpcError):
 
 class FrameError(RpcError):
     """Received bytes are not a valid frame, or a frame is too large.  The connection is closed."""
+
+
+def node_instead(refusal: str) -> int | None:
+    """Return the node that now has the address of the wanted one, if a refusal says no more than that."""
+    found = _OTHER_NODE.fullmatch(refusal)
+    return None if found is None else int(found[1])

@@ -24,7 +24,7 @@ from dsdb.env import Address, Clock, Network, NodeStream, TlsNetwork, UntrustedE
 from dsdb.env.pending import Pending
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.ids import NodeId
-from dsdb.rpc.errors import CallFailed, FrameError, NotSent, NotTrusted, Refused, ReplyLost, RpcError, UnknownMethod
+from dsdb.rpc.errors import CallFailed, FrameError, NotSent, NotTrusted, Refused, ReplyLost, RpcError, UnknownMethod, node_instead
 from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, RPC_MAGIC, Frame, FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.method import Method, ReplyT, RequestT
 from dsdb.rpc.send_queue import SendQueue
@@ -290,9 +290,17 @@ class _Peer:
             self._peers.on_refusal(self._error)
 
     def log_refusal(self, message: str) -> None:
-        """Log that the two nodes refuse each other, once for each reason."""
-        if message != self.refusal:
-            self.refusal = message
+        """Log that the two nodes refuse each other, or that another node has the address, once for each reason."""
+        if message == self.refusal:
+            return
+        self.refusal = message
+        if (other := node_instead(message)) is not None:
+            log.info(
+                "node %(other)d now has the former address of node %(wanted)d, which does no harm. "
+                "If node %(wanted)d is gone for good and not yet decommissioned: dsdb node decommission %(wanted)d",
+                {"other": other, "wanted": self._node_id},
+            )
+        else:
             known = f"node {self._node_id}" if self._node_id > 0 else "another node"
             REFUSALS.error('%s runs, but it and this node refuse each other: "%s"', known, message)
 

@@ -42,6 +42,11 @@ def test_nodes_that_refuse_this_one_are_not_down() -> None:
     assert said == 'node 3 runs, but it and this node refuse each other: "this node speaks TLS only"'
 
 
+def test_a_node_whose_address_another_one_has_is_down() -> None:
+    refusals = {3: "node 4 is at this address, not node 3"}
+    assert describe_quorum_loss(_range(7, V, V, V), {1}.__contains__, refusals.get) == "2 of 3 replicas of range 7 are down: nodes 2, 3"
+
+
 @pytest.mark.parametrize("kind", get_args(KvErrorDetail))
 def test_every_range_error_is_a_plain_sentence(kind: type[msgspec.Struct]) -> None:
     values = {"range_id": 7, "key": b"\x10\xff", "ts": 5, "threshold": 5, "reason": "the disk is full", "descriptors": (_range(7, V),)}

@@ -261,7 +261,9 @@ def test_a_node_of_another_cluster_is_refused(caplog: pytest.LogCaptureFixture) 
     run(body, cluster_id="other")
 
 
-def test_a_call_fails_if_another_node_has_taken_over_the_address() -> None:
+def test_a_call_fails_if_another_node_has_taken_over_the_address(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO")
+
     async def body(server: Server, peers: Peers, cut: Callable[[], None]) -> None:
         said = "node 4 is at this address, not node 2"
 
@@ -279,6 +281,9 @@ def test_a_call_fails_if_another_node_has_taken_over_the_address() -> None:
         assert not server.told
 
     run(body, cluster_id="c1", node_id=4)
+    assert caplog.text.count("node 4 now has the former address of node 2") == 1
+    assert "dsdb node decommission 2" in caplog.text
+    assert "ERROR" not in caplog.text
 
 
 @pytest.mark.parametrize(
