@@ -43,31 +43,35 @@ class _Patience:
         self._reason = ""
 
     def reason(self, count: int) -> str:
-        """Return the reason in brackets, or nothing."""
+        """Return the reason, or nothing."""
         now = time.monotonic()
         if count != self._count:
             self._count, self._asked_at, self._reason = count, now, ""
         elif count and now - self._asked_at >= WHY_S:
             self._asked_at = now
-            found = self._why()
-            self._reason = f" ({found})" if found else ""
+            self._reason = self._why()
         return self._reason
 
 
 def _bar(description: str, looks: Iterator[int], unit: str, why: Callable[[], str]) -> None:
-    from rich.console import Console
-    from rich.markup import escape
+    from rich.console import Console, Group
+    from rich.live import Live
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
+    from rich.text import Text
 
     columns = (TextColumn("{task.description}"), BarColumn(), TextColumn("{task.fields[left]}"), TimeElapsedColumn())
     patience = _Patience(why)
-    with Progress(*columns, console=Console(stderr=True), transient=True) as progress:
-        task = progress.add_task(description, total=None, left="")
+    console = Console(stderr=True)
+    progress = Progress(*columns, console=console)
+    task = progress.add_task(description, total=None, left="")
+    with Live(progress, console=console, transient=True) as live:
         most = 0
         for count in looks:
             most = max(most, count)
-            left = f"{count} {unit} left{escape(patience.reason(count))}"
-            progress.update(task, total=max(most, 1), completed=most - count, left=left)
+            progress.update(task, total=max(most, 1), completed=most - count, left=f"{count} {unit} left")
+            # The reason has lines of its own, because the line of the bar would cut it off.
+            reason = patience.reason(count)
+            live.update(Group(progress, Text(reason)) if reason else progress, refresh=True)
 
 
 def _lines(description: str, looks: Iterator[int], unit: str, why: Callable[[], str]) -> None:
@@ -77,5 +81,5 @@ def _lines(description: str, looks: Iterator[int], unit: str, why: Callable[[], 
         now = time.monotonic()
         reason = patience.reason(count)
         if count and (said < 0 or (count != said and now - said_at >= LOOK_S) or now - said_at >= LINE_S):
-            click.echo(f"{description}: {count} {unit} left{reason}", err=True)
+            click.echo(f"{description}: {count} {unit} left" + (f" ({reason})" if reason else ""), err=True)
             said, said_at = count, now

@@ -328,7 +328,8 @@ class Coordinator:
         """Describe all nodes.  Raises KvError if this node does not coordinate."""
         collector = await self._fresh_collector()
         underway = {range_id: str(move) for range_id, move in self._underway.items()}
-        return node_statuses(collector.view, collector.silence_s, MoveStatuses(underway, self._failures), collector.behind)
+        moves = MoveStatuses(underway, self._failures)
+        return node_statuses(collector.view, collector.silence_s, moves, collector.behind, collector.reliable_in_s)
 
     async def underway(self) -> list[tuple[Move, int]]:
         """Return the moves under way, and when each began by the wall clock.  Raises KvError if this node does not coordinate."""

@@ -3,7 +3,7 @@
 Invariants:
 - A store receives one replica at a time, and sends one.  A range has one move at a time.
 - Moves that are planned or under way count as done, so that two plans never fill the same gap.
-- A store whose disk is filled above FULL_PART gets no replicas.
+- A store whose disk is filled above `view.FULL_PART` gets no replicas.
 - Every planned change of replicas has passed `safety`.
 """
 
@@ -16,8 +16,6 @@ from dsdb.coordinator.placement import REPLICAS, Locality, Placement, replicatio
 from dsdb.coordinator.safety import refusal_of_change
 from dsdb.coordinator.view import ClusterView, RangeView, StoreView
 from dsdb.kv.ids import RangeId, StoreId
-
-FULL_PART = 0.9
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
@@ -88,7 +86,7 @@ class PlanContext:
             self.replicas[store_id] = totals.replicas
             self.leases[store_id] = totals.leases
         stores = [store for _, store in sorted(view.stores.items())]
-        takers = [store for store in stores if store.takes_replicas and not self._is_full(store)]
+        takers = [store for store in stores if store.takes_replicas and not view.is_nearly_full(store)]
         self.takers = sorted(takers, key=lambda store: (_doubt(store), self.replicas[store.store_id], store.store_id))
         """Stores that may get replicas: the most reliable first, then the emptiest."""
         self.keepers = {store.store_id: store for store in stores if store.keeps_replicas}
@@ -96,9 +94,6 @@ class PlanContext:
         self.has_localities = any(store.locality for store in stores)
         for move in underway:
             self._count_move(move)
-
-    def _is_full(self, store: StoreView) -> bool:
-        return store.capacity_bytes > 0 and self.view.totals[store.store_id].bytes > FULL_PART * store.capacity_bytes
 
     # ---- Moves ----
 

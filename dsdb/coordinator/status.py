@@ -1,13 +1,17 @@
 """Describes the nodes for administrators, and decides which changes of a node's state are refused."""
 
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
 from dsdb.coordinator.placement import REPLICAS, Locality, replication_factor
-from dsdb.coordinator.view import ClusterView, NodeState, StoreState, StoreView
+from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.sql.catalog.placement_constraints import constraints_text
+
+EXAMINED_MAX = 100
+"""Ranges of a store that are examined for the reason why no move begins.  Usually all have the same."""
 
 
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
@@ -29,7 +33,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     capacity_bytes: int = 0
     """The size of the store plus the free space of its disk; 0 if unknown."""
     waits_for: str = ""
-    """For a node that is drained or decommissioned: what delays its next range, in words.  Empty before the first try."""
+    """For a node that is drained or decommissioned: what delays its next range, as a clause.  Empty if nothing is known to."""
     behind: int | None = None
     """Replicas that still need data, or whose range has no leaseholder: another node must not stop now.  None if unknown."""
     refuses_writes: bool = False
@@ -48,6 +52,7 @@ def node_statuses(
     silence_s: Callable[[StoreId], float],
     moves: MoveStatuses | None = None,
     behind: Callable[[StoreId], int | None] = lambda _: None,
+    reliable_in_s: Callable[[StoreId], float] = lambda _: 0.0,
 ) -> list[NodeStatus]:
     """Describe the nodes, by id."""
     found = []
@@ -68,7 +73,7 @@ def node_statuses(
                 requests_per_s=totals.requests_per_s,
                 store_id=store_id,
                 capacity_bytes=store.capacity_bytes,
-                waits_for=waits_for(view, store, moves or MoveStatuses()),
+                waits_for=waits_for(view, store, moves or MoveStatuses(), reliable_in_s),
                 behind=behind(store_id),
                 refuses_writes=store.is_full,
             )
@@ -76,10 +81,10 @@ def node_statuses(
     return found
 
 
-def waits_for(view: ClusterView, store: StoreView, moves: MoveStatuses) -> str:
+def waits_for(view: ClusterView, store: StoreView, moves: MoveStatuses, reliable_in_s: Callable[[StoreId], float]) -> str:
     """Say what delays draining or decommissioning a store.
 
-    A range without a leaseholder comes first, then a failed move, then a move under way.
+    A range without a leaseholder comes first, then a failed move, then a move under way, then the reason why no move begins.
     """
     if store.node_state in (NodeState.ACTIVE, NodeState.DECOMMISSIONED):
         return ""
@@ -92,7 +97,57 @@ def waits_for(view: ClusterView, store: StoreView, moves: MoveStatuses) -> str:
             reasons.append((1, f"range {range_id}, the last try failed: {moves.failed[range_id]}"))
         elif range_id in moves.underway:
             reasons.append((2, moves.underway[range_id]))
-    return min(reasons, key=lambda reason: reason[0])[1] if reasons else ""
+    if reasons:
+        return min(reasons, key=lambda reason: reason[0])[1]
+    obstacles = (_obstacle(view, view.ranges[range_id], store, reliable_in_s) for range_id in sorted(kept)[:EXAMINED_MAX])
+    return next(filter(None, obstacles), "")
+
+
+def _obstacle(view: ClusterView, range_view: RangeView, leaving: StoreView, reliable_in_s: Callable[[StoreId], float]) -> str:
+    """Say why the lease or the replica of a range cannot leave a store now; empty if it can."""
+    desc = range_view.desc
+    stores = [store for _, store in sorted(view.stores.items())]
+    members = {voter.store_id for voter in desc.voters}
+    voters = [store for store in stores if store.store_id in members]
+    unhealthy = [store for store in voters if store.state is not StoreState.LIVE]
+    if 2 * (len(voters) - len(unhealthy)) <= len(members):
+        return f"range {desc.range_id} has no quorum: {_hindrances(unhealthy, reliable_in_s)}"
+    others = [store for store in voters if store is not leaving]
+    if leaving.node_state is NodeState.DRAINING:
+        if not others or any(store.takes_replicas for store in others):
+            return ""
+        return f"no node can take the lease of range {desc.range_id} now: {_hindrances(others, reliable_in_s)}"
+    placement = view.placements.of(desc)
+    hosts = {store.host for store in others if store.keeps_replicas and placement.allows(store.locality)}
+    allowed = [store for store in stores if store.node_state in (NodeState.ACTIVE, NodeState.DRAINING) and placement.allows(store.locality)]
+    if len(hosts) >= max(replication_factor(placement, len({store.host for store in allowed})), min(placement.replicas, REPLICAS)):
+        return ""  # the replica goes without a replacement
+    free = [store for store in allowed if store.store_id not in members and store.host not in hosts]
+    if not free:
+        return f"no node is left to take a replica of range {desc.range_id}: add a node"
+    found = []
+    for store in free:
+        if view.is_nearly_full(store):
+            found.append(f"the disk of node {store.node_id} is nearly full")
+        elif store.takes_replicas and (store.is_reliable or len(members) < REPLICAS):
+            return ""
+        else:
+            found.append(_hindrances([store], reliable_in_s))
+    return f"no node can take a replica of range {desc.range_id} now: {'; '.join(found)}"
+
+
+def _hindrances(stores: Sequence[StoreView], reliable_in_s: Callable[[StoreId], float]) -> str:
+    """Say why each of some stores gets no replicas."""
+
+    def hindrance(store: StoreView) -> str:
+        if store.state is not StoreState.LIVE:
+            return f"the disk of node {store.node_id} is full or hangs" if store.is_full else f"node {store.node_id} does not answer"
+        if store.node_state is not NodeState.ACTIVE:
+            return f"node {store.node_id} is {store.node_state.value}"
+        seconds = max(math.ceil(reliable_in_s(store.store_id)), 1)
+        return f"node {store.node_id} has just started or recovered, and gets replicas in about {seconds} s"
+
+    return "; ".join(map(hindrance, stores))
 
 
 def too_few_machines(view: ClusterView) -> str | None:

@@ -116,6 +116,10 @@ class _Tracker:
         """Whether the store answers and can write."""
         return not self.is_silent and not self.is_full
 
+    def healthy_s(self, now: float) -> float:
+        """Return for how long a healthy store has been so without a break."""
+        return min(self.up_s, now - self.healthy_since)
+
     def record_health(self, report: StoreReport, now: float) -> None:
         """Record the health of the store."""
         was_healthy = self.is_healthy
@@ -161,6 +165,16 @@ class ReportCollector:
         tracker = self._trackers.get(store_id)
         return 0.0 if tracker is None or not tracker.is_silent else self._clock.now() - tracker.heard_at
 
+    def reliable_in_s(self, store_id: StoreId) -> float:
+        """Return in how long a store becomes reliable if it stays healthy, 0 if it is."""
+        tracker, now = self._trackers[store_id], self._clock.now()
+        healthy_s = tracker.healthy_s(now)
+        # Half the cluster's age grows half as fast as the time for which the store has been healthy.
+        return max(0.0, min(min(RELIABLE_AFTER_S, self.dead_after_s) - healthy_s, self._cluster_age_s(now) - 2 * healthy_s))
+
+    def _cluster_age_s(self, now: float) -> float:
+        return max((tracker.age_s + now - tracker.heard_at for tracker in self._trackers.values()), default=0.0)
+
     def behind(self, store_id: StoreId) -> int | None:
         """Return how many replicas of a store no leaseholder confirms to be up to date.  None while a node runs an earlier version."""
         confirmed = 0
@@ -191,7 +205,7 @@ class ReportCollector:
             self.view.settle(range_id)
             self._merge(range_id)
         self._drop_merged()
-        cluster_age_s = max((tracker.age_s + now - tracker.heard_at for tracker in self._trackers.values()), default=0.0)
+        cluster_age_s = self._cluster_age_s(now)
         for member in members:
             self._put_store(member, node_states.get(member.node_id, NodeState.ACTIVE), cluster_age_s)
         self.has_changes = self.has_changes or self.view.version != version
@@ -223,7 +237,7 @@ class ReportCollector:
         state = StoreState.LIVE
         if not tracker.is_healthy:
             state = StoreState.DEAD if now - tracker.healthy_at >= self.dead_after_s else StoreState.SUSPECT
-        healthy_s = min(tracker.up_s, now - tracker.healthy_since)
+        healthy_s = tracker.healthy_s(now)
         known = self.view.stores.get(member.store_id)
         if known is not None and known.state is not state:
             log.info("store %d is %s", member.store_id, state.value)

@@ -24,6 +24,8 @@ from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 
 MACHINE = "machine"
 """The key of the locality tier that names a machine."""
+FULL_PART = 0.9
+"""A store whose replicas fill more of its capacity gets no further ones."""
 
 
 class StoreState(enum.Enum):
@@ -129,6 +131,10 @@ class ClusterView:
         """Ranges that need repair, as far as plans have found."""
         self.version = 0
         """Increases with every change."""
+
+    def is_nearly_full(self, store: StoreView) -> bool:
+        """Say whether a store's disk has too little room for further replicas."""
+        return store.capacity_bytes > 0 and self.totals[store.store_id].bytes > FULL_PART * store.capacity_bytes
 
     # ---- Updates ----
 

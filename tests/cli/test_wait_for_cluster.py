@@ -1,5 +1,7 @@
 """Messages of a command that waits for the cluster."""
 
+import sys
+
 import pytest
 
 from dsdb.cli import wait_for_cluster
@@ -15,3 +17,15 @@ def test_a_command_says_what_it_waits_for_when_nothing_changes(monkeypatch: pyte
         "Decommissioning node 3: 2 replicas left (range 7 has no leaseholder)",
         "Decommissioning node 3: 1 replicas left",
     ]
+
+
+def test_a_narrow_terminal_shows_the_whole_reason(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    for name in ("LOOK_S", "WHY_S"):
+        monkeypatch.setattr(wait_for_cluster, name, 0.0)
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setenv("COLUMNS", "60")
+    counts = iter((2, 2, 0))
+    reason = "no node can take a replica of range 2 now: node 4 has just started or recovered, and gets replicas in about 42 s"
+    wait_for_cluster.wait("Decommissioning node 3", lambda: next(counts), unit="replicas", why=lambda: reason)
+    assert reason in " ".join(capsys.readouterr().err.split())

@@ -43,6 +43,28 @@ def test_a_decommissioning_node_reports_what_it_waits_for() -> None:
     assert said(two, three, state="draining", underway=moves) == "", "node 1 holds no lease"
 
 
+NO_TAKER = "no node can take a replica of range 2 now: "
+
+
+@pytest.mark.parametrize(
+    ("stores", "said"),
+    [
+        (["decommissioning dead", "", "", "new"], NO_TAKER + "node 4 has just started or recovered, and gets replicas in about 42 s"),
+        (["decommissioning", "", "", "suspect full", "dead"], NO_TAKER + "the disk of node 4 is full or hangs; node 5 does not answer"),
+        (["decommissioning", "", "", "draining"], NO_TAKER + "node 4 is draining"),
+        (["decommissioning", "", "", "1MiB"], NO_TAKER + "the disk of node 4 is nearly full"),
+        (["decommissioning", "", "", "decommissioned"], "no node is left to take a replica of range 2: add a node"),
+        (["decommissioning", "", "", "new", ""], ""),
+        (["decommissioning", "dead", "suspect", ""], "range 2 has no quorum: node 2 does not answer; node 3 does not answer"),
+        (["draining", "draining", "dead"], "no node can take the lease of range 2 now: node 2 is draining; node 3 does not answer"),
+    ],
+)
+def test_a_leaving_node_reports_why_no_move_begins(stores: list[str], said: str) -> None:
+    lines = [f"store {number} {words}" for number, words in enumerate(stores, 1)]
+    view, _ = parse([*lines, "range 2 on 1* 2 3", *(["range 3 on 2* 3 4 size=1MiB"] if len(stores) > 3 else [])])
+    assert node_statuses(view, lambda _: 0.0, reliable_in_s=lambda _: 41.5)[0].waits_for == said
+
+
 def test_decommissioning_a_decommissioned_node_is_allowed() -> None:
     lines = [*FIVE, "store 6 decommissioned"]
     assert refused(lines, 6, NodeState.DECOMMISSIONING) is None

@@ -224,6 +224,7 @@ def test_a_store_becomes_reliable_after_some_time_and_stays_a_newcomer_for_longe
         tell(stores, 3, up_s=59.0, age_s=59.0)
         assert await looks(2) == (StoreState.LIVE, False, True), "it was restarted"
         assert await looks(3) == (StoreState.LIVE, False, True), "it has joined"
+        assert collector.reliable_in_s(StoreId(3)) == 1.0
         tell(stores, 3, up_s=61.0, age_s=61.0)
         assert await looks(3) == (StoreState.LIVE, True, True)
         tell(stores, 3, up_s=601.0, age_s=601.0)
@@ -250,6 +251,7 @@ def test_the_first_stores_of_a_cluster_are_equally_reliable() -> None:
             stores.reports[number] = msgspec.structs.replace(stores.reports[number], up_s=age_s, age_s=age_s)
         await collector.collect(MEMBERS, {})
         assert [store.is_reliable for store in collector.view.stores.values()] == [True, True, False]
+        assert [collector.reliable_in_s(store_id) for store_id in collector.view.stores] == [0.0, 0.0, 8.0], "10 s of the cluster's 20"
         assert [store.is_newcomer for store in collector.view.stores.values()] == [False, False, True]
 
     run(body)

@@ -264,5 +264,5 @@ def _node_job(status: NodeStatus) -> JobInfo | None:
     if status.silence_s:
         what = f"node {status.node_id} is down: other nodes get copies of its {unit}"
     if status.waits_for:
-        what += f"; it waits for {status.waits_for}"
+        what += f"; {status.waits_for}"
     return JobInfo(kind=kind, range_id=None, node_id=status.node_id, what=what, started_us=None, left=left, unit=unit)
