@@ -1,6 +1,7 @@
 """A node stops on SIGTERM, at once on a second one, and a whole cluster restarts without loss."""
 
 import os
+import re
 import signal
 import socket
 import threading
@@ -22,19 +23,27 @@ def url(cluster: ProcessCluster) -> str:
     return cluster.url
 
 
-def leader(cluster: ProcessCluster, url: str) -> NodeProcess | None:
-    """Return the node that currently leads the range, as far as the gateway knows."""
-    ((node_id,),) = ask(url, "SHOW RANGES FROM TABLE stopping", column=3)
-    return next((node for node in cluster.nodes if node.node_id == node_id), None)
+def leader(nodes: list[NodeProcess]) -> NodeProcess:
+    """Wait until these nodes say that one of them leads the range, and return it.  A gateway may learn of a new leader late."""
+    url = "dsdb://" + ",".join(node.address for node in nodes)
+    found: list[NodeProcess] = []
+
+    def is_known() -> bool:
+        ((node_id,),) = ask(url, "SHOW RANGES FROM TABLE stopping", column=3)
+        found.extend(node for node in nodes if node.node_id == node_id)
+        return bool(found)
+
+    wait_until(is_known)
+    return found[0]
 
 
 def test_a_stopping_node_finishes_its_statements_and_transfers_its_leases(cluster: ProcessCluster, url: str) -> None:
     with dsdb.connect(url, autocommit=True) as connection:
         connection.execute("CREATE TABLE stopping (n INT PRIMARY KEY)")
-    leaving = leader(cluster, url)
-    assert leaving is not None
-    stayers = "dsdb://" + ",".join(node.address for node in cluster.nodes if node is not leaving)
-    writer = Writer(stayers, "stopping")
+    ((range_id,),) = ask(url, "SHOW RANGES FROM TABLE stopping", column=0)
+    leaving = leader(cluster.nodes)
+    stayers = [node for node in cluster.nodes if node is not leaving]
+    writer = Writer(cluster.url_of(stayers), "stopping")
     writer.start()
     writer.wait_acknowledged(20)
     with dsdb.connect(f"dsdb://{leaving.address}", autocommit=True) as connection, ThreadPoolExecutor(1) as pool:
@@ -42,10 +51,12 @@ def test_a_stopping_node_finishes_its_statements_and_transfers_its_leases(cluste
         threading.Event().wait(0.1)
         before = time.monotonic()
         leaving.terminate()
-        # The node transferred its lease before it stopped, so another node leads at once.
-        assert leader(cluster, stayers) not in (None, leaving)
         assert running.result() == [(7, "")]
         assert time.monotonic() - before < 12
+    # The others would also elect a leader without a transfer, so only the node's log shows that it gave up the lease before it stopped.
+    roles = re.findall(rf"range {range_id}: replica \d+ (leads|no longer leads)", (leaving.store / "dsdb.log").read_text())
+    assert roles[-1] == "no longer leads"
+    leader(stayers)
     writer.wait_acknowledged(20)
     writer.stop()
     assert not writer.unknown
