@@ -33,6 +33,7 @@ from dsdb.cli.garbage_collector import SettledHeap
 from dsdb.cli.key_options import key_options, key_source
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.env import Address, memory_bytes, parse_address
+from dsdb.env.clock import LoopClock
 from dsdb.env.poller import install_poller
 from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, StartError
@@ -201,7 +202,7 @@ def start_command(
     # The objects made while the node opens stay, so collections would find nothing, and take a third of the time.
     gc.disable()
     try:
-        trio.run(_serve, config)
+        trio.run(_serve, config, clock=LoopClock())
     except BaseException as error:  # the root of the process: log every error
         _fail(error)
     _leave(0)

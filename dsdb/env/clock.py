@@ -1,7 +1,10 @@
 """Clocks: a steady one for durations, and the wall clock, which only the timestamp oracle and reports to users need."""
 
 import time
+from functools import partial
 from typing import Protocol
+
+import trio
 
 
 class Clock(Protocol):
@@ -17,13 +20,22 @@ class Clock(Protocol):
 class SystemClock:
     """The machine's clocks.  Without CLOCK_BOOTTIME (outside Linux), the monotonic clock replaces it."""
 
-    def __init__(self) -> None:
-        self._clock_id: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-
-    def now(self) -> float:
-        """Return seconds since boot."""
-        return time.clock_gettime(self._clock_id)
+    now = staticmethod(partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)))
+    """Returns seconds since boot.  It is no Python function, because a small statement reads it ten times."""
 
     def wall_ms(self) -> int:
         """Return the machine's time of day."""
         return time.time_ns() // 1_000_000
+
+
+class LoopClock(trio.abc.Clock):
+    """Trio's clock without its random offset, which costs a Python call at each reading."""
+
+    current_time = staticmethod(time.perf_counter)
+
+    def start_clock(self) -> None:
+        """Do nothing, because the clock always runs."""
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        """Return the seconds until a deadline."""
+        return deadline - time.perf_counter()

@@ -74,7 +74,7 @@ class Poller:
         return getattr(self._epoll, name)
 
     def call_soon(self, call: Callable[[], None]) -> None:
-        """Call a function after the tasks or readers that run now.  It must not raise."""
+        """Call a function after the tasks or readers that run now, without their context variables.  It must not raise."""
         self._soon.append(call)
 
     def send_soon(self, send: Callable[[], None]) -> None:
@@ -162,7 +162,8 @@ class Watch:
     async def wait_readable(self, read: Callable[[], bool] | None = None) -> None:
         """Wait until the socket is readable.  Raises ClosedResourceError.
 
-        read: is called whenever the socket is readable, until it returns False or raises.  Its error is raised here.
+        read: is called whenever the socket is readable, until it returns False or raises.  It has this task's context variables, and its
+        error is raised here.
         """
         if self._reader is not None:
             raise trio.BusyResourceError("another task reads this connection")
@@ -193,7 +194,7 @@ class Watch:
             self._is_missed = True
             return
         try:
-            goes_on = self._read is not None and self._read()
+            goes_on = self._read is not None and self._reader.context.run(self._read)
         except Exception as error:  # the root of a callback: its task gets the error
             self._wake_reader(outcome.Error(error))
             return

@@ -80,6 +80,10 @@ class FrameReader:
 
     def feed(self, data: bytes | bytearray) -> list[Frame]:
         """Return the frames that these bytes complete.  Their payloads are copies and may be kept.  Raises FrameError."""
+        if not self._buffer and len(data) >= _HEADER_BYTES:
+            length, kind, method_id, call_id = _HEADER.unpack_from(data)
+            if length + 4 == len(data) <= FRAME_BYTES_MAX and _KIND_MIN <= kind <= _KIND_MAX and type(data) is bytes:
+                return [Frame(kind, method_id, call_id, data[_HEADER_BYTES:])]  # exactly one frame, as nearly always
         frames: list[Frame] = []
         if self._buffer:
             self._buffer += data

@@ -103,15 +103,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
-                try:
-                    while await self._serve_until_interrupted():
-                        pass
-                except (ClientGoneError, trio.BrokenResourceError, trio.ClosedResourceError):
-                    pass
-                finally:
-                    # The statement may count as running until its transaction has ended, but no watcher may start any more.
-                    self._nursery = None
-                nursery.cancel_scope.cancel()
+                # Each level of awaits costs time whenever a task continues, so statements get a task without those of the greeting.
+                nursery.start_soon(self._serve_session, nursery)
         finally:
             self._requests.close()
             self._answers.close()
@@ -121,21 +114,31 @@ class ClientConnection(abc.ABC, Generic[Message]):
         if self.session.ending is not None and not self._is_sending and not self._is_at_end:
             await self._send_final_error(self.session.ending)
 
-    async def _serve_until_interrupted(self) -> bool:
-        """Serve until the session ends (return False), or until an interruption was reported to the client (True)."""
+    async def _serve_session(self, nursery: trio.Nursery) -> None:
+        """Serve until the session ends, then cancel the watcher."""
         session = self.session
-        # Each level of awaits costs time whenever the task continues, so this one has no method of its own.
-        with trio.CancelScope() as session.scope:
-            await self._serve()
-        if not session.scope.cancel_called:
-            return False
-        reason, running_id = session.take_interruption()
+        try:
+            while True:
+                with trio.CancelScope() as session.scope:
+                    await self._serve()
+                if not (session.scope.cancel_called and await self._report_interruption()):
+                    break
+        except (ClientGoneError, trio.BrokenResourceError, trio.ClosedResourceError):
+            pass
+        finally:
+            # The statement may count as running until its transaction has ended, but no watcher may start any more.
+            self._nursery = None
+        nursery.cancel_scope.cancel()
+
+    async def _report_interruption(self) -> bool:
+        """Answer the statement that was interrupted.  Return whether the session goes on."""
+        reason, running_id = self.session.take_interruption()
         if running_id and reason is not None:
             self._answer_interruption(running_id, reason)
         if reason is None or self._is_sending:
             return False
         await self._flush()
-        return session.ending is None
+        return self.session.ending is None
 
     # Sending.
 

@@ -130,12 +130,14 @@ class SessionServer:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check running statements and idle transactions until cancelled."""
         task_status.started()
+        statements = self._statements
         while True:
-            if not self._running:
+            # Between short statements the sweep goes on, because falling asleep and waking cost more.
+            if not self._running and statements == self._statements:
                 self._sweep_asleep = trio.Event()
                 with trio.move_on_at(min((session.idle_deadline for session in self._idle), default=NEVER)):
                     await self._sweep_asleep.wait()
-            due = trio.current_time() + self.limits.sweep_seconds
+            statements, due = self._statements, trio.current_time() + self.limits.sweep_seconds
             await beats.sleep_until(due)
             now = trio.current_time()
             self.slots.note_lag(now - due)

@@ -1,5 +1,6 @@
 """The poller reads sockets, fires timers and sends buffered bytes without task switches, and never leaves a waiting task behind."""
 
+import contextvars
 import random
 import socket
 import sys
@@ -129,6 +130,22 @@ def test_all_bytes_arrive_in_order_however_they_are_read(seed):
             if chance.random() < 0.3:
                 await trio.lowlevel.checkpoint()
         assert received == b"".join(pieces)
+
+    run(body)
+
+
+def test_tasks_that_a_reader_starts_inherit_the_context_of_its_task():
+    account, found = contextvars.ContextVar("account", default="nobody's"), []
+
+    async def note():
+        found.append(account.get())
+
+    async def body(near, far, nursery):
+        account.set("the node's")
+        await near.send_all(b"a")
+        async with trio.open_nursery() as started:
+            await far.receive_each(lambda _: bool(started.start_soon(note)))
+        assert found == ["the node's"]
 
     run(body)
 

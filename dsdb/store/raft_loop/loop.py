@@ -21,6 +21,8 @@ import logging
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
+from contextvars import copy_context
+from functools import partial
 from typing import NoReturn, TypeAlias
 
 import trio
@@ -117,6 +119,7 @@ class RaftLoop:
         self._stepper: trio.lowlevel.Task | None = None
         """The stepper, while it is parked."""
         self._poller: Poller | None = None
+        self._turn_in_context: Callable[[], None] = self._turn_if_idle
         self._is_turn_due = False
         """The poller will run a turn."""
         self._failure: Exception | None = None
@@ -162,7 +165,7 @@ class RaftLoop:
             self._wake_task()
         elif not self._is_turn_due:
             self._is_turn_due = True
-            self._poller.call_soon(self._turn_if_idle)
+            self._poller.call_soon(self._turn_in_context)
 
     def _wake_task(self) -> None:
         if self._flusher is not None:
@@ -212,6 +215,7 @@ class RaftLoop:
     async def run_flusher(self) -> NoReturn:
         """Run turns, and make their writes durable."""
         self._poller = current_poller()
+        self._turn_in_context = partial(copy_context().run, self._turn_if_idle)  # for the tasks that a turn starts
         while True:
             if self._failure is not None:
                 raise self._failure
