@@ -19,7 +19,8 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     append_window_s: float = 0.04
     """How long commands may wait for a follower that the quorum does not need (`raft_loop/append_batching`); 0: not at all."""
     support_interval_s: float = 0.15
-    """Time between two support requests to a store.  Five fit into one promise, so three may be lost or late."""
+    """Time between two support requests to a store.  Five fit into one promise, so three may be lost or late.  An idle store sends three
+    in that time (`raft_loop/ticker`)."""
     support_duration_s: float = 0.75
     """How long a promise of support lasts.  The ranges of a dead leader have no leader for at most this long, plus an election."""
     clock_drift_max: float = 0.01

@@ -200,8 +200,9 @@ def test_stores_that_support_each_other_exchange_two_frames_in_an_interval() -> 
             assert led(cluster, range_ids) == len(range_ids)
             for store_id, store in cluster.network.stores.items():
                 left_s = [store._context.liveness.supported_until(to) - store._context.clock.now() for to in cluster.ids if to != store_id]
-                assert min(left_s) > config.support_duration_s - 3 * config.support_interval_s
-        assert cluster.network.frames - before <= 30 / config.support_interval_s * 3 * 2 * 1.1
+                assert min(left_s) > config.support_duration_s * 0.6
+        # Each of three pairs of idle stores exchanges two requests and two grants, three times for each promise.
+        assert cluster.network.frames - before <= 30 / (config.support_duration_s / 3) * 3 * 4 * 1.05
 
     simulate(3, body)
 

@@ -7,7 +7,7 @@ from collections import deque
 
 import trio
 
-from dsdb.env.beats import beat_after
+from dsdb.env.beats import beat_after, sleep_until
 
 INTERVAL_S = 0.25
 """Time between two samples."""
@@ -28,7 +28,7 @@ class LoopLag:
         task_status.started()
         while True:
             asked = beat_after(INTERVAL_S)
-            await trio.sleep_until(asked)
+            await sleep_until(asked)
             self.checked_at = trio.current_time()
             lag = self.checked_at - asked
             self._samples.append(lag)

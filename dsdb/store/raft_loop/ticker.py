@@ -52,7 +52,13 @@ AWAKE_ENOUGH = 256
 LATE_WAKES_PER_S = 10.0
 """Replicas woken per second in either of these cases."""
 PATIENT_PART = 0.5
-"""A renewal may wait for another frame while more than this part of the promise remains.  It waits one interval at most."""
+"""A busy store's renewal may wait for another frame while more than this part of the promise remains, for one interval at most."""
+IDLE_REQUESTS = 3
+"""Support requests of an idle store within the duration of a promise.  Waking for them is most of what it does."""
+BUSY_LATE_S = 0.02
+"""A tick that is this late shows that the store is not idle, even if its groups are quiet."""
+BUSY_S = 3.0
+"""Time after such a tick, or after a group was awake, until the store counts as idle."""
 OLD_INCARNATIONS_MAX = 16
 """Earlier runs remembered per store.  No frames of still older runs can arrive."""
 PERIOD_BITS = 62
@@ -74,6 +80,8 @@ class Ticker:
         self._is_barred = True
         """Promises from an earlier run of this store may still stand, so no replica here votes."""
         self._next_request = 0.0
+        self._idle_interval_s = max(context.config.support_interval_s, context.config.support_duration_s / IDLE_REQUESTS)
+        self._busy_until = 0.0
         self._peers: list[StoreId] = []
         """Stores with replicas of groups led here, ascending.  May for a moment include stores that no longer have any."""
         self._are_peers_outdated = True
@@ -235,7 +243,7 @@ class Ticker:
         tick_s = context.config.tick_interval_s
         if not (self._loop.awake or self._is_barred or context.deadlines.has_waiters):
             due_s = min(self._next_request, context.liveness.next_lapse()) - now
-            tick_s = min(max(due_s, tick_s / 10), context.config.support_interval_s)
+            tick_s = min(max(due_s, tick_s / 10), self._idle_interval_s)
         if self._tick_at <= now or now + tick_s < self._tick_at:
             self._tick_at = now + tick_s
         next_at = min([self._tick_at, *[queue[0][0] for queue in (self._urgent_wakes, self._scheduled_wakes) if queue]])
@@ -260,7 +268,6 @@ class Ticker:
         for store in context.liveness.lapsed(now):
             self._on_promise_ended(store, now)
         if now >= self._next_request:
-            self._next_request = now + context.config.support_interval_s
             self._ask_support(now)
             self._wake_unsupported(now)
             self._closed_timestamps.tick(now)
@@ -388,10 +395,16 @@ class Ticker:
 
     def _ask_support(self, now: float) -> None:
         """Request support from all stores whose support is needed, and send the grants that waited for a frame."""
-        liveness = self._context.liveness
-        enough_until = now + self._context.config.support_duration_s * PATIENT_PART
+        liveness, config = self._context.liveness, self._context.config
+        # The system range also wakes in an idle cluster.
+        if not self._loop.awake <= {SYSTEM_RANGE} or now - self._due_at > BUSY_LATE_S:
+            self._busy_until = now + BUSY_S
+        is_busy = now < self._busy_until
+        # An idle store asks at round times, at which the node's other timers end too (`env/beats`).
+        self._next_request = now + config.support_interval_s if is_busy else (now // self._idle_interval_s + 1) * self._idle_interval_s
+        enough_until = now + config.support_duration_s * PATIENT_PART
         for store in self._needed_peers(now):
-            may_wait = liveness.supported_until(store) > enough_until
+            may_wait = is_busy and liveness.supported_until(store) > enough_until
             self._loop.outbox.request(store, liveness.request(now, may_wait=may_wait))
         self._loop.outbox.send_owed()
 
