@@ -83,7 +83,7 @@ def test_every_task_of_a_node_is_supervised() -> None:
             (root,) = nursery.child_tasks
             loose = {task.name for task in tasks_below(root) if not is_supervised(task)}
             # This task only holds the nursery of the store's supervised tasks.
-            assert loose == {"dsdb.store.store.Store.run"}
+            assert loose == {"dsdb.node.node.Node._run_store"}
             nursery.cancel_scope.cancel()
 
     trio.run(main)

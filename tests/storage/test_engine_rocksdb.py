@@ -3,7 +3,6 @@
 import contextlib
 import os
 import random
-import shutil
 import subprocess
 import sys
 import threading
@@ -20,6 +19,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, Family
 from dsdb.storage.engine.rocksdb import RocksEngine, newest_wal
 from dsdb.storage.errors import CorruptionError, DiskFullError, StorageError, StoreFormatError, StoreLockedError, WriteStallError
+from tests.storage.store_copies import copy_open_store
 
 EVERYTHING = (b"", b"\xff" * 32)
 
@@ -180,7 +180,7 @@ def is_corrupt(engine: RocksEngine, number: int) -> bool:
 
 def crashed_copy(directory: Path, copy: Path, log_bytes: int) -> Path:
     """Copy the directory as a power loss leaves it: the log ends at `log_bytes`."""
-    shutil.copytree(directory, copy)
+    copy_open_store(directory, copy)
     os.truncate(newest_wal(copy), log_bytes)
     return copy
 
@@ -238,7 +238,7 @@ def test_lost_pages_of_the_log_cost_only_unsynced_writes(directory: Path, tmp_pa
     write_much(engine, 20, 40, chance)
     counts = set()
     for case in range(12):
-        crashed = shutil.copytree(directory, tmp_path / f"crashed-{case}")
+        crashed = copy_open_store(directory, tmp_path / f"crashed-{case}")
         lose_pages(newest_wal(crashed), synced_bytes, chance)
         for _ in range(2):
             survivor = RocksEngine.open(crashed, create=False)
@@ -248,7 +248,7 @@ def test_lost_pages_of_the_log_cost_only_unsynced_writes(directory: Path, tmp_pa
             survivor.close()
         counts.add(len(keys))
     assert len(counts) > 3
-    crashed = shutil.copytree(directory, tmp_path / "damaged")
+    crashed = copy_open_store(directory, tmp_path / "damaged")
     content = bytearray(newest_wal(crashed).read_bytes())
     page = chance.randrange(synced_bytes // 4096) * 4096
     content[page : page + 4096] = bytes(4096)
@@ -266,7 +266,7 @@ def test_a_lost_page_at_a_block_boundary_leaves_no_gap(directory: Path, tmp_path
     engine.sync()
     for number in range(1, 60):
         write(engine, range(number, number + 1), bytes(range(1, 201)) * 10)
-    crashed = shutil.copytree(directory, tmp_path / "crashed")
+    crashed = copy_open_store(directory, tmp_path / "crashed")
     content = bytearray(newest_wal(crashed).read_bytes())
     content[32768 : 32768 + 4096] = bytes(4096)
     newest_wal(crashed).write_bytes(content)

@@ -1,7 +1,6 @@
 """The write-ahead log of a killed store opens, wherever its records begin and end within the blocks of 32 KiB."""
 
 import random
-import shutil
 from pathlib import Path
 
 import pytest
@@ -9,6 +8,7 @@ import pytest
 from dsdb.storage.engine.crc32c import crc32c
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine, newest_wal
+from tests.storage.store_copies import copy_open_store
 
 BLOCK_BYTES = 32 << 10
 
@@ -46,7 +46,7 @@ def test_a_record_may_begin_near_the_end_of_a_block(tmp_path: Path, left: int) -
     assert put(1, bytes(BLOCK_BYTES - left - 2 * empty - 2)) == BLOCK_BYTES - left
     for number in range(2, 5):
         put(number, b"after")
-    shutil.copytree(tmp_path / "db", tmp_path / "killed")
+    copy_open_store(tmp_path / "db", tmp_path / "killed")
     engine.close()
     engine = RocksEngine.open(tmp_path / "killed", create=False)
     assert [engine.get(Family.DELTA, number.to_bytes(8, "big")) for number in range(2, 5)] == [b"after"] * 3
