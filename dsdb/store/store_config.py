@@ -16,8 +16,10 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     raft: RaftConfig = RaftConfig(announces_commit=False)
     """Settings of every Raft group.  Followers serve no current reads, so they may learn a new commit index with the next entry or
     heartbeat: announcing it at once would cost two messages per follower for every lone write."""
-    append_window_s: float = 0.04
+    append_window_s: float = 0.1
     """How long commands may wait for a follower that the quorum does not need (`raft_loop/append_batching`); 0: not at all."""
+    append_pause_s: float = 0.04
+    """Such a follower gets a command at once after a pause this long, or if the others have not committed it in this time."""
     support_interval_s: float = 0.15
     """Time between two support requests to a store.  Five fit into one promise, so three may be lost or late.  An idle store sends three
     in that time (`raft_loop/ticker`)."""

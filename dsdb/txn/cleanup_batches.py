@@ -4,9 +4,9 @@
     clean-ups    a         bcd     ef       at the end of a window, or when a transaction meets an intent of e or f (`hurry`)
 
 Invariants:
-- A clean-up waits WINDOW_S at most, less than others wait before they recover a commit.  Waiting changes no rule, only when they run.
+- A clean-up waits WINDOW_S at most.  Waiting changes no rule, only when clean-ups run.
 - A commit that follows a pause is cleaned up at once, and so are all commits while others often wait for them.
-- If a request to hurry is lost, a transaction waits for the end of the window.
+- If a request to hurry is lost, a transaction waits for the end of the window, or recovers the commit as it does after a crash.
 
 Sans-I/O.
 """
@@ -16,8 +16,10 @@ from typing import Generic, TypeVar
 
 from dsdb.kv.ids import AttemptId
 
-WINDOW_S = 0.05
+WINDOW_S = 0.15
 """Longest wait of a clean-up."""
+PAUSE_S = 0.05
+"""A commit that follows a pause this long is cleaned up at once."""
 JOBS_MAX = 64
 """Clean-ups in one batch.  More would save little, and hold up the leaseholders."""
 WANTED_MAX = 256
@@ -40,7 +42,7 @@ class CleanupBatches(Generic[Job]):
 
     def offer(self, attempt: AttemptId, job: Job, now: float) -> bool:
         """Add the clean-up of a commit to the batch.  Return False if it must run at once."""
-        follows = now - self._committed_at < WINDOW_S
+        follows = now - self._committed_at < PAUSE_S
         self._committed_at = now
         self._credit = min(self._credit + 1, CREDIT_MAX)
         if not follows or self._credit <= 0 or attempt in self._wanted:

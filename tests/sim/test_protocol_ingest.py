@@ -13,10 +13,10 @@ from tests.sim.ingest_events import RARE_INGESTS
 from tests.sim.protocol_sim import simulate
 
 SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
-    (6, 25.0, ("gateway", "transfer")),
-    (1, 25.0, ("gateway", "power")),
-    (24, 15.0, ("storm", "late")),
-    (18, 25.0, ("crash", "split")),
+    (12, 25.0, ("gateway", "transfer")),
+    (4, 25.0, ("gateway", "power")),
+    (18, 15.0, ("storm", "late")),
+    (14, 25.0, ("crash", "split")),
 )
 AT_LEAST = 3
 """Least count of each rare event over all seeds."""

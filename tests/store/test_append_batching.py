@@ -13,6 +13,7 @@ from dsdb.store import StoreConfig
 
 TABLES = RangeId(2)
 WINDOW_S = StoreConfig().append_window_s
+PAUSE_S = StoreConfig().append_pause_s
 ROUND_S = 0.002
 """Of a message and its answer."""
 
@@ -58,7 +59,7 @@ def test_only_the_followers_of_a_quorum_get_each_command_at_once(stores: int, qu
         assert max(await write(cluster, 200)) == pytest.approx(ROUND_S)
         counts = sorted([appends[store] for store in followers], reverse=True)
         assert min(counts[:quick]) > 180, appends
-        assert max(counts[quick:]) < 30, appends
+        assert max(counts[quick:]) < 12, appends
         await trio.sleep(WINDOW_S + ROUND_S)
         assert {last_index(cluster, store) for store in followers} == {last_index(cluster, 1)}
 
@@ -69,21 +70,22 @@ def test_commands_with_pauses_go_to_all_followers_at_once() -> None:
     async def body(cluster: Cluster) -> None:
         await count_appends(cluster, [2, 3])
         for number in range(5):
-            await trio.sleep(2 * WINDOW_S)
+            await trio.sleep(1.1 * PAUSE_S)
             await cluster.put(key(number), b"x")
             assert last_index(cluster, 2) == last_index(cluster, 3) == last_index(cluster, 1)
 
     simulate(3, body)
 
 
-def test_the_death_of_the_quick_follower_costs_one_window() -> None:
+@pytest.mark.parametrize("before", [50, 57, 64, 71, 78, 85, 92])
+def test_the_death_of_the_quick_follower_pauses_commits_once_for_less_than_a_window(before: int) -> None:
     async def body(cluster: Cluster) -> None:
         appends = await count_appends(cluster, [2, 3])
-        await write(cluster, 50)
+        await write(cluster, before)
         cluster.kill(StoreId(appends.most_common(1)[0][0]))
         slow = [took for took in await write(cluster, 1_000) if took > 1.5 * ROUND_S]
         assert len(slow) == 1
-        assert slow[0] <= WINDOW_S + 2 * ROUND_S
+        assert slow[0] <= PAUSE_S + 2 * ROUND_S < WINDOW_S
 
     simulate(3, body)
 

@@ -183,9 +183,7 @@ def test_very_many_idle_ranges_cost_what_one_costs() -> None:
     assert all(of_many <= of_one * 1.05 for of_one, of_many in zip(*costs)), costs
 
 
-def test_stores_that_support_each_other_exchange_two_frames_in_an_interval() -> None:
-    """A grant of support travels with the next request in the other direction, unless it would arrive too late."""
-
+def test_idle_stores_keep_their_support_with_few_frames() -> None:
     async def body(cluster: Cluster) -> None:
         range_ids = await split(cluster, 3)
         for number in range(len(range_ids)):

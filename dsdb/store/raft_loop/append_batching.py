@@ -8,8 +8,8 @@
 A follower that answers second decides nothing, but a wake-up and a sync for each command cost it as much as the first.
 
 Invariants:
-- No follower waits longer than `StoreConfig.append_window_s` for a command.  If the quickest one fails, commits pause that long at most,
-  and the follower that answers then is the quickest from there on.
+- No follower waits longer than `StoreConfig.append_window_s` for a command.
+- If the quickest one fails, commits pause for `append_pause_s` at most.  The follower that answers then is the quickest from there on.
 - A command that follows a pause goes to all followers at once, and so does every command while a follower is missing.
 - Only commands of transactions are deferred.  Any other command takes the deferred ones with it.
 """
@@ -58,7 +58,7 @@ class AppendBatching:
 
     def note_proposal(self, replica: Replica, command: Command, now: float) -> None:
         """Defer the appends of a range if its command closely follows another one of this store."""
-        follows = now - self._proposed_at < self._context.config.append_window_s
+        follows = now - self._proposed_at < self._context.config.append_pause_s
         self._proposed_at = now
         if type(command) not in _DEFERRABLE:
             replica.raft.release_appends()
@@ -78,12 +78,22 @@ class AppendBatching:
             self._window_opened.settle(None)
 
     async def run(self) -> NoReturn:
-        """Send the deferred commands at the end of each window."""
+        """Send the deferred commands at the end of each window, and earlier where commits have stopped."""
+        config = self._context.config
+        checks = max(1, math.ceil(2 * config.append_window_s / config.append_pause_s))
         while True:
             await self._window_opened.wait()
-            await beats.sleep(self._context.config.append_window_s)
+            for _ in range(checks):
+                proposed = [(replica, replica.raft.log.last_index) for replica in self._in_window.values()]
+                await beats.sleep(config.append_window_s / checks)
+                for replica, index in proposed:
+                    if replica.raft.log.commit < index:
+                        self._release(replica)
             self._window_opened = Pending()
             deferred, self._in_window = self._in_window, {}
-            for range_id, replica in deferred.items():
-                replica.raft.release_appends()
-                self._mark(range_id)
+            for replica in deferred.values():
+                self._release(replica)
+
+    def _release(self, replica: Replica) -> None:
+        replica.raft.release_appends()
+        self._mark(replica.range_id)

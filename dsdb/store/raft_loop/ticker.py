@@ -58,7 +58,7 @@ IDLE_REQUESTS = 3
 BUSY_LATE_S = 0.02
 """A tick that is this late shows that the store is not idle, even if its groups are quiet."""
 BUSY_S = 3.0
-"""Time after such a tick, or after a group was awake, until the store counts as idle."""
+"""Time after such a tick, an announced pause, or the waking of a group, until the store counts as idle."""
 OLD_INCARNATIONS_MAX = 16
 """Earlier runs remembered per store.  No frames of still older runs can arrive."""
 PERIOD_BITS = 62
@@ -421,6 +421,7 @@ class Ticker:
         liveness, now = self._context.liveness, self._context.clock.now()
         liveness.prolong(now)
         self._pause_ends = now + PAUSE_S
+        self._busy_until = now + BUSY_S
         for store in self._needed_peers(now):
             self._loop.outbox.request(store, liveness.request(now, will_pause=True))
         self._loop.outbox.flush()
