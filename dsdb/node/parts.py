@@ -558,6 +558,7 @@ class NodeParts:
 
     async def _run_leases(self) -> None:
         """Keep the catalogue lease until cancelled.  Retry while the cluster cannot serve."""
+        told = ""
         while True:
             try:
                 await self.found()
@@ -566,7 +567,8 @@ class NodeParts:
                 self.membership.end(StartError(f"{error.message}."))
                 return
             except (SqlError, PortError) as error:
-                log.info("the catalogue is not available yet: %s", error)
+                log.log(logging.DEBUG if str(error) == told else logging.INFO, "the catalogue is not available yet: %s", error)
+                told = str(error)
                 await trio.sleep(0.2)
 
     def _descriptor_applied(self, desc: RangeDescriptor, is_leaseholder: bool) -> None:

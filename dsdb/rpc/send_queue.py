@@ -69,14 +69,14 @@ class SendQueue:
         if not is_first:
             return
         if self._poller is not None:
-            self._poller.send_soon(self.flush)
+            self._poller.send_soon(self._flush)
         elif self._sent_in == self._turns.count:
             self._wake_writer()
         else:
             self._sent_in = self._turns.count
-            self.flush()
+            self._flush()
 
-    def flush(self) -> None:
+    def _flush(self) -> None:
         """Send as much as the kernel takes now, and leave the rest to the writer."""
         if self._is_writing or not self._buffer:
             return

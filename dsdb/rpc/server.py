@@ -144,7 +144,6 @@ class _Connection:
                 log.warning("closing a connection between nodes: %s", error)
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 pass  # the peer that waits for the replies is gone
-            self._send_queue.flush()
             nursery.cancel_scope.cancel()
 
     async def _read(self, nursery: trio.Nursery) -> None:

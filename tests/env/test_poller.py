@@ -100,6 +100,19 @@ def test_an_end_that_arrives_with_the_last_bytes_is_noticed(size, is_reported):
     run(body)
 
 
+def test_bytes_beyond_one_read_need_no_further_event():
+    async def body(near, far, nursery):
+        ours, theirs = socket.socketpair()
+        sizes = []
+        async with TcpStream(ours) as stream:
+            with theirs:
+                theirs.sendall(bytes(RECEIVE_BYTES + 1))
+                await stream.receive_each(lambda data: sizes.append(len(data)) or len(sizes) < 2)
+        assert sizes == [RECEIVE_BYTES, 1]
+
+    run(body)
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_all_bytes_arrive_in_order_however_they_are_read(seed):
     chance = random.Random(seed)

@@ -205,6 +205,28 @@ def test_idle_stores_keep_their_support_with_few_frames() -> None:
     simulate(3, body)
 
 
+def test_a_store_asks_for_support_more_often_while_it_is_written_to() -> None:
+    async def body(cluster: Cluster) -> None:
+        await split(cluster, 1)
+        asked, send = [], cluster.network.send
+
+        def counting(sender, to, frame):
+            if (sender, to) == (1, 2) and frame.request is not None:
+                asked.append(trio.current_time())
+            send(sender, to, frame)
+
+        await trio.sleep(10)
+        cluster.network.send = counting
+        await trio.sleep(3)
+        assert asked[-1] - asked[-2] == pytest.approx(cluster.config.support_duration_s / 3, abs=0.01)
+        for _ in range(100):
+            await cluster.put(key(0), b"x")
+            await trio.sleep(0.01)
+        assert asked[-1] - asked[-2] <= cluster.config.support_interval_s + cluster.config.tick_interval_s + 1e-6
+
+    simulate(3, body)
+
+
 def test_who_leads_very_many_ranges_is_found_out_together_after_a_restart_of_all() -> None:
     """A full scan waits until all ranges have leaders.  Meanwhile a request for a single range does not wait."""
 
