@@ -27,7 +27,7 @@ ROWS_MAX = 64
 """Rows of one statement.  The first time, the node plans it in some 0.5 ms for each row.  More rows would hardly make a row cheaper."""
 PARAMETERS_MAX = 16_384
 """Parameters of one statement."""
-PIPELINE_MAX = 128
+PIPELINE_MAX = 256
 """Statements sent before the first answer is read."""
 _REFUSED_AS_ONE = ("0A000", "54000")
 """SQLSTATEs after which the rows are tried one by one.  The refused statement had no effect."""

@@ -53,8 +53,8 @@ from dsdb.sql.memory_budget import FREE_BYTES
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 
-NEXT_RUNS_MAX = 128
-"""Messages of a pipeline that run together.  So few finish in 10 to 20 ms."""
+NEXT_RUNS_MAX = 255
+"""Messages of a pipeline that run together.  So few finish in 10 to 30 ms, and their rows fit into the value cache."""
 
 
 class NativeConnection(ClientConnection[ClientMessage]):
