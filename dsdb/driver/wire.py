@@ -51,6 +51,7 @@ _LARGE_BYTES = 64 << 10
 """If at least this many bytes of a frame are missing, they are read directly into its final buffer, without a copy."""
 _ALIGNMENT = 64
 _NOTICES_KEPT_MAX = 100
+_ENDED = "the session has ended, for instance because the node stopped, an operator ended it, or the client took no rows for too long"
 SILENCE_MAX_S = 15
 """A node counts as dead if its kernel sends nothing for this long.  The kernel also answers for a busy or stopped process."""
 _PROBE_AFTER_S, _PROBE_EVERY_S = 5, 2
@@ -236,7 +237,8 @@ class Wire:
             raise WireClosedError(f"the peer does not speak dsdb's protocol: {error}") from None
         except OSError as error:
             self.close()
-            raise WireClosedError(f"the connection broke: {error}") from None
+            has_ended = isinstance(error, ConnectionResetError) and self.side.unanswered
+            raise WireClosedError(_ENDED if has_ended else f"the connection broke: {error}") from None
         except WireClosedError:
             raise
         except BaseException:
@@ -245,6 +247,8 @@ class Wire:
             raise
 
     def _read(self) -> None:
+        if self.is_closed:
+            raise WireClosedError(_ENDED)
         if self._reader.missing_bytes >= _LARGE_BYTES and isinstance(self._socket, socket.socket):
             self._waiting.append(decode_server_message(self._read_large(self._socket)))
             return

@@ -165,6 +165,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
         """Send the queued frames while a statement runs.  A cancellation must not split a frame, and a stuck client must not block
         forever."""
         with trio.CancelScope(shield=True, deadline=trio.current_time() + self._limits.send_seconds) as scope:
+            self.session.send_scope = scope
+            self.session.limit_last_send()
             try:
                 await self._flush()
             except (trio.BrokenResourceError, trio.ClosedResourceError):

@@ -132,6 +132,8 @@ class Session:
         """What another connection must know to cancel the statement; None if it cannot."""
         self.scope = trio.CancelScope()
         """The scope in which the connection serves the session.  An interruption cancels it."""
+        self.send_scope = trio.CancelScope()
+        """The scope of the latest send within a statement.  It is shielded from interruptions, so that no message is cut."""
         self.ending: SqlError | None = None
         """If set, no further statement starts, and the session ends with this error."""
         self.watch: Callable[[], None] = _watch_nothing
@@ -143,6 +145,12 @@ class Session:
         """Stop the session's current work.  A running statement ends with `reason`; None means that the client has disconnected."""
         self._interruption = reason
         self.scope.cancel()
+        self.limit_last_send()
+
+    def limit_last_send(self) -> None:
+        """If the session was interrupted to end, wait only briefly for a client that does not take the rest of a message."""
+        if self.ending is not None and self.scope.cancel_called:
+            self.send_scope.deadline = min(self.send_scope.deadline, trio.current_time() + self._limits.linger_seconds)
 
     def shut_down(self, *, at_once: bool) -> None:
         """End the session with 57P01, at once or after its statement."""

@@ -362,6 +362,27 @@ def test_a_client_that_stops_reading_does_not_block_others() -> None:
     run_with(test, send_seconds=0.3)
 
 
+@pytest.mark.parametrize("is_shutdown", [False, True])
+def test_a_session_can_be_ended_while_its_client_takes_no_bytes(is_shutdown: bool) -> None:
+    async def test(gateway: Gateway) -> None:
+        stuck = await gateway.connect_tcp()
+        await stuck.open()
+        await stuck.say(Execute(stream=1, sql="begin"), Execute(stream=2, sql="batches 100000 10000", credit_bytes=1 << 40))
+        given = 0
+        while not given or given != gateway.executor.batches_given:
+            given = gateway.executor.batches_given
+            await trio.sleep(0.2)
+        if is_shutdown:
+            await gateway.server.drain(grace_seconds=0)
+        else:
+            (session,) = gateway.server.describe(0)
+            assert gateway.server.cancel(session.session_id, is_ended=True)
+        await gateway.wait_for_sessions(0)
+        assert gateway.executor.ended == [True]
+
+    run_with(test, send_seconds=3600, linger_seconds=0.05)
+
+
 def test_a_closed_connection_cancels_its_statement() -> None:
     async def test(gateway: Gateway) -> None:
         client = await gateway.connect_tcp()
