@@ -57,6 +57,6 @@ def test_upgrade_check_names_what_would_pause() -> None:
     (single,) = range_problems([{"range_id": 1, "replicas": "{1}", "quarantined": "{}"}], {1, 2})
     assert single == "1 range with one replica (1) would pause with its node: use three nodes"
     stores = [{"node_id": 1, "liveness": "live", "capacity_bytes": 2 << 30, "used_bytes": free} for free in (0, 2 << 30)]
-    assert list(disk_problems(stores)) == ["the disk of node 1 has only 0 MiB left"]
+    assert list(disk_problems(stores)) == ["the disk of node 1 has only 0 MiB left, less than 512 MiB"]
     jobs = [{"kind": "schema change", "what": "CREATE INDEX", "ended_at": ended} for ended in (None, 5)]
     assert list(job_problems(jobs)) == ["a schema change is not finished: CREATE INDEX"]
