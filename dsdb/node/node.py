@@ -180,6 +180,7 @@ class Node:
                 log.info("stopping: sessions are drained")
                 parts.readiness.stop()
                 parts.services.is_stopping = True
+                parts.store.announce_stop()
                 await parts.sessions.drain(grace_seconds=DRAIN_S)
                 await parts.cleaner.drain(FINISH_S)
                 with trio.move_on_after(LEASE_HANDOVER_S):
@@ -277,6 +278,6 @@ async def hand_over_leases(store: Store, own: StoreId) -> None:
                     log.info("range %d: the lease was not handed over: %s", desc.range_id, error)
                 else:
                     handed.append(desc.range_id)
-                break
+                    break
     while any(store.leaseholder_hint(range_id) in (None, own) for range_id in handed):  # noqa: ASYNC110 (once, at the end of a node)
         await trio.sleep(HANDOVER_CHECK_S)

@@ -58,6 +58,8 @@ class StoreContext:
         """Requests that wait until a log index is applied here."""
         self.disk_health = DiskHealth(clock)
         """Whether this store's disk, and those of other stores, accept writes."""
+        self.stopping_peers: set[StoreId] = set()
+        """Other stores whose nodes are about to end, by their last frames."""
         self.to_report: set[RangeId] = set()
         """Ranges that were used, changed or moved since the last report (`replica_reports`)."""
         self.to_fold: set[RangeId] = set()

@@ -537,6 +537,10 @@ class Store(LoopEvents):
         """Return whether the disk is full or hangs."""
         return self._context.disk_health.refuses_writes
 
+    def announce_stop(self) -> None:
+        """Tell other stores with all further frames that this node is about to end, so that they hand it no leases."""
+        self._loop.outbox.is_stopping = True
+
     def stores_refusing_writes(self) -> list[StoreId]:
         """Return the stores whose disks are full or hang: this one, and others by their last frames."""
         others = sorted(self._context.disk_health.peers)

@@ -124,6 +124,8 @@ class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omi
     """Replicas of the receiver whose data differs from that of most other replicas of their ranges."""
     refuses_writes: bool = False
     """The sender's disk accepts no writes: it can neither vote nor lead."""
+    is_stopping: bool = False
+    """The sender's node is about to end, and wants no leases."""
 
 
 class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True):

@@ -41,15 +41,17 @@ async def _run(host: Host, text: str) -> None:
 
 
 @pytest.mark.parametrize("gateway", [0, 1])
-def test_errors_of_statements_name_the_full_disk(gateway: int) -> None:
+def test_writes_fail_and_name_the_full_disk_while_reads_go_on(gateway: int) -> None:
     async def body(hosts: Hosts) -> None:
         nodes = await _cluster(hosts)
         hosts.kill(nodes[2])
         _fill_disk(nodes[1])
-        for text in ("INSERT INTO t VALUES (1)", "SELECT * FROM t"):
-            with pytest.raises((CannotConnectNowError, UnknownOutcomeError)) as caught:
-                await _run(nodes[gateway], text)
-            assert str(caught.value.detail).startswith("The disk of node 2 is full or hangs."), text
+        with pytest.raises((CannotConnectNowError, UnknownOutcomeError)) as caught:
+            await _run(nodes[gateway], "INSERT INTO t VALUES (1)")
+        assert str(caught.value.detail).startswith("The disk of node 2 is full or hangs.")
+        for _ in range(6):
+            await trio.sleep(10)
+            await _run(nodes[gateway], "SELECT * FROM t")
 
     simulate(body)
 

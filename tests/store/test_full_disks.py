@@ -8,7 +8,7 @@ from store_cluster import Cluster, simulate
 
 from dsdb.kv.errors import DiskTrouble, KvError, NotLeaseholder
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
-from dsdb.kv.requests import ReadRequest
+from dsdb.kv.requests import ReadRequest, TransferLeaseRequest
 from dsdb.storage.errors import DiskFullError, StorageError, WriteStallError
 
 TABLES = RangeId(2)
@@ -77,6 +77,49 @@ def test_reads_go_on_where_all_disks_are_full() -> None:
         with trio.fail_after(5):
             await cluster.put(b"\x10key", b"there is room")
             assert await cluster.get(b"\x10waits") == b"until there is room"
+
+    simulate(3, body)
+
+
+@pytest.mark.parametrize("is_third_dead", [False, True])
+def test_reads_go_on_where_only_the_leaseholder_can_write(is_third_dead: bool) -> None:
+    async def body(cluster: Cluster) -> None:
+        await lead_by_first(cluster)
+        cluster.refuse_writes(2, FULL)
+        if is_third_dead:
+            cluster.kill(StoreId(3))
+        else:
+            cluster.refuse_writes(3, FULL)
+        cluster.nursery.start_soon(cluster.put, b"\x10waits", b"until there is room")
+        for _ in range(8):
+            await trio.sleep(1)
+            assert cluster.store(1).holds_lease(TABLES)
+            assert await cluster.get(b"\x10key") == b"before"
+        last_index = cluster.store(1).range_status(TABLES).raft.last_index
+        with trio.move_on_after(1):
+            await cluster.put(b"\x10key", b"refused")
+        assert cluster.store(1).range_status(TABLES).raft.last_index == last_index, "its latch would hold up reads"
+        cluster.take_writes(2)
+        with trio.fail_after(2):
+            await cluster.put(b"\x10key", b"there is room")
+            assert await cluster.get(b"\x10waits") == b"until there is room"
+
+    simulate(3, body)
+
+
+def test_a_lease_is_not_given_to_a_node_that_stops_until_it_is_back() -> None:
+    async def body(cluster: Cluster) -> None:
+        await lead_by_first(cluster)
+        cluster.store(1).announce_stop()
+        await cluster.store(1).serve(TransferLeaseRequest(TABLES, StoreId(2)))
+        await cluster.eventually(lambda: cluster.store(2).holds_lease(TABLES))
+        with pytest.raises(KvError, match="while the node of store 1 stops"):
+            await cluster.store(2).serve(TransferLeaseRequest(TABLES, StoreId(1)))
+        cluster.kill(StoreId(1))
+        await cluster.restart(StoreId(1))
+        await trio.sleep(2)
+        await cluster.store(2).serve(TransferLeaseRequest(TABLES, StoreId(1)))
+        await cluster.eventually(lambda: cluster.store(1).holds_lease(TABLES))
 
     simulate(3, body)
 

@@ -64,6 +64,8 @@ class Outbox:
         """Grants that go with the next frame to a store, whatever causes it."""
         self.issued: Timestamp = MIN_TIMESTAMP
         """The highest issued timestamp known here.  It is sent with support requests and grants."""
+        self.is_stopping = False
+        """All frames say that this store's node is about to end."""
 
     def _to(self, store: StoreId) -> _PendingFrame:
         frame = self._frames.get(store)
@@ -142,7 +144,8 @@ class Outbox:
         for store in sorted(all_messages):
             messages, frame = tuple(all_messages[store]), self._frames.pop(store, None)
             if frame is None:
-                self._transport.send(store, StoreFrame(sender=self._sender, messages=messages, refuses_writes=refuses_writes))
+                plain = StoreFrame(sender=self._sender, messages=messages, refuses_writes=refuses_writes, is_stopping=self.is_stopping)
+                self._transport.send(store, plain)
                 continue
             self._transport.send(
                 store,
@@ -161,5 +164,6 @@ class Outbox:
                     damaged=tuple(frame.damaged),
                     wrong=tuple(frame.wrong),
                     refuses_writes=refuses_writes,
+                    is_stopping=self.is_stopping,
                 ),
             )

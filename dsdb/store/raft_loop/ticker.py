@@ -326,6 +326,8 @@ class Ticker:
             elif is_quiet(replica, promises) or _can_rest(replica):
                 awake.discard(range_id)
                 continue
+            elif replica.is_held_up_by_disks and replica.holds_lease(now):
+                continue  # stores with full disks answer no heartbeats, and nobody could lead after this replica had stepped down
             self._inquire_when_orphaned(replica, now)
             replica.raft.tick()
             if replica.raft.has_ready:
@@ -441,6 +443,10 @@ class Ticker:
         context = self._context
         now = context.clock.now()
         self._lease_withdrawal.hear(frame.sender, refuses_writes=frame.refuses_writes)
+        if frame.is_stopping:
+            context.stopping_peers.add(frame.sender)
+        else:
+            context.stopping_peers.discard(frame.sender)
         if frame.grant is not None:
             was_over = context.liveness.supported_until(frame.sender) <= now
             is_new = context.liveness.take_grant(frame.sender, frame.grant)

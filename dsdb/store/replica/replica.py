@@ -42,7 +42,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, before
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
-from dsdb.store.leases.successors import successors_of
+from dsdb.store.leases.successors import has_writing_quorum, successors_of
 from dsdb.store.load.key_sample import KeySample
 from dsdb.store.load.load_averages import RangeLoad
 from dsdb.store.replica.commands import (
@@ -476,10 +476,19 @@ class Replica(Leaseholder):
         context = self.context
         if context.disk_health.full is not None:
             raise KvError(self._disk_refusal(context.disk_health.full))
+        if context.disk_health.peers and self.is_held_up_by_disks:
+            raise KvError(Unavailable(f"range {self.range_id} has too few replicas whose disks take writes"))
         if len(self.pending) >= context.config.proposals_max:
             raise KvError(Unavailable(f"range {self.range_id} has too many commands in progress"))
         placed = self.raft.propose(encode_command(command))
         return self._await(placed, command, latch)
+
+    @property
+    def is_held_up_by_disks(self) -> bool:
+        """Return whether this leader can commit nothing while the disk of a follower takes no writes."""
+        context = self.context
+        is_concerned = self.is_leader and not context.disk_health.peers.isdisjoint(self.stores.values())
+        return is_concerned and not has_writing_quorum(context, self.raft.membership, self.replica_id, self.stores)
 
     def successors(self) -> list[tuple[ReplicaId, StoreId]]:
         """Return the voters that can lead instead of this leader, most complete log first; none if they would be no quorum."""

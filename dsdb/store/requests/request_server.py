@@ -57,6 +57,7 @@ from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
+from dsdb.store.leases.successors import why_no_transfer
 from dsdb.store.load.range_size import VERSION_SUFFIX_BYTES, count_bytes
 from dsdb.store.maintenance.column_refresh import ColumnRefresh
 from dsdb.store.replica.commands import ClearSpanCommand, CollectGarbageCommand, CommitCommand, RaiseMarkCommand, RefuseCommand
@@ -502,8 +503,8 @@ class RequestServer:
         target = replica.descriptor.replica_on(request.to)
         if target is None:
             raise KvError(InvalidRequest(f"range {replica.range_id} has no replica on store {request.to}"))
-        if self._context.disk_health.refuses_writes or request.to in self._context.disk_health.peers:
-            raise KvError(Unavailable(f"range {replica.range_id} cannot be handed over while a disk takes no writes"))
+        if (why := why_no_transfer(self._context, request.to)) is not None:
+            raise KvError(Unavailable(f"range {replica.range_id} cannot be handed over {why}"))
         if target.replica_id != replica.replica_id:
             # From now on the Raft core reports no lease.
             replica.recheck_lease()
