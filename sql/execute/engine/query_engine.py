@@ -51,6 +51,8 @@ TRIES = 3
 """Attempts at a query that fails because another one broke the database."""
 _INVALIDATED = "database has been invalidated"
 """Part of the engine's message for a database that had an internal error."""
+_CLOSED = "already closed"
+"""Part of the engine's message for a connection whose database was closed."""
 
 RESULT_BATCH_ROWS = 65_536
 
@@ -146,7 +148,9 @@ class QueryEngine:
                     if not left or _INVALIDATED not in str(error):
                         raise EngineFaultError(f"{error}; in: {sql}") from error
                 except duckdb.Error as error:
-                    raise sql_error(error, sql) from error
+                    # Another query may have found the database broken, and closed it under this one.
+                    if not left or self._database is database or _CLOSED not in str(error):
+                        raise sql_error(error, sql) from error
         raise AssertionError("the last try returns or raises")
 
     async def _open_database(self) -> "_Database":
