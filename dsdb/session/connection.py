@@ -103,7 +103,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
-                # Each level of awaits costs time whenever a task continues, so statements get a task without those of the greeting.
+                # Each level of awaits costs time whenever a task continues, so statements run in a new task with a short stack.
                 nursery.start_soon(self._serve_session, nursery)
         finally:
             self._requests.close()

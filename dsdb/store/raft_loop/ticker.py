@@ -467,7 +467,7 @@ class Ticker:
         period = context.chance.getrandbits(PERIOD_BITS)
         grant, is_new = context.liveness.take_request(frame.sender, frame.request, now, period)
         if frame.request.may_wait and is_same_run and not is_new and frame.sender in self._peers:
-            # Our next request to it is due soon.  So an idle pair of stores exchanges two frames per interval, not four.
+            # Our next request to it is due soon.  So a busy pair of stores exchanges two frames per interval, not four.
             self._loop.outbox.grant_later(frame.sender, grant)
         else:
             self._loop.outbox.grant(frame.sender, grant)
