@@ -28,6 +28,7 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 
 T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
 
 
 class ColumnBound(msgspec.Struct, frozen=True, array_like=True):
@@ -181,7 +182,17 @@ class VersionBatch(NamedTuple):
     """None: the row was deleted."""
 
 
-class Transaction(Protocol):
+class NewRows(Protocol):
+    """Takes the keys and values of new rows."""
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Buffer a write."""
+
+    def insert(self, key: bytes, value: bytes) -> None:
+        """Buffer a write of a new key.  The commit, or the flush, raises KeyExistsError if the key exists."""
+
+
+class Transaction(NewRows, Protocol):
     """The reads and writes of one transaction: a single statement, a transaction block, or a change of the catalogue."""
 
     @property
@@ -222,12 +233,6 @@ class Transaction(Protocol):
         The transaction's own writes are not included, and it needs no read timestamp.  Raises InvalidParameterError if versions after
         `after` are no longer kept; RangeUnavailableError.
         """
-
-    def put(self, key: bytes, value: bytes) -> None:
-        """Buffer a write."""
-
-    def insert(self, key: bytes, value: bytes) -> None:
-        """Buffer a write of a new key.  The commit, or the flush, raises KeyExistsError if the key exists."""
 
     def delete(self, key: bytes) -> None:
         """Buffer a deletion."""
@@ -281,6 +286,41 @@ class Transaction(Protocol):
         Raises KeyExistsError, TransactionRetryError, DeadlineExceededError: nothing was written.  AmbiguousCommitError: the outcome is
         unknown.
         """
+
+
+class SingleRequest(Protocol[T_co]):
+    """A transaction that usually needs one request, which was begun without waiting."""
+
+    def when_answered(self, callback: Callable[[object], None]) -> bool:
+        """Call a function, perhaps outside any task, when the request ends.  Return False, and never call it, if none is under way."""
+
+    def peek(self) -> T_co | None:
+        """Return the result if the request has succeeded."""
+
+    async def finish(self) -> T_co:
+        """Wait for the result, with further requests if needed.  Raises as `Transaction.get` or `Transaction.commit` does."""
+
+    def describe(self) -> "TransactionState | None":
+        """Return the transaction's state and sizes, if it writes."""
+
+
+class BlindWrites(NewRows, Protocol):
+    """The writes of a transaction that reads nothing.  Each key is written once."""
+
+    size_bytes: int
+
+    def begin_commit(self, deadline: Timestamp) -> SingleRequest[Timestamp]:
+        """Begin to commit at a timestamp below `deadline`, which is the result."""
+
+
+class SingleRequests(Protocol):
+    """Begins transactions that usually need one request."""
+
+    def begin_read(self, key: bytes) -> SingleRequest[tuple[Timestamp, bytes | None]]:
+        """Begin to read one key.  The result is the read timestamp and the value."""
+
+    def blind_writes(self) -> BlindWrites:
+        """Begin a transaction that only writes."""
 
 
 class BlockWriter(Protocol):

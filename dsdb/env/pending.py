@@ -61,6 +61,10 @@ class Pending(Generic[T]):
             # The traceback refers to this object, and a cycle would keep all frames of the caller alive.
             self._error = None
 
+    def peek(self) -> T | None:
+        """Return the value if it has arrived, else None.  An error stays for `wait`."""
+        return self._value if self.is_settled and self._error is None else None
+
     def when_settled(self, callback: "Callable[[Pending[T]], None]") -> None:
         """Call a function with this object once the result has arrived.  It runs in the task that settles, and must not raise."""
         if self.is_settled:
@@ -93,7 +97,7 @@ class Pending(Generic[T]):
         if not self.is_settled:
             self._task = trio.lowlevel.current_task()
             await trio.lowlevel.wait_task_rescheduled(_refuse_abort)
-        return self._value if self._error is None else None
+        return self.peek()
 
     def _abort(self, _: object) -> trio.lowlevel.Abort:
         # A task whose park was cancelled must never be rescheduled.

@@ -21,7 +21,8 @@ import itertools
 import select
 import socket
 import sys
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Sized
 from typing import Any
 
 import outcome
@@ -39,10 +40,11 @@ _POLLER: "trio.lowlevel.RunVar[Poller | None]" = trio.lowlevel.RunVar("dsdb poll
 
 def install_poller() -> "Poller | None":
     """Give the current event loop a poller, which sockets use if they are opened afterwards.  Return None if trio does not use epoll."""
-    io_manager: Any = getattr(getattr(trio.lowlevel.current_task(), "_runner", None), "io_manager", None)
-    epoll = getattr(io_manager, "_epoll", None)
-    if sys.platform == "linux" and isinstance(epoll, select.epoll):
-        io_manager._epoll = poller = Poller(epoll)
+    runner: Any = getattr(trio.lowlevel.current_task(), "_runner", None)
+    epoll = getattr(getattr(runner, "io_manager", None), "_epoll", None)
+    tasks, next_deadline = getattr(runner, "runq", None), getattr(getattr(runner, "deadlines", None), "next_deadline", None)
+    if sys.platform == "linux" and isinstance(epoll, select.epoll) and isinstance(tasks, deque) and callable(next_deadline):
+        runner.io_manager._epoll = poller = Poller(epoll, tasks, next_deadline)
         _POLLER.set(poller)
     return _POLLER.get()
 
@@ -55,8 +57,9 @@ def current_poller() -> "Poller | None":
 class Poller:
     """Stands between trio and its epoll object."""
 
-    def __init__(self, epoll: Any) -> None:
-        self._epoll = epoll
+    def __init__(self, epoll: Any, tasks: Sized, next_deadline: Callable[[], float]) -> None:
+        """tasks: trio's queue of tasks that can run.  next_deadline: returns the earliest deadline of its cancel scopes."""
+        self._epoll, self._tasks, self._next_deadline = epoll, tasks, next_deadline
         self._now = trio.lowlevel.current_clock().current_time
         self.register, self.modify, self.unregister = epoll.register, epoll.modify, epoll.unregister
         self.watches: dict[int, Watch] = {}
@@ -95,29 +98,32 @@ class Poller:
         return timer
 
     def poll(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
-        """Wait as `epoll.poll` does.  Handle the events of watched sockets, and return the others."""
-        if (self._soon or self._sends) and self._finish_turn():
-            # The calls may have woken tasks or set deadlines, so trio has to compute its timeout again.
-            if not self._has_skipped:
-                self._has_skipped = True
-                return []
-            timeout = 0
+        """Wait as `epoll.poll` does.  Handle the events of watched sockets until trio has work, and return the other events."""
+        timers, watches, now = self._timers, self.watches, self._now
+        others: list[tuple[int, int]] = []
+        if (self._soon or self._sends) and self._finish_turn() and self._tasks and not self._has_skipped:
+            # The calls have woken tasks.  They run first, but not twice in a row, so that sockets are still read.
+            self._has_skipped = True
+            return others
         self._has_skipped = False
-        timers, watches = self._timers, self.watches
-        if timeout and timers:
-            timeout = min(timeout, max(timers[0][0] - self._now(), 0))
-        others = []
-        for event in self._epoll.poll(timeout, events_max + len(watches)):
-            watch = watches.get(event[0])
-            if watch is None:
-                others.append(event)
-            else:
-                watch.notify(event[1])
-        while timers and timers[0][0] <= self._now():
-            heapq.heappop(timers)[2].settle(None)
-        if self._soon or self._sends:
-            self._finish_turn()
-        return others
+        time = now()
+        until = time + timeout
+        while True:
+            # Callbacks may have woken tasks or set deadlines since trio computed its timeout.
+            until = min(until, self._next_deadline())
+            timeout = 0 if self._soon or self._tasks else max((min(until, timers[0][0]) if timers else until) - time, 0)
+            for event in self._epoll.poll(timeout, events_max + len(watches)):
+                watch = watches.get(event[0])
+                if watch is None:
+                    others.append(event)
+                else:
+                    watch.notify(event[1])
+            while timers and timers[0][0] <= now():
+                heapq.heappop(timers)[2].settle(None)
+            if self._soon or self._sends:
+                self._finish_turn()
+            if others or self._tasks or (time := now()) >= until:
+                return others
 
     def _finish_turn(self) -> bool:
         """Make the soon calls, then send.  Return whether there were soon calls, or sends have added some."""
@@ -171,6 +177,10 @@ class Watch:
             self._report_again()
         self._reader, self._read = trio.lowlevel.current_task(), read
         await trio.lowlevel.wait_task_rescheduled(self._abort_read)
+
+    def stop_reading(self) -> None:
+        """End `wait_readable`, if a task is in it."""
+        self._wake_reader(outcome.Value(None))
 
     async def wait_writable(self) -> None:
         """Wait until the socket takes more bytes.  Raises ClosedResourceError."""

@@ -17,6 +17,7 @@ from pathlib import Path
 import trio
 
 from dsdb.env import Address
+from dsdb.env.poller import install_poller
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig, StartError
 
@@ -101,6 +102,7 @@ class EmbeddedNode:
             self._started.set()
 
     async def _main(self) -> None:
+        install_poller()
         config = NodeConfig(store=self._directory, listen=Address("127.0.0.1", 0), http=None)
         self._token = trio.lowlevel.current_trio_token()
         self._node = node = Node(config)

@@ -87,7 +87,6 @@ from dsdb.sql.execute.executor import StatementExecutor
 from dsdb.sql.execute.services import Services
 from dsdb.sql.ports import PortError
 from dsdb.storage import formats
-from dsdb.storage.timestamp import Timestamp
 from dsdb.store.identity import keep_older_versions_out
 from dsdb.store.store import Store
 from dsdb.store.store_config import ROWS_CACHE_BYTES, StoreConfig
@@ -272,7 +271,7 @@ class NodeParts:
         self.leases = CatalogLeases(
             node_id=self.identity.node_id,
             transactions=self.transactions.begin,
-            fresh_timestamp=self._fresh_timestamp,
+            fresh_timestamp=self.transactions.fresh_timestamp,
             notify=self._ask_to_renew,
             outdated_nodes=lambda format: outdated_nodes(self.directory, self.router, format),
             on_catalog=lambda catalog: keep_older_versions_out(self._opened.engine, catalog.format),
@@ -373,6 +372,7 @@ class NodeParts:
         self.services = services = Services(
             catalogs=self.leases,
             begin=self.transactions.begin,
+            singles=self.transactions,
             runner=self.gatherer,
             engine=self.engine,
             cluster=self.cluster,
@@ -552,9 +552,6 @@ class NodeParts:
             for entry in self.directory.entries():
                 if entry.node_id != self.identity.node_id and self.peers.is_connected(entry.node_id):
                     nursery.start_soon(ask, entry.node_id)
-
-    async def _fresh_timestamp(self) -> Timestamp:
-        return await self.transactions.begin().read_timestamp()
 
     async def _run_leases(self) -> None:
         """Keep the catalogue lease until cancelled.  Retry while the cluster cannot serve."""

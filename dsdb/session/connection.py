@@ -9,7 +9,8 @@ of the connection is noticed:
     watcher                                     └─ read ─ Cancel 2 ▸ interrupt ─ read ─ Execute 3 ▸ hand over, end
 
 Invariants:
-- At most one task reads the connection at any time, and only the connection's own task writes to it.
+- At most one task reads the connection at any time, and only the connection's own task writes to it.  While that task sleeps in
+  its read, the poller may answer for it (`native.direct`).
 - Either a whole message is sent, or the connection ends.
 - Memory per client is limited to one read, `waiting_bytes_max` of messages, one answer (or one message of a stream), and what the
   session's budget allows: a large request, and the tables of one statement (`inputs`).
@@ -19,6 +20,7 @@ Not here: permission to connect (`dsdb.node`), and the messages themselves (`nat
 
 import abc
 from collections import deque
+from collections.abc import Awaitable
 from typing import Generic, TypeVar
 
 import pyarrow as pa
@@ -82,6 +84,10 @@ class ClientConnection(abc.ABC, Generic[Message]):
 
         Set `_is_at_end` at the end of the connection, and `_fault` if the client breaks the protocol.
         """
+
+    def _receive_when_idle(self) -> Awaitable[None]:
+        """Read while no statement runs, until there may be work."""
+        return self._receive()
 
     @property
     @abc.abstractmethod
@@ -190,7 +196,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
                 # The watcher is reading.  It puts its messages into the inbox and ends.
                 await self._watcher_ended.wait()
             else:
-                await self._receive()
+                await self._receive_when_idle()
                 if (size := self._inbox_bytes + self._announced_bytes) > FREE_BYTES:
                     await self._make_room(size * REQUEST_TIMES)
                 elif not self._inbox:

@@ -53,13 +53,10 @@ class OneRangeCommit:
         self._copies = SentCopies()
         self._has_sent = False
         self._first: FirstTry | None = None
-        """The try of `try_first`, if it did not commit."""
+        """The try of `begin`, until `run` continues it."""
 
-    async def try_first(self) -> Timestamp | None:
-        """Commit with one request to the cached leaseholder, as most transactions can.  Return None if `run` must go on.
-
-        Cancellation: waits for the answer, and so spares the caller a shielded cancel scope.
-        """
+    def begin(self) -> FirstTry | None:
+        """Send the commit to the cached leaseholder, which is enough for most transactions.  Return None if that would need a wait."""
         plan, sender = self.plan, self._sender
         entry = sender.router.cache.lookup(self._least)
         if entry is None or self._greatest >= entry.end_key:
@@ -72,7 +69,15 @@ class OneRangeCommit:
             return None
         self._first_ts = first_ts
         request = self._request(entry, ts, plan.reads, has_other_reads=False)
-        self._first = first = sender.router.begin(self._least, lambda _: request, sender.patience_s)
+        self._first = sender.router.begin(self._least, lambda _: request, sender.patience_s)
+        return self._first
+
+    async def wait_first(self) -> Timestamp | None:
+        """Return the commit timestamp if the try of `begin` succeeds, or None if `run` must go on.
+
+        Cancellation: waits for the answer, and so spares the caller a shielded cancel scope.
+        """
+        first = self._first
         if first is None:
             return None
         reply = await first.answer.peek_shielded() if isinstance(first.answer, Pending) else first.answer

@@ -45,8 +45,15 @@ from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.one_range_commit import OneRangeCommit
-from dsdb.txn.parallel_commit import ParallelCommit
-from dsdb.txn.port_errors import below_threshold_error, changes_collected_error, deadline_exceeded, future_read_error, port_error
+from dsdb.txn.parallel_commit import commit_buffered
+from dsdb.txn.port_errors import (
+    below_threshold_error,
+    changes_collected_error,
+    counted_errors,
+    deadline_exceeded,
+    future_read_error,
+    port_error,
+)
 from dsdb.txn.read_spans import ReadSpans, UnrecordedReadSpans
 from dsdb.txn.row_locks import LockHeartbeats, TxnLocks
 from dsdb.txn.sender import CUTS_MAX, FEW_ITEMS, Sender
@@ -444,10 +451,13 @@ class KvTransaction:
         self._is_committing = True
         try:
             one_range = None if self._flushed is not None else OneRangeCommit(self._sender, self._counters, self._plan(deadline))
-            committed_at = None if one_range is None else await one_range.try_first()
+            committed_at = await one_range.wait_first() if one_range is not None and one_range.begin() else None
             if committed_at is None:
-                with trio.CancelScope(shield=True):
-                    committed_at = await self._commit(one_range, deadline)
+                with trio.CancelScope(shield=True), counted_errors(self._counters):
+                    if one_range is None:
+                        committed_at = await self._commit_flushed(deadline)
+                    else:
+                        committed_at = await commit_buffered(one_range, self._sender, self._counters, self._cleaner)
         except BaseException:
             self._locks.end()
             raise
@@ -480,23 +490,6 @@ class KvTransaction:
             flushed.abort_later()
             raise
         return await FlushedCommit(flushed, self._counters, self._plan(deadline, has_writes=False)).run()
-
-    async def _commit(self, one_range: OneRangeCommit | None, deadline: Timestamp | None) -> Timestamp:
-        try:
-            if one_range is None:
-                return await self._commit_flushed(deadline)
-            ts = await one_range.run()
-            if ts is None:
-                # The same attempt id is safe, because no copy of the first request can take effect any more.
-                ts = await ParallelCommit(self._sender, self._counters, self._cleaner, one_range.plan).run()
-        except KvError as error:
-            found = self.port_error(error)
-            self._counters.note_end(found)
-            raise found from error
-        except PortError as error:
-            self._counters.note_end(error)
-            raise
-        return ts
 
     # ---- Reads, range by range ----
 

@@ -3,6 +3,7 @@
     prepare(text) ─▶ ParsedStatement … ─▶ run(session, statement, parameters)
                        ├ no transaction is open    the statement gets its own:
                        │     plan (cached) ▸ attempt: new transaction ▸ plan.run ▸ commit before the end of the catalogue's lease
+                       │       ├ (a point read or a one-row INSERT with a cached plan first tries a short path: `direct_runs`)
                        │       ├ TransactionRetryError     try again, a limited number of times, then 40001
                        │       ├ DeadlineExceededError     renew the lease, try again
                        │       └ KeyExistsError, …         23505, 40003, … (`port_failures`)
@@ -25,6 +26,7 @@ from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError,
 from dsdb.sql.execute.attempt import run_attempt
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
+from dsdb.sql.execute.direct_runs import DirectRun, DirectRuns
 from dsdb.sql.execute.discard import drop_temporary
 from dsdb.sql.execute.next_runs import may_run_together
 from dsdb.sql.execute.planning import StatementPlanner
@@ -59,6 +61,8 @@ class StatementExecutor:
         self._services = services
         self._planner = StatementPlanner()
         self._transactions = SessionTransactions(services, self._planner)
+        self._direct = DirectRuns(services, self._planner)
+        self.direct_statement = self._planner.direct_statement
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread
 
@@ -72,8 +76,26 @@ class StatementExecutor:
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
+        if not begin and session.next_runs is None and self._planner.had_direct_plan(statement.text):
+            begun = self.begin_directly(session, statement, parameters)
+            if begun is not None:
+                return begun.result_nowait() or await self.finish_directly(session, statement, parameters, begun)
         try:
             return await self._run(session, statement, parameters, begin)
+        except (CannotConnectNowError, UnknownOutcomeError) as error:
+            error.detail = error.detail or self._services.full_disks()
+            raise
+
+    def begin_directly(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> DirectRun | None:
+        """Begin a statement in autocommit without waiting.  Return None, without an effect, if it has no direct run."""
+        return self._direct.begin(session, statement, parameters) if session.transaction is None else None
+
+    async def finish_directly(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begun: DirectRun
+    ) -> Result:
+        """Continue a statement that `begin_directly` has begun.  Raises and handles a cancellation as `run` does."""
+        try:
+            return await self._attempts(session, statement, parameters, begun)
         except (CannotConnectNowError, UnknownOutcomeError) as error:
             error.detail = error.detail or self._services.full_disks()
             raise
@@ -94,17 +116,24 @@ class StatementExecutor:
             if result is not None:
                 return result
             session.commits_runs_together = False
-        past: Timestamp | None = None
         if session.read_only:
             check_reads_only(statement)
-        if statement.as_of is not None:
-            past = await self._past(session, statement.as_of)
+        return await self._attempts(session, statement, parameters, None)
+
+    async def _attempts(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begun: DirectRun | None
+    ) -> Result:
+        """Run a statement in transactions of its own until one succeeds.  begun: the first attempt, if it is a direct run."""
+        past = None if statement.as_of is None else await self._past(session, statement.as_of)
         start_ts: Timestamp | None = None
         attempt, spent_s, needs_block = 0, 0.0, False
         while attempt < ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX:
-            # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
-            txn, began = self._services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s), trio.current_time()
+            txn, began = None, trio.current_time()
             try:
+                if begun is not None:
+                    return await begun.finish()
+                # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
+                txn = self._services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s)
                 return await self._attempt(session, statement, parameters, txn)
             except BlockNeededError:
                 needs_block = True
@@ -119,7 +148,7 @@ class StatementExecutor:
                 attempt += not isinstance(error, FencedTableError)
             if needs_block:
                 return await self._transactions.run_alone(session, statement, parameters)
-            start_ts = txn.start_ts
+            begun, start_ts = None, None if txn is None else txn.start_ts
         raise SerializationError(
             f"could not serialize access: {tables_in([statement])} changed by others at each of {attempt} attempts",
             hint="Run the statement again.",

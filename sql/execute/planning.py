@@ -46,7 +46,7 @@ from dsdb.sql.execute.query.explain import ExplainPlan
 from dsdb.sql.execute.query.few_rows import plan_few_rows
 from dsdb.sql.execute.query.key_extremes import plan_key_extremes
 from dsdb.sql.execute.query.key_order import plan_key_order
-from dsdb.sql.execute.query.point_lookup import plan_point_select
+from dsdb.sql.execute.query.point_lookup import PointSelectPlan, plan_point_select
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.query.select_for_update import plan_locking_select
 from dsdb.sql.execute.result import Parameter, Result, type_of_parameter
@@ -119,6 +119,9 @@ class StatementPlanner:
         self._plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX, entries_max=PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
+        self._direct_texts = SizedCache[bool](bytes_max=TEXTS_BYTES_MAX, entries_max=PLANS_MAX)
+        self.had_direct_plan = self._direct_texts.get
+        """Tells whether a statement's text has had a plan for direct runs.  It spares other statements a second look-up of their plan."""
 
     def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
@@ -154,6 +157,17 @@ class StatementPlanner:
         key = _key_of(session, statement, parameters)
         return self._cached_plan(key, catalog) or self._store_plan(key, statement, _make_plan(session, statement, parameters, catalog))
 
+    def cached_plan(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
+    ) -> CachedPlan | None:
+        """Return the plan of a statement if it is in the cache."""
+        return self._cached_plan(_key_of(session, statement, parameters), catalog)
+
+    def direct_statement(self, text: str) -> ParsedStatement | None:
+        """Return the only statement of a known text, if it has had a plan for direct runs."""
+        found = self._texts.get(text)
+        return found[0] if found is not None and len(found) == 1 and self.had_direct_plan(found[0].text) else None
+
     def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> PreparedStatement:
         """Return the types of a statement's parameters, and the columns of its result.  Raises SqlErrors about the statement.
 
@@ -181,6 +195,8 @@ class StatementPlanner:
         if statement.rows is None and not catalog_change(statement):
             # Other sessions cannot use plans for the draft of an open transaction (version < 0).
             (self._plans if made.version >= 0 else self._draft_plans).keep(key, made, made.size)
+            if made.is_direct:
+                self._direct_texts.keep(statement.text, True, len(statement.text))
         return made
 
 
@@ -200,7 +216,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     plan = _plan_statement(statement, binder)
     converters = parameter_converters(types, binder)
     recording.release_others()
-    tables = recording.named_tables
+    tables, is_long = recording.named_tables, len(statement.text) > SYNCHRONOUS_CHARS_MAX
     return CachedPlan(
         version=catalog.version,
         plan=plan,
@@ -209,7 +225,8 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         converters=converters,
         converts=any(convert is not None for convert in converters),
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
-        is_long=len(statement.text) > SYNCHRONOUS_CHARS_MAX,
+        is_long=is_long,
+        is_direct=isinstance(plan, PointSelectPlan | InsertPlan) and plan.is_direct and statement.as_of is None and not is_long,
     )
 
 

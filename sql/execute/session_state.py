@@ -21,7 +21,7 @@ from dsdb.sql.functions.catalog_functions import Caller
 from dsdb.sql.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports import SingleRequest, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
@@ -191,7 +191,7 @@ class SessionState:
         self.settings = Settings(DEFAULT_SETTINGS)
         """Each change replaces the whole mapping, so a transaction can keep the earlier one without a copy."""
         self.transaction: OpenTransaction | None = None
-        self.statement_txn: Transaction | None = None
+        self.statement_txn: Transaction | SingleRequest[object] | None = None
         """Transaction of the running statement outside a block, for system.transactions."""
         self.inputs: StatementInputs = NO_INPUTS
         """Rows sent with the running statement."""

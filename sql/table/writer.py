@@ -22,7 +22,7 @@ import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports import NewRows, Transaction
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.references import ChangedKeys, TableReferences
@@ -194,6 +194,12 @@ class TableWriter:
                     await statement.flush()
             await pause(part)
 
+    def insert_one(self, row: Row, writes: NewRows) -> None:
+        """Insert the only row of a transaction, whose commit checks that the keys are new.  The table must have no foreign keys."""
+        writes.insert(self.rows.key(row), self.rows.value(row))
+        for index in self._kept[1:]:
+            _insert_entry(index, row, writes, set())
+
     async def _check_absent(self, rows: Sequence[Row], txn: Transaction, seen: set[bytes], known: Collection[IndexEntries]) -> None:
         """Read the unique keys of new rows before any of them is written, because a read would also find flushed rows of this statement."""
         added: dict[bytes, _Entry] = {}
@@ -285,7 +291,7 @@ class TableWriter:
             await pause(part)
 
 
-def _insert_entry(index: IndexEntries, row: Row, txn: Transaction, seen: set[bytes] | None) -> None:
+def _insert_entry(index: IndexEntries, row: Row, txn: NewRows, seen: set[bytes] | None) -> None:
     """Add the entry of a new row to an index.  seen: unique keys of the statement; None if they have been checked.
 
     Raises UniqueViolationError.

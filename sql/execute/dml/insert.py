@@ -40,6 +40,7 @@ from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder, row_parts
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.parse.parser import ParsedStatement, position_of
+from dsdb.sql.ports import NewRows
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType, stored_type
@@ -65,13 +66,13 @@ class ValueRows:
     """VALUES with expressions.  None stands for DEFAULT."""
 
     def __init__(self, rows: Sequence[Sequence[Compiled | None]]) -> None:
-        self._rows = rows
+        self.rows = rows
 
     async def parts(self, execution: Execution) -> AsyncGenerator[Sequence[SourceRow], None]:
         """Evaluate the expressions."""
         parameters = execution.parameters
         rows: list[SourceRow] = []
-        for part in slices(self._rows, len(self._rows[0])):
+        for part in slices(self.rows, len(self.rows[0])):
             rows += [[DEFAULT if value is None else value((), parameters) for value in row] for row in part]
             await pause(part)
         yield rows
@@ -79,15 +80,15 @@ class ValueRows:
     @property
     def is_single(self) -> bool:
         """Whether there is one row."""
-        return len(self._rows) == 1
+        return len(self.rows) == 1
 
     def first(self, parameters: Sequence[Datum]) -> SourceRow:
         """Evaluate the first row."""
-        return [DEFAULT if value is None else value((), parameters) for value in self._rows[0]]
+        return [DEFAULT if value is None else value((), parameters) for value in self.rows[0]]
 
     def values_at(self, indexes: Sequence[int], parameters: Sequence[Datum]) -> list[SourceRow]:
         """Return some columns of the rows."""
-        cells = [[row[index] for index in indexes] for row in self._rows]
+        cells = [[row[index] for index in indexes] for row in self.rows]
         return [[DEFAULT if value is None else value((), parameters) for value in row] for row in cells]
 
 
@@ -210,6 +211,27 @@ class InsertPlan:
         """Completes the rows of a query without ON CONFLICT and RETURNING, which may be many."""
         if isinstance(self._source, QueryRows) and conflict is None and returning is None:
             self._whole = WholeRows(target, self._source_positions, self._source.types, binder, binder.sequence)
+        self._cells = self._only_row() if not is_reading and self._writer.references is None else None
+        self.is_direct = self._cells is not None
+        """Whether `write_row` does all that the statement needs."""
+
+    def _only_row(self) -> list[tuple[int, Compiled]] | None:
+        """Return the positions and expressions of a single row of VALUES, with defaults; None for other rows, or with a sequence."""
+        if type(self._source) is not ValueRows or not self._source.is_single:
+            return None
+        given = dict(zip(self._source_positions, self._source.rows[0]))
+        if any(given.get(identity.position) is None for identity in self._identities):
+            return None
+        cells = [(position, given.get(position) or self._default_by_position[position]) for position in range(self._width)]
+        return [(position, value) for position, value in cells if value is not None]
+
+    def write_row(self, parameters: Sequence[Datum], writes: NewRows) -> None:
+        """Compute, check and write the row of a plan that `is_direct`.  Raises SqlErrors."""
+        assert self._cells is not None
+        row: list[Datum] = [None] * self._width
+        for position, value in self._cells:
+            row[position] = value((), parameters)
+        self._writer.insert_one(self._rules.completed(row, parameters), writes)
 
     async def run(self, execution: Execution) -> Result:
         """Insert the rows."""

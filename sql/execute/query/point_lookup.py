@@ -60,7 +60,8 @@ class PointSelectPlan:
         if not self.is_point:
             return
         self._access = access
-        self._keys = access.key_finder()
+        self.keys = access.key_finder()
+        """Returns the keys to read for some parameters."""
         self._wait = wait
         self._target = target
         self._plan_query = partial(binder.plan_query, node)
@@ -85,6 +86,15 @@ class PointSelectPlan:
         is_whole_row = self._positions == tuple(range(len(target.table.columns)))
         self._project = None if self._positions is None or is_whole_row else _projection(self._positions)
         self._values: Sequence[Compiled] = tuple(_picker(value) if isinstance(value, int) else value for value in values)
+        self.is_direct = self._path is None and wait is None and not self._filters and self._positions is not None
+        """Whether the result is only some columns of the rows at `keys`."""
+
+    def result_of(self, value: bytes | None) -> Result:
+        """Return the result of a plan that `is_direct`, for the value at its only key."""
+        if value is None:
+            return Result("SELECT 0", columns=self.columns, rows=[], row_count=0)
+        row = self._decode(value)
+        return Result("SELECT 1", columns=self.columns, rows=[row if self._project is None else self._project(row)], row_count=1)
 
     async def run(self, execution: Execution) -> Result:
         """Read the rows."""
@@ -95,7 +105,7 @@ class PointSelectPlan:
         parameters, is_heavy = execution.parameters, is_statement_heavy()
         stored: Sequence[bytes | None]
         if self._path is None and self._wait is None:
-            stored = await execution.txn.get(await run_in_thread(self._keys, parameters) if is_heavy else self._keys(parameters))
+            stored = await execution.txn.get(await run_in_thread(self.keys, parameters) if is_heavy else self.keys(parameters))
         else:
             stored = await self._locked_or_by_index(execution)
         if is_heavy or (self._positions is None and any(value is not None and len(value) > BYTES_MAX for value in stored)):
@@ -112,7 +122,7 @@ class PointSelectPlan:
         if self._path is not None:
             find = partial(read_row_keys, self._target.rows, self._path, SPANS_MAX, execution)
             return await execution.txn.get(await find()) if self._wait is None else (await lock_found(find, lock, execution))[1]
-        return await lock(await run_in_thread_if_heavy(self._keys, execution.parameters))
+        return await lock(await run_in_thread_if_heavy(self.keys, execution.parameters))
 
     def _rows(self, stored: Sequence[bytes | None], parameters: Sequence[Datum]) -> list[Row]:
         rows = [self._decode(value) for value in stored if value is not None]
