@@ -55,7 +55,7 @@ class _Failures(logging.Handler):
 
 @pytest.fixture(params=["tasks", "poller"])
 def both_loops(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run a test twice: in trio's plain event loop, and with the poller that `dsdb start` installs."""
+    """Run a test twice: in trio's plain event loop, and with the poller that nodes install."""
     run = trio.run
 
     async def with_poller(main: Any, *arguments: Any) -> Any:

@@ -108,7 +108,8 @@ class Issuer:
                 self._raise_wanted.set()
             return None
         now_ms = self._advance()
-        if now_ms - to_milliseconds(Timestamp(self._limit)) > LATE_MS and not self._is_stuck:
+        left_ms = (self._limit >> COUNTER_BITS) - now_ms
+        if left_ms < -LATE_MS and not self._is_stuck:
             # An idle oracle does not raise its mark.  The first write after a pause waits for a new mark, or its rows would seem older than
             # they are.
             self._raise_wanted.set()
@@ -120,7 +121,7 @@ class Issuer:
             return None
         self._next = first + count
         self.latest = Timestamp(self._next - 1)
-        if to_milliseconds(Timestamp(self._limit)) - now_ms < MARK_LOW_MS:
+        if left_ms < MARK_LOW_MS:
             self._raise_wanted.set()
         return Timestamp(first)
 

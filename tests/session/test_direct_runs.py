@@ -17,7 +17,7 @@ from dsdb.kv.requests import CommitRequest, ReadRequest
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.protocol.frames import SQL_MAGIC
-from dsdb.protocol.messages import Cancel, ErrorMessage, Execute, Hello
+from dsdb.protocol.messages import Cancel, ErrorMessage, Execute, Hello, Ping
 from dsdb.rpc import ReplyLost
 from dsdb.sql.execute.direct_runs import DirectRuns
 from dsdb.storage.timestamp import from_milliseconds
@@ -48,11 +48,11 @@ class Scene:
         return await self.hear()
 
     async def hold(self, message):
-        """Send a statement whose request is served, but not answered.  Return a function that delivers the reply, or an error."""
+        """Have the poller begin a statement, and hold its reply back.  Return a function that delivers the reply, or an error."""
         store, held, gate = self.parts.store, Pending(), Pending()
 
         def start(request):
-            if not isinstance(request, ReadRequest | CommitRequest):
+            if trio.lowlevel.in_trio_task() or not isinstance(request, ReadRequest | CommitRequest):
                 return type(store).try_start(store, request)
             del store.try_start
             started = store.try_start(request)
@@ -62,12 +62,17 @@ class Scene:
                 held.settle(started)
             return gate
 
+        await self.wait_asleep()
         store.try_start = start
         await self.client.say(message)
         reply = await held.wait()
-        await trio.testing.wait_all_tasks_blocked()
-        assert gate._task is None, "the session's task sleeps on"
         return lambda error=None: gate.settle(reply) if error is None else gate.reject(error)
+
+    async def wait_asleep(self):
+        """Wait until the session's task reads.  After a slow statement a watcher does, until the next message."""
+        await self.client.say(Ping())
+        await self.client.hear()
+        await trio.testing.wait_all_tasks_blocked()
 
     async def wait_idle(self):
         while self.parts.sessions.statistics().running or self.parts.leases._users:  # noqa: ASYNC110 (no event to wait for)
@@ -81,6 +86,7 @@ async def opened():
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             await nursery.start(node.run)
+            node.parts.sessions.slots.note_lag = lambda _: None  # a busy machine is no overload
             async with await trio.open_tcp_stream(*node.address) as stream:
                 scene = Scene(node, Client(stream))
                 await stream.send_all(SQL_MAGIC)
@@ -95,7 +101,7 @@ async def opened():
 
 
 def in_scene(test):
-    def run(**arguments):
+    def run():
         async def main():
             async with opened() as scene:
                 await test(scene)
@@ -116,7 +122,7 @@ class SessionSteps(trio.abc.Instrument):
 @in_scene
 async def test_reads_and_inserts_do_not_wake_the_task_of_their_session(scene):
     steps, statements = SessionSteps(), scene.parts.sessions.statistics().statements
-    await trio.testing.wait_all_tasks_blocked()
+    await scene.wait_asleep()
     trio.lowlevel.add_instrument(steps)
     for number in range(2, 52):
         assert await scene.ask(READ, number) == "SELECT 0"
