@@ -7,8 +7,8 @@
 In trio, a received message costs a task switch and a system call that registers the socket again.  Together they cost more than handling
 a small message.  The poller registers a socket once, edge-triggered, and calls its reader directly (docs/decisions/cluster.md).
 
-Trio has no public hook for this, so `install_poller` replaces trio's private epoll object, and reads its run queue and its deadlines.  Where
-these do not exist, and in simulations, there is no poller, and tasks do the same work.
+Trio has no public hook for this, so `install_poller` replaces trio's private epoll object, and reads its run queue and its deadlines.
+Where these do not exist, and in simulations, there is no poller, and tasks do the same work.
 
 Invariants:
 - Callbacks run in trio's thread between two batches of tasks, and in no task.  They must not wait.

@@ -133,7 +133,7 @@ class DirectRuns:
     def begin(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> DirectRun | None:
         """Begin a statement outside a transaction, without waiting.  Return None if it needs an ordinary attempt."""
         services = self._services
-        if services.singles is None or session.temporary.schema_id is not None or (services.audit is not None and services.audit.is_on):
+        if services.singles is None or session.temporary.schema_id is not None:
             return None
         catalog = services.catalogs.acquire_nowait()
         if catalog is None:

@@ -217,6 +217,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     converters = parameter_converters(types, binder)
     recording.release_others()
     tables, is_long = recording.named_tables, len(statement.text) > SYNCHRONOUS_CHARS_MAX
+    is_direct = isinstance(plan, PointSelectPlan | InsertPlan) and plan.is_direct and statement.as_of is None and not is_long
     return CachedPlan(
         version=catalog.version,
         plan=plan,
@@ -226,7 +227,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         converts=any(convert is not None for convert in converters),
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
         is_long=is_long,
-        is_direct=isinstance(plan, PointSelectPlan | InsertPlan) and plan.is_direct and statement.as_of is None and not is_long,
+        is_direct=is_direct and not any(table.audited for table in tables),
     )
 
 

@@ -226,6 +226,30 @@ async def test_an_expired_lease_of_the_catalogue_is_renewed_first(scene):
         assert leases._current.lease_expiration > from_milliseconds(1)
 
 
+@in_scene
+async def test_a_fenced_table_is_not_used(scene):
+    leases = scene.parts.leases
+    await leases.fence(leases.newest.tables(leases.newest.database("defaultdb").database_id), b"another transaction")
+    for _ in range(2):
+        await scene.client.say(scene.message(INSERT, 2, "two", timeout_ms=100))
+        assert await scene.hear() == "57014"
+        await scene.wait_asleep()
+    await leases.lift_fences(b"another transaction")
+    assert await scene.ask(READ, 2) == "SELECT 0"
+
+
+@in_scene
+async def test_every_use_of_an_audited_table_is_recorded(scene):
+    await scene.ask("SET CLUSTER SETTING audit_bytes = '1MiB'")
+    assert await scene.ask("ALTER TABLE t SET (audit = 'read, write')") == "ALTER TABLE"
+    while not scene.parts.audit.is_on:  # noqa: ASYNC110 (no event to wait for)
+        await trio.sleep(0.01)
+    for number in (2, 3, 4):
+        await scene.ask(INSERT, number, "audited")
+        await scene.ask(READ, number)
+    assert [event.kind for event in scene.parts.audit.recent() if event.what in (READ, INSERT)] == ["write", "read"] * 3
+
+
 PERSON = "INSERT INTO p (id, email, age) VALUES (?, ?, ?)"
 BY_KEY = "SELECT * FROM p WHERE id = ?"
 SCRIPT = (
@@ -259,7 +283,7 @@ SCRIPT = (
     *[("INSERT INTO counted VALUES (DEFAULT, ?)", 1), ("INSERT INTO counted (n) VALUES (?) RETURNING id", 2)] * 2,
     ("SELECT id FROM p ORDER BY id",),
     ("CREATE TEMP TABLE p (id INT PRIMARY KEY, email TEXT, age INT)",),
-    *((PERSON, 1, "temporary", 1), (PERSON, 2, "temporary", 1), (BY_KEY, 1), (BY_KEY, 3)),
+    *((PERSON, 1, "temporary", 1), (PERSON, 2, "temporary", 1), (PERSON, 2, "duplicate", 1), (BY_KEY, 1), (BY_KEY, 3)),
 )
 
 
