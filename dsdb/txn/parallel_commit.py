@@ -41,7 +41,6 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.one_range_commit import OneRangeCommit
 from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, port_error
 from dsdb.txn.read_spans import merge, spans_of_keys
 from dsdb.txn.sender import Sender
@@ -59,13 +58,6 @@ _LOST = {
     TxnStatus.ABORTED: "another transaction that met its intents aborted this one",
     TxnStatus.GONE: "the lease of the range that keeps the record moved during the commit",
 }
-
-
-async def commit_buffered(one_range: OneRangeCommit, sender: Sender, counters: TxnCounters, cleaner: TxnCleaner) -> Timestamp:
-    """Commit writes that were not flushed: in one range if they fit, else in parallel.  Raises KvError, PortError, SqlError."""
-    ts = await one_range.run()
-    # The same attempt id is safe, because no copy of the first request can take effect any more.
-    return await ParallelCommit(sender, counters, cleaner, one_range.plan).run() if ts is None else ts
 
 
 class _Staging:

@@ -1,7 +1,5 @@
 """Translates the errors of ranges for SQL execution."""
 
-import contextlib
-from collections.abc import Iterator
 from datetime import UTC, datetime
 
 from dsdb.kv.errors import (
@@ -29,7 +27,6 @@ from dsdb.sql.ports import (
     TransactionRetryError,
 )
 from dsdb.storage.timestamp import Timestamp, to_milliseconds
-from dsdb.txn.counters import TxnCounters
 
 
 def port_error(error: KvError) -> PortError | SqlError:
@@ -92,17 +89,3 @@ def changes_collected_error(after: Timestamp, threshold: Timestamp) -> InvalidPa
 
 def _time_of(ts: Timestamp) -> str:
     return f"{datetime.fromtimestamp(to_milliseconds(ts) / 1000, UTC):%Y-%m-%d %H:%M:%S}+00"
-
-
-@contextlib.contextmanager
-def counted_errors(counters: TxnCounters) -> Iterator[None]:
-    """Count why a commit fails, and translate a KvError."""
-    try:
-        yield
-    except KvError as error:
-        found = port_error(error)
-        counters.note_end(found)
-        raise found from error
-    except PortError as error:
-        counters.note_end(error)
-        raise

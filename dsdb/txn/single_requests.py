@@ -11,8 +11,6 @@ Invariants:
 
 from collections.abc import Callable
 
-import trio
-
 from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError
@@ -25,9 +23,9 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.after_commit import TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan
 from dsdb.txn.counters import TxnCounters
+from dsdb.txn.finishing import commit_buffered, finish_commit
 from dsdb.txn.one_range_commit import OneRangeCommit
-from dsdb.txn.parallel_commit import commit_buffered
-from dsdb.txn.port_errors import counted_errors, port_error
+from dsdb.txn.port_errors import port_error
 from dsdb.txn.sender import PATIENCE_S, Sender
 
 
@@ -128,9 +126,7 @@ class SingleCommit(_SingleRequest):
         """Return the commit timestamp.  Raises and handles a cancellation as `KvTransaction.commit` does."""
         ts = await self._commit.wait_first()
         if ts is None:
-            with trio.CancelScope(shield=True), counted_errors(self._counters):
-                ts = await commit_buffered(self._commit, self._sender, self._counters, self._cleaner)
-        assert ts is not None, "nothing cancels the scope"
+            ts = await finish_commit(commit_buffered(self._commit, self._sender, self._counters, self._cleaner), self._counters)
         self._sender.oracle.observe(ts)
         return ts
 

@@ -41,15 +41,14 @@ from dsdb.txn.buffer import Overlay, WriteBuffer
 from dsdb.txn.change_reads import ChangesAsked, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
+from dsdb.txn.finishing import commit_buffered, finish_commit
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.one_range_commit import OneRangeCommit
-from dsdb.txn.parallel_commit import commit_buffered
 from dsdb.txn.port_errors import (
     below_threshold_error,
     changes_collected_error,
-    counted_errors,
     deadline_exceeded,
     future_read_error,
     port_error,
@@ -450,18 +449,17 @@ class KvTransaction:
         await self.wait_for_large()
         self._is_committing = True
         try:
-            one_range = None if self._flushed is not None else OneRangeCommit(self._sender, self._counters, self._plan(deadline))
-            committed_at = await one_range.wait_first() if one_range is not None and one_range.begin() else None
-            if committed_at is None:
-                with trio.CancelScope(shield=True), counted_errors(self._counters):
-                    if one_range is None:
-                        committed_at = await self._commit_flushed(deadline)
-                    else:
-                        committed_at = await commit_buffered(one_range, self._sender, self._counters, self._cleaner)
+            if self._flushed is not None:
+                committed_at = await finish_commit(self._commit_flushed(deadline), self._counters)
+            else:
+                one_range = OneRangeCommit(self._sender, self._counters, self._plan(deadline))
+                first = await one_range.wait_first() if one_range.begin() else None
+                committed_at = first or await finish_commit(
+                    commit_buffered(one_range, self._sender, self._counters, self._cleaner), self._counters
+                )
         except BaseException:
             self._locks.end()
             raise
-        assert committed_at is not None, "nothing cancels the scope"
         if self._locks.keys:
             # The outcome itself releases the locks in the ranges that were written.
             self._locks.end([write.key for write in self._buffer.writes()])
