@@ -377,7 +377,13 @@ class SchemaClients:
         for number in FIRST_IDS:
             self._compare({"id": number, "a": number % 7, "b": number, "u": -number}, rows[number])
         # The same rows, read by the query engine and by key.
+        is_in_doubt = any(column.state == "unknown" for column in self._columns.values())
         for node in nodes:
+            assert node.parts is not None
+            leases = node.parts.leases
+            if is_in_doubt and leases.newest is not None and leases.newest.version < catalog.version:
+                # The last version of a change that no client waits for may still be on its way to this node.
+                await leases.renew()
             session = Session(node, statement_s=CHANGE_S)
             scanned = {row["id"]: row for row in await session.read(f"SELECT * FROM {TABLE}")}
             for number in sorted({*scanned, *rows}):
