@@ -44,6 +44,7 @@ from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.parallel_commit import ParallelCommit
 from tests.checkers.history import Violation
+from tests.sim.simulated_time import event_heap
 
 RARE_OF_SCHEMAS = (
     "rare: host died during a schema change",
@@ -205,7 +206,9 @@ class Hooks:
                 closed = max(machine.applied.closed, replica.context.closed_receiver.closed(replica.range_id, machine.applied.index))
                 result, size = original(machine, batch, term, command, done)
                 if size and command.ts <= closed:
-                    raise Violation(f"a commit lies below a closed timestamp: {command.ts} <= {closed} in range {replica.range_id}")
+                    # An error in the middle of a batch would leave commits waiting for ever, and the run could not end.
+                    found = f"a commit lies below a closed timestamp: {command.ts} <= {closed} in range {replica.range_id}"
+                    event_heap().after(0.0, partial(_fail, found))
                 return result, size
 
             return wrapped
@@ -471,6 +474,10 @@ class Hooks:
         self.wrap(ParallelCommit, "run", run)
         self.wrap(ParallelCommit, "_try_parallel", tried)
         self.wrap(ParallelCommit, "_try_two_rounds", tried)
+
+
+def _fail(why: str) -> None:
+    raise Violation(why)
 
 
 async def _in_the_loop(engine: Any, connection: Any, work: Callable[[], Any]) -> Any:
