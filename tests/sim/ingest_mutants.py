@@ -252,7 +252,7 @@ MUTANTS = (
     _mutant(blocks_are_laid_below_reads, "delays"),
     _mutant(blocks_are_laid_under_a_latch_of_one_key, "delays", "slow disk"),
     _mutant(records_do_not_name_blocks, "crash"),
-    _mutant(blocks_without_an_answer_count_as_laid, "crash", "partition", "loss"),
+    _mutant(blocks_without_an_answer_count_as_laid, "unlaid"),
     _mutant(a_key_may_come_twice, "crash"),
     _mutant(blocks_are_resolved_before_the_record, "gateway", "late"),
     _mutant(aborted_blocks_become_visible, "gateway", "crash"),

@@ -5,6 +5,7 @@
 | unheard | a gateway gets no answer to a commit over several ranges; other transactions meet its intents and finish it; it asks again |
 | asleep | a gateway is stopped just after it has sent its commit, until the janitor has ended the transaction and removed its record |
 | echo | copies of flushes arrive after the transaction has written the same keys again, or has committed |
+| unlaid | no copy of the request for one block arrives until its gateway has given up; all other requests do |
 | orphan | a gateway dies just after it has sent its commit or a flush |
 | hot | a range with two lists is read so often that load splits it; in such a run ranges are also split by size |
 
@@ -20,13 +21,14 @@ import trio
 from dsdb.coordinator import splitter
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE
-from dsdb.kv.intent_requests import PrewriteRequest
+from dsdb.kv.intent_requests import LayBlockRequest, PrewriteRequest
 from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports import PortError, RangeUnavailableError
 from dsdb.store.load import key_sample, range_load
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.txn.parallel_commit import ParallelCommit
+from dsdb.txn.sender import PATIENCE_S
 from tests.sim.protocol_clients import LIST_KEYS, LISTS, RANGES
 from tests.sim.rare_events import Hooks
 
@@ -35,6 +37,8 @@ if TYPE_CHECKING:
     from tests.sim.protocol_sim import Simulation
 
 HOT = "hot"
+UNLAID = "unlaid"
+"""Seeds with ingests draw this fault in addition."""
 AIMED_AT_PARALLEL_COMMITS = ("orphan", "unheard", "asleep")
 AIMED_AT_FLUSHES = ("orphan", "echo", HOT)
 """Seeds draw some of these in addition.  The second list is for seeds whose transactions flush, which have few parallel commits."""
@@ -80,6 +84,7 @@ class Aims:
             "asleep": self._put_to_sleep,
             "echo": self._echo,
             HOT: self._heat,
+            UNLAID: self._keep_block_back,
         }
 
     # ---- Commits that others finish ----
@@ -193,6 +198,30 @@ class Aims:
 
     def _release_all(self, attempt: bytes) -> None:
         self._network.release(lambda request: request.meta.attempt == attempt)
+
+    # ---- Blocks that never arrive ----
+
+    async def _keep_block_back(self, _: "Host") -> None:
+        chosen: list[tuple[bytes, bytes]] = []
+
+        def is_kept_back(request: Any) -> bool:
+            if not isinstance(request, LayBlockRequest):
+                return False
+            block = request.meta.attempt, request.first_key
+            if not chosen:
+                chosen.append(block)
+            return block in chosen
+
+        self._network.keeps_back = is_kept_back
+        with trio.move_on_after(COMMIT_S):
+            while not chosen:
+                self._clients.burst(0.05)
+                await trio.sleep(0.1)
+        if chosen:
+            self._events["rare: block kept back until its gateway gave up"] += 1
+            await trio.sleep(PATIENCE_S + 1.0)
+        self._network.keeps_back = None
+        self._network.release()
 
     # ---- Splits by load ----
 
