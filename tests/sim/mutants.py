@@ -3,7 +3,7 @@
 A fault is found if a seed fails with it and passes without it.  Time limits count CPU time, so a busy machine finds the same faults.
 A name begins with its simulator: `raft`, `protocol` or `nodes`.  A part of a name is enough, as in "nodes: syncs".
 
-    python -m tests.sim.mutants [name …] [--minutes 5] [--table FILE]
+    python -m tests.sim.mutants [name …] [--minutes 5] [--first 1] [--table FILE]
 """
 
 import argparse
@@ -50,8 +50,8 @@ class Planted:
     """Run a seed without the fault.  Raises if an invariant breaks."""
 
 
-def planted() -> Iterator[Planted]:
-    """List the faults of all simulators."""
+def planted(first: int = 1) -> Iterator[Planted]:
+    """List the faults of all simulators.  first: the seed at which searches begin, except those in Raft, which have their own."""
     for rules in test_raft_sim.MUTANTS:
         yield Planted(f"raft: {rules.name}", rules.does, lambda limit_s, rules=rules: _find(rules, limit_s), _run_raft)  # type: ignore[misc]
     for mutant in (
@@ -61,10 +61,10 @@ def planted() -> Iterator[Planted]:
         *ingest_mutants.MUTANTS,
         *merge_mutants.MUTANTS,
     ):
-        find = lambda limit_s, mutant=mutant: protocol_mutants.find(mutant, limit_s)  # noqa: E731
+        find = lambda limit_s, mutant=mutant: protocol_mutants.find(mutant, limit_s, first)  # noqa: E731
         yield Planted(f"protocol: {_name(mutant.plant)}", mutant.plant.__doc__ or "", find, mutant.run)
     for whole in (*node_mutants.MUTANTS, *schema_mutants.MUTANTS):
-        search = lambda limit_s, whole=whole: node_mutants.find(whole, limit_s)  # noqa: E731
+        search = lambda limit_s, whole=whole: node_mutants.find(whole, limit_s, first)  # noqa: E731
         yield Planted(f"nodes: {_name(whole.plant)}", whole.plant.__doc__ or "", search, whole.run)
 
 
@@ -127,6 +127,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", help="parts of names (default: all faults)")
     parser.add_argument("--minutes", type=float, default=5.0, help="CPU time limit for each fault")
+    parser.add_argument("--first", type=int, default=1, metavar="SEED", help="first seed of the simulators of nodes and of the protocol")
     parser.add_argument("--table", type=Path, metavar="FILE", help="also append the rows to this file; skip faults that it has")
     options = parser.parse_args()
     logging.disable(logging.CRITICAL)
@@ -134,7 +135,7 @@ def main() -> None:
     done = table.read_text() if table is not None and table.exists() else ""
     missed = 0
     print(HEAD, end="", flush=True)
-    for fault in planted():
+    for fault in planted(options.first):
         if (options.names and not any(part in fault.name for part in options.names)) or f"| {fault.name} |" in done:
             continue
         text, is_found = row(fault, options.minutes * 60)

@@ -2,7 +2,8 @@
 
 Statements run on the nodes' executors, as sessions would run them.  Clients of lists (`tests.checkers`) use key-value transactions, which
 can write in one range what they have read in others.  `sql_clients` has transactions of several statements, `ddl_clients` those that
-create and drop tables, and `schema_clients` changes tables in use.
+create and drop tables, and `schema_clients` changes tables in use.  `recovery_clients` and `column_clients` aim at moments that random
+clients hardly hit.
 
 A client of a host that dies sees its connection break: what it asked for is then unknown.
 """
@@ -25,8 +26,10 @@ from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, TransactionRetryError
 from dsdb.sql.types.sql_type import INT
 from tests.checkers.history import Append, ReadList, Recorder, Violation
+from tests.sim.column_clients import COLUMNS, ColumnClients
 from tests.sim.ddl_clients import DdlClients
 from tests.sim.past_clients import PastClients
+from tests.sim.recovery_clients import RECOVERED, RecoveryClients
 from tests.sim.schema_clients import SCHEMA, SchemaClients
 from tests.sim.sql_clients import TABLES, SqlClients, only_row
 
@@ -108,6 +111,10 @@ class Clients:
         self.ddl = DdlClients(chance, self._on_some_host)
         self.schema = SchemaClients(chance, model.events, self._on_some_host, has_accounts="transfers" in kinds)
         self.past = PastClients(chance, model, self._on_some_host, has_accounts="transfers" in kinds)
+        self.columns = ColumnClients(chance, model.events, self._on_some_host)
+        self.recoveries = RecoveryClients(
+            chance, model.events, self._on_some_host, partial(nursery.start_soon, self._try), list_keys[:COUNTERS]
+        )
         self.is_over = False
 
     async def run(self, stop: Callable[[], Awaitable[None]]) -> None:
@@ -122,13 +129,17 @@ class Clients:
 
     async def _loop(self, client: int, act: Callable[[int], Awaitable[None]]) -> None:
         while not self.is_over:
-            try:
-                await act(client)
-            except EXPECTED as error:
-                self._model.events[f"error: {type(error).__name__}"] += 1
-            except UnknownOutcome:
-                self._model.events["unknown outcome"] += 1
+            await self._try(partial(act, client))
             await trio.sleep(self._chance.choice((0, 0.001, 0.01, 0.05)))
+
+    async def _try(self, act: Callable[[], Awaitable[None]]) -> None:
+        """Run an action, and only count the errors that faults or conflicts may cause."""
+        try:
+            await act()
+        except EXPECTED as error:
+            self._model.events[f"error: {type(error).__name__}"] += 1
+        except UnknownOutcome:
+            self._model.events["unknown outcome"] += 1
 
     # ---- What clients do ----
 
@@ -205,7 +216,13 @@ class Clients:
         model.note("lists", client, record.number, record.ops, ts)
 
     async def _transact(self, kind: str, client: int) -> None:
-        others = {"ddl": self.ddl.act, PAST: self.past.act, SCHEMA: partial(self.schema.act, client)}
+        others = {
+            "ddl": self.ddl.act,
+            PAST: self.past.act,
+            SCHEMA: partial(self.schema.act, client),
+            COLUMNS: partial(self.columns.act, client),
+            RECOVERED: self.recoveries.act,
+        }
         what = await (others[kind]() if kind in others else self.sql.act(kind, client))
         self._model.events[what] += 1
         self._model.note(what, client)

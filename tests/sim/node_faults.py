@@ -11,6 +11,7 @@
 | chain | two hosts lose their link; soon after the third cannot reach the first either, and it may have restarted |
 | quorum | two of three hosts are down for up to 25 s |
 | slow disk, wall clock | syncs take up to 0.5 s; a wall clock jumps by an hour |
+| slow disks | the syncs of all hosts are slow, so commands stay in the log for long before they are applied |
 | transfer, split, join | a lease moves; a table in use is split; a fourth node joins |
 | members | one of four nodes is decommissioned, or is down until its replicas are replaced; another may die; the first comes back |
 | merges | from now on nodes merge ranges in use, or no longer do |
@@ -49,9 +50,11 @@ from dsdb.storage.errors import StorageError
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.parallel_commit import ParallelCommit
+from tests.sim.column_clients import COLUMNS
 from tests.sim.node_clients import KINDS, PAST, execute
 from tests.sim.node_members import change_members
 from tests.sim.node_merges import MERGES
+from tests.sim.recovery_clients import RECOVERED
 from tests.sim.schema_clients import SCHEMA, split_schema_table
 from tests.sim.sql_clients import SPLIT_AT
 
@@ -94,6 +97,9 @@ MEMBERS = "members"
 """A third of the seeds have this fault in addition."""
 SCHEMA_CHANGE = "schema change"
 """Seeds with schema changes have this fault in addition."""
+SLOW_DISKS = "slow disks"
+AIMED = 0.25
+"""Share of the seeds that have SLOW_DISKS in addition, and of those that have each kind of aimed clients."""
 _COPIED = (
     BeginTxnRequest,
     RollBackRequest,
@@ -156,9 +162,11 @@ def draw(
     splits_soon = chance.random() < 0.4
     own_schema = (SCHEMA,) if chance.random() < 0.4 else ()
     own_merges = (MERGES, MERGES) if random.Random(f"merges {seed}").random() < 0.33 else ()
+    own_disks = (SLOW_DISKS,) if random.Random(f"slow disks {seed}").random() < AIMED else ()
+    own_aimed = [kind for kind in (RECOVERED, COLUMNS) if random.Random(f"{kind} {seed}").random() < AIMED]
     return Mix(
-        faults=faults or own_faults + own_members + own_merges + ((SCHEMA_CHANGE,) if own_schema else ()),
-        clients=clients or (*(kind for kind in KINDS if kind in own_clients), *own_past, *own_schema),
+        faults=faults or own_faults + own_members + own_merges + own_disks + ((SCHEMA_CHANGE,) if own_schema else ()),
+        clients=clients or (*(kind for kind in KINDS if kind in own_clients), *own_past, *own_schema, *own_aimed),
         delay_ms=delay_ms,
         late_copies=late_copies,
         staged_keys=staged_keys,
@@ -246,8 +254,9 @@ class Faults:
                     await trio.sleep(chance.uniform(0, 0.1))
             case "wall clock":
                 host.clock.wall_jump_ms = chance.choice((-3_600_000, 0, 3_600_000))
-            case "slow disk":
-                host.disk.slowness = chance.choice((10, 50))
+            case _ if kind in ("slow disk", SLOW_DISKS):
+                for slow in [host] if kind == "slow disk" else simulation.hosts:
+                    slow.disk.slowness = chance.choice((10, 50))
                 await trio.sleep(chance.uniform(0.1, 4))
             case "transfer":
                 await self._transfer(host)

@@ -524,8 +524,8 @@ MUTANTS = (
     Mutant(pushes_are_forgotten, ("delays",), MANY),
     Mutant(tombstones_are_forgotten, ("delays",), MANY),
     Mutant(staging_is_aborted_without_recovery, ("delays", "gateway"), LISTS),
-    Mutant(abort_does_not_ask_the_record, ("quorum", "link", "power"), LISTS, seconds=15.0),
-    Mutant(recovery_does_not_prevent, ("link", "delays"), LISTS),
+    Mutant(abort_does_not_ask_the_record, ("transfer",), ("recovered",), seconds=3.0),
+    Mutant(recovery_does_not_prevent, ("transfer",), ("recovered",), seconds=3.0, closed_lag_s=3.0),
     Mutant(recovery_skips_a_key, ("gateway", "delays"), LISTS),
     Mutant(intents_are_resolved_before_the_record, ("gateway", "delays", "resets"), LISTS),
     Mutant(flushes_are_not_waited_for, ("delays",), LISTS),
@@ -539,7 +539,7 @@ MUTANTS = (
     Mutant(tables_are_emptied_without_a_fence, ("transfer",), ("ddl",)),
     Mutant(splits_lose_records, ("splits",), ("pairs", "rows")),
     Mutant(closed_timestamps_do_not_bump, ("delays",), PAST, closed_lag_s=0.02),
-    Mutant(promises_are_of_what_is_applied, ("slow disk",), PAST, closed_lag_s=0.02),
+    Mutant(promises_are_of_what_is_applied, ("slow disks",), PAST, seconds=3.0, closed_lag_s=0.02),
     Mutant(stirred_ranges_are_not_looked_at, ("delays",), PAST, closed_lag_s=0.02),
     Mutant(removed_replicas_are_not_told, ("members",), ("insert", "count")),
     Mutant(snapshots_lack_versions, ("members", "transfer"), ("insert", "count")),
@@ -547,12 +547,12 @@ MUTANTS = (
 )
 
 
-def find(mutant: Mutant, limit_s: float = math.inf) -> tuple[int, BaseException] | None:
+def find(mutant: Mutant, limit_s: float = math.inf, first: int = 1) -> tuple[int, BaseException] | None:
     """Search for a planted fault for `limit_s` seconds of CPU.  Return the seed that finds it and the error, or None."""
     end = time.process_time() + limit_s
     with pytest.MonkeyPatch.context() as patch:
         mutant.plant(patch)
-        for seed in range(1, mutant.seeds + 1):
+        for seed in range(first, first + mutant.seeds):
             if time.process_time() > end:
                 return None
             try:

@@ -36,6 +36,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import StorageError
 from tests.checkers import listappend, timestamps
 from tests.checkers.history import Violation, refuse
+from tests.sim.column_clients import COLUMN_TABLES, COLUMNS
 from tests.sim.ddl_clients import DDL_TABLES
 from tests.sim.network import SimClock, SimNetwork
 from tests.sim.node_clients import COUNTERS, LISTS, Clients, Model, check_counter, execute
@@ -43,6 +44,7 @@ from tests.sim.node_faults import Faults, Mix, draw
 from tests.sim.node_members import check_members
 from tests.sim.node_merges import MERGES, EagerMerges, check_structure
 from tests.sim.rare_events import Hooks
+from tests.sim.recovery_clients import RECOVERED
 from tests.sim.schema_clients import SCHEMA, SCHEMA_SPLITS, SCHEMA_TABLES, SchemaClients
 from tests.sim.simulated_time import EventHeap, run_simulation
 from tests.sim.sql_clients import SPLITS, TABLES
@@ -131,6 +133,8 @@ class Simulation:
             kinds, keys = self.mix.clients, await self.list_keys()
             clients = Clients(self.hosts, self.model, self.chance, self.nursery, keys, kinds, self.seed)
             self.schema = clients.schema
+            if RECOVERED in kinds:
+                clients.recoveries.hold_requests(self.hooks)
             await clients.run(Faults(self).run)
             await self.check_end(clients)
             self.nursery.cancel_scope.cancel()
@@ -209,7 +213,7 @@ class Simulation:
 
     async def set_up(self) -> None:
         for kind in self.mix.clients:
-            for text in (*TABLES.get(kind, ()), *DDL_TABLES.get(kind, ()), *SCHEMA_TABLES.get(kind, ())):
+            for text in (*TABLES.get(kind, ()), *DDL_TABLES.get(kind, ()), *SCHEMA_TABLES.get(kind, ()), *COLUMN_TABLES.get(kind, ())):
                 await self.patiently(0, text)
         await self.patiently(0, "CREATE TABLE sets (id INT PRIMARY KEY)")
         await self.patiently(0, "CREATE TABLE counters (id INT PRIMARY KEY, n INT NOT NULL)")
@@ -280,6 +284,8 @@ class Simulation:
             await clients.schema.check([host.node for host in self.hosts if host.node is not None])
         if "ddl" in self.mix.clients:
             await clients.ddl.check([host.node for host in self.hosts if host.node is not None])
+        if RECOVERED in self.mix.clients:
+            await clients.recoveries.check(node)
         if self.merges is not None:
             await check_structure(self)
         for host in self.hosts:
@@ -317,7 +323,7 @@ def simulate(
     mix = draw(seed, faults, clients, closed_lag_s)
     model = Model(events=Counter() if events is None else events)
     hooks = Hooks(model.events)
-    if SCHEMA in mix.clients:
+    if SCHEMA in mix.clients or COLUMNS in mix.clients:
         hooks.delay_versions(random.Random(f"versions {seed}"))
     folds = random.Random(f"folds {seed}").random() < FOLDS
     hooks.install(mix.staged_keys, mix.closed_lag_s, mix.flush_keys, splits_soon=mix.splits_soon, folds=folds)

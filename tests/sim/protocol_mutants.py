@@ -172,12 +172,12 @@ MUTANTS = (
 )
 
 
-def find(mutant: Mutant, limit_s: float = math.inf) -> tuple[int, BaseException] | None:
+def find(mutant: Mutant, limit_s: float = math.inf, first: int = 1) -> tuple[int, BaseException] | None:
     """Search for a planted fault for `limit_s` seconds of CPU.  Return the seed that finds it and the error, or None."""
     end = time.process_time() + limit_s
     with pytest.MonkeyPatch.context() as patch:
         mutant.plant(patch)
-        for seed in range(1, mutant.seeds + 1):
+        for seed in range(first, first + mutant.seeds):
             if time.process_time() > end:
                 return None
             try:

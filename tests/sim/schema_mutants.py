@@ -139,7 +139,7 @@ MUTANTS = (
     Mutant(write_only_is_skipped, ("delays",), SCHEMA),
     Mutant(enforced_is_skipped, ("delays",), SCHEMA),
     Mutant(layouts_are_used_before_all_nodes_know_them, ("delays",), SCHEMA),
-    Mutant(columns_are_visible_before_all_statements_keep_them, ("delays",), SCHEMA),
+    Mutant(columns_are_visible_before_all_statements_keep_them, QUIET, ("columns",)),
     Mutant(indexes_are_not_corrected, QUIET, SCHEMA),
     Mutant(older_rows_have_no_initial_value, QUIET, SCHEMA),
     Mutant(entries_of_deleted_rows_stay, QUIET, SCHEMA),
