@@ -112,9 +112,9 @@ class Clients:
         self.schema = SchemaClients(chance, model.events, self._on_some_host, has_accounts="transfers" in kinds)
         self.past = PastClients(chance, model, self._on_some_host, has_accounts="transfers" in kinds)
         self.columns = ColumnClients(chance, model.events, self._on_some_host)
-        self.recoveries = RecoveryClients(
-            chance, model.events, self._on_some_host, partial(nursery.start_soon, self._try), list_keys[:COUNTERS]
-        )
+        # These keys lie beside those of the lists, and do not extend them: no stored key may be a prefix of another.
+        prefixes = [key[:-1] + bytes([LISTS]) for key in list_keys[:COUNTERS]]
+        self.recoveries = RecoveryClients(chance, model.events, self._on_some_host, partial(nursery.start_soon, self._try), prefixes)
         self.is_over = False
 
     async def run(self, stop: Callable[[], Awaitable[None]]) -> None:
