@@ -159,7 +159,8 @@ PIDS_OF_NODE = 1_000_000_000
 class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     """A client's session.
 
-    opened_us: wall clock when it was opened; state: active, idle, or idle in transaction; since_us: wall clock when the state began.
+    opened_us: wall clock when it was opened; since_us: wall clock when the state began;
+    state: active, idle, idle in transaction, or idle in transaction (aborted).
     """
 
     node_id: int

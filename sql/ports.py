@@ -280,6 +280,9 @@ class Transaction(NewRows, Protocol):
     async def rollback(self) -> None:
         """Roll back.  It is not needed if the transaction has neither flushed nor locked anything.  Never raises."""
 
+    def give_up(self) -> None:
+        """Drop the writes and release the locks, without waiting.  Only `rollback` may follow.  Never raises."""
+
     async def commit(self, *, deadline: Timestamp | None = None) -> Timestamp:
         """Commit all writes atomically at one timestamp, at most `deadline`.  Without writes it does nothing.
 

@@ -46,6 +46,12 @@ from dsdb.sql.transaction_status import TransactionStatus
 _LOG = logging.getLogger(__name__)
 
 NEVER = float("inf")
+_IDLE_STATES = {
+    TransactionStatus.NONE: "idle",
+    TransactionStatus.ACTIVE: "idle in transaction",
+    TransactionStatus.FAILED: "idle in transaction (aborted)",
+}
+"""The state of a session between statements, in PostgreSQL's words."""
 
 
 class SessionStatistics(msgspec.Struct, frozen=True, kw_only=True):
@@ -192,7 +198,6 @@ class Session:
     def info(self, node_id: int, now_us: int) -> SessionInfo:
         """Return a description of the session.  now_us: the wall clock."""
         now, is_running = trio.current_time(), bool(self.running_id)
-        is_open = self.state.transaction is not None
         since = self._began if is_running else self._idle_since
         return SessionInfo(
             node_id=node_id,
@@ -201,7 +206,7 @@ class Session:
             database=self.state.database,
             application=self.state.settings["application_name"],
             opened_us=now_us - int((now - self._opened) * 1_000_000),
-            state="active" if is_running else "idle in transaction" if is_open else "idle",
+            state="active" if is_running else _IDLE_STATES[self.state.status],
             since_us=now_us - int((now - since) * 1_000_000),
             statement=without_passwords(self._statement),
         )

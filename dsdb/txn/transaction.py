@@ -324,6 +324,10 @@ class KvTransaction:
         )
 
     async def rollback(self) -> None:
+        """Do as `give_up`."""
+        self.give_up()
+
+    def give_up(self) -> None:
         """Discard the writes.  Locks are released, and flushed intents removed, in the background."""
         self._buffer.clear()
         self._holding.close()

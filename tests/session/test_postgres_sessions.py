@@ -156,6 +156,19 @@ def test_a_portal_sends_its_rows_in_parts_while_other_statements_run() -> None:
     run_session(test)
 
 
+def test_a_failed_transaction_is_listed_as_aborted_and_its_portals_send_no_more_rows() -> None:
+    async def test(gateway: Gateway) -> None:
+        client = gateway.connect()
+        await client.open()
+        await client.ask(query("BEGIN"))
+        await client.ask(parse("SELECT g FROM generate_series(1, 5) g"), bind(portal="p"), execute(2, "p"), SYNC)
+        assert await client.ask(query("SELEC")) == ["E 42601 1", "Z E"]
+        assert [info.state for info in gateway.server.describe(0)] == ["idle in transaction (aborted)"]
+        assert await client.ask(execute(2, "p"), SYNC) == ["E 25P02", "Z E"]
+
+    run_with(test)
+
+
 @pytest.mark.parametrize("is_extended", [False, True])
 def test_a_cancel_request_needs_the_secret(is_extended: bool) -> None:
     async def test(gateway: Gateway) -> None:

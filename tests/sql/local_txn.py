@@ -216,10 +216,13 @@ class LocalTransaction:
             attempt=self._attempt, read_timestamp=self._read_ts, writes=len(self.writes), bytes=size, is_committing=False
         )
 
-    async def rollback(self) -> None:
+    def give_up(self) -> None:
         self._log.clear()
         self.writes.clear()
         self._unlock()
+
+    async def rollback(self) -> None:
+        self.give_up()
         self.store.rolled_back += 1
 
     async def commit(self, *, deadline: Timestamp | None = None) -> Timestamp:

@@ -67,6 +67,7 @@ from dsdb.sql.execute.planning import SYNCHRONOUS_CHARS_MAX
 from dsdb.sql.execute.prepared.execute import PreparedCall, check_columns
 from dsdb.sql.execute.prepared.prepare import PREPARED_MAX
 from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.transactions.session_transaction import failed_transaction
 from dsdb.sql.parse.copy_command import CopyCommand, split_copies
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
@@ -411,6 +412,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 return
         if portal.cursor is None:
             raise ObjectNotInStateError(f'portal "{message.portal}" cannot be run')
+        if self._state.status is TransactionStatus.FAILED:
+            # The transaction may have dropped its writes, which the remaining rows would then lack.
+            raise failed_transaction()
         batches = portal.cursor.forward(message.rows_max or sys.maxsize)
         rows = await self._send_rows(Result("SELECT", columns=portal.cursor.columns, batches=batches), portal.binary)
         self.queue(PORTAL_SUSPENDED if rows.sent == message.rows_max else command_complete(portal.tag or rows.tag))

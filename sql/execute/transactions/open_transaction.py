@@ -5,7 +5,7 @@
 Invariants:
 - All statements use one version of the catalogue, whose lease covered the read timestamp, plus the transaction's own changes.  But each one
   has the rights that the user has when it begins.
-- A failed transaction writes nothing until a rollback, to a savepoint or of the whole.
+- A failed transaction writes nothing until a rollback, to a savepoint or of the whole.  Without a savepoint it holds no locks.
 - Its schema changes are a draft, which a rollback reverts with its writes.
 - A rollback also restores the session's settings.
 
@@ -147,7 +147,10 @@ class OpenTransaction:
         return key.is_deferrable and self.constraint_modes.get(key.name, self.constraint_modes.get("", key.is_deferred))
 
     def fail(self) -> None:
-        """Mark the transaction as failed."""
+        """Mark the transaction as failed.  Without a savepoint it can never continue, so others need not wait for its ROLLBACK."""
+        # With a savepoint, even the locks taken after it stay: their rows still count as read, so a change of one would fail the COMMIT.
+        if self.status is TransactionStatus.ACTIVE and not self.savepoints:
+            self.txn.give_up()
         self.status = TransactionStatus.FAILED
 
     def end_imports(self, state: ImportEnd, why: str = "", *, begin: int = 0) -> None:

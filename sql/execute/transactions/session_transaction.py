@@ -167,7 +167,7 @@ class SessionTransactions:
         transaction = session.transaction
         assert transaction is not None
         if transaction.status is TransactionStatus.FAILED:
-            raise _failed()
+            raise failed_transaction()
         change = catalog_change(statement)
         if change is not None:
             if transaction.read_only:
@@ -303,7 +303,7 @@ class SessionTransactions:
         transaction = session.transaction
         if transaction is not None and transaction.status is TransactionStatus.FAILED:
             if statement.verb not in (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO):
-                raise _failed()
+                raise failed_transaction()
             if statement.verb is Verb.COMMIT:
                 await self.end(session)
                 return Result("ROLLBACK")
@@ -503,7 +503,8 @@ def _is_alone(statement: ParsedStatement) -> bool:
     return change is not None and must_be_alone(change)
 
 
-def _failed() -> FailedTransactionError:
+def failed_transaction() -> FailedTransactionError:
+    """Return the error for a statement in a transaction that has failed."""
     return FailedTransactionError("current transaction is aborted, commands ignored until end of transaction block", hint="Send ROLLBACK.")
 
 
