@@ -30,6 +30,7 @@ from dsdb.protocol.postgres.messages import (
     Startup,
     Sync,
     Terminate,
+    TooLarge,
     decode_first,
     decode_message,
     is_postgres,
@@ -145,6 +146,16 @@ def test_messages_are_read_from_pieces_of_any_size(size: int) -> None:
     assert found == [expected for _, expected in MESSAGES]
 
 
+@pytest.mark.parametrize("size", [1, 3, 7, 1000])
+def test_a_statement_above_the_limit_is_dropped_without_being_stored(size: int) -> None:
+    reader, found = MessageReader(message_bytes_max=20, droppable=b"Q"), []
+    data = message(b"S") + message(b"Q", b"x" * 16 + b"\0") + message(b"Q", b"x" * 15 + b"\0")
+    for at in range(0, len(data), size):
+        found += [decode_message(kind, fields) for kind, fields in reader.receive(data[at : at + size])]
+        assert reader.announced_bytes <= 21
+    assert found == [Sync(), TooLarge(instead_of=Query, size_bytes=21), Query(text="x" * 15)]
+
+
 @pytest.mark.parametrize(
     "data",
     [
@@ -161,7 +172,7 @@ def test_messages_are_read_from_pieces_of_any_size(size: int) -> None:
 )
 def test_invalid_messages_are_refused(data: bytes) -> None:
     with pytest.raises(ProtocolError):
-        [decode_message(kind, fields) for kind, fields in MessageReader(message_bytes_max=1_000).receive(data)]
+        [decode_message(kind, fields) for kind, fields in MessageReader(message_bytes_max=1_000, droppable=b"Q").receive(data)]
 
 
 def test_the_first_bytes_identify_the_protocol() -> None:

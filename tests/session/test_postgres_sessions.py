@@ -10,7 +10,7 @@ import trio.testing
 
 from dsdb.protocol.postgres.frames import message
 from dsdb.session import SessionLimits, SessionServer
-from tests.session.postgres_client import SYNC, Client, bind, describe, execute, parse, query, text
+from tests.session.postgres_client import COPY_DONE, SYNC, Client, bind, describe, execute, parse, query, text
 from tests.sql.conformance import LocalDatabase
 
 PATIENCE_S = 60.0
@@ -30,13 +30,15 @@ class Gateway:
         return Client(near)
 
 
-def run_with(test: Callable[[Gateway], Awaitable[None]]) -> None:
+def run_with(test: Callable[[Gateway], Awaitable[None]], *, memory_bytes_max: int = 2 << 30) -> None:
     async def main() -> None:
         database = LocalDatabase()
         await database.found()
         with trio.fail_after(PATIENCE_S):
             async with trio.open_nursery() as nursery:
-                limits = SessionLimits(linger_seconds=0.05, given_bytes_max=1 << 20)
+                limits = SessionLimits(
+                    linger_seconds=0.05, given_bytes_max=1 << 20, request_bytes_max=1 << 20, memory_bytes_max=memory_bytes_max
+                )
                 gateway = Gateway(nursery, SessionServer(database.executor, node_id=1, limits=limits))
                 await nursery.start(gateway.server.run)
                 await test(gateway)
@@ -167,6 +169,24 @@ def test_a_failed_transaction_is_listed_as_aborted_and_its_portals_send_no_more_
         assert await client.ask(execute(2, "p"), SYNC) == ["E 25P02", "Z E"]
 
     run_with(test)
+
+
+def test_a_message_above_the_limit_fails_only_its_statement() -> None:
+    async def test(gateway: Gateway) -> None:
+        client, large = gateway.connect(), "x" * (3 << 20)
+        await client.open()
+        await client.ask(query("CREATE TABLE t (word TEXT PRIMARY KEY)"))
+        assert await client.ask(query(f"SELECT '{large}'")) == ["E 54000", "Z I"]
+        assert await client.ask(parse(f"SELECT '{large}'"), bind(large), execute(), SYNC) == ["E 54000", "Z I"]
+        await client.ask(query("COPY t FROM STDIN"), until="G")
+        rows = [message(b"d", row.encode()) for row in ("a\n", large, large)]
+        assert await client.ask(*rows, COPY_DONE) == ["E 54000", "Z I"]
+        await client.ask(query("BEGIN; INSERT INTO t VALUES ('b')"))
+        assert await client.ask(parse("INSERT INTO t VALUES ($1)"), bind(large), execute(), SYNC) == ["1", "E 54000", "Z E"]
+        assert await client.ask(query("COMMIT; SELECT count(*) FROM t")) == ["C ROLLBACK", "T count:20", "D 0", "C SELECT 1", "Z I"]
+
+    # The session has less memory than such a message would need.
+    run_with(test, memory_bytes_max=8 << 20)
 
 
 @pytest.mark.parametrize("is_extended", [False, True])

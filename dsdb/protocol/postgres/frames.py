@@ -2,6 +2,7 @@
 
 Invariants:
 - The reader keeps at most one message and one received chunk.  It rejects a message by its length, before it stores the bytes.
+- A statement or rows above the limit are dropped as they arrive, so that the session can go on with the next message.
 """
 
 import struct
@@ -12,14 +13,22 @@ _INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
 HEAD_BYTES = 5
 STARTUP_BYTES_MAX = 10_000
 """Maximum size of the first message, as in PostgreSQL."""
+DROPPED_BYTES_MAX = 1 << 30
+"""Maximum size of a message that is dropped.  PostgreSQL takes no larger one, so such a length is probably garbage."""
+DROPPED = -1
+"""The type that the reader gives to a dropped message.  Its fields are the head of the message."""
 
 
 class MessageReader:
     """Splits a byte stream into messages."""
 
-    def __init__(self, *, message_bytes_max: int) -> None:
+    def __init__(self, *, message_bytes_max: int, droppable: bytes = b"") -> None:
+        """droppable: the types of messages that are dropped if they are too large."""
         self._bytes_max = message_bytes_max
+        self._droppable = droppable
         self._partial = bytearray()
+        self.bytes_to_drop = 0
+        """Bytes of a dropped message that have not arrived yet."""
 
     @property
     def announced_bytes(self) -> int:
@@ -27,26 +36,33 @@ class MessageReader:
         return self._length(self._partial, 0) if len(self._partial) >= HEAD_BYTES else 0
 
     def receive(self, data: bytes) -> list[tuple[int, bytes]]:
-        """Return the type and the fields of each message that these bytes complete.  Raises ProtocolError if one is too large."""
+        """Return the type and the fields of each message that these bytes complete, or whose head shows that it is dropped.
+
+        Raises ProtocolError if another one is too large.
+        """
         if self._partial:
             self._partial += data
-            if len(self._partial) < HEAD_BYTES or len(self._partial) < self._length(self._partial, 0):
+            if len(self._partial) < HEAD_BYTES or len(self._partial) < self._length(self._partial, 0) <= 1 + self._bytes_max:
                 return []
             data, self._partial = bytes(self._partial), bytearray()
-        found, at = [], 0
+        found, at = [], self.bytes_to_drop
         while len(data) - at >= HEAD_BYTES:
             end = at + self._length(data, at)
-            if end > len(data):
+            if end - at > 1 + self._bytes_max:
+                found.append((DROPPED, data[at : at + HEAD_BYTES]))
+            elif end > len(data):
                 break
-            found.append((data[at], data[at + HEAD_BYTES : end]))
+            else:
+                found.append((data[at], data[at + HEAD_BYTES : end]))
             at = end
+        self.bytes_to_drop = at - len(data) if at > len(data) else 0
         self._partial += data[at:]
         return found
 
     def _length(self, data: bytes | bytearray, at: int) -> int:
         """Return the size of the message that begins at a position, with its head."""
         length: int = _INT32.unpack_from(data, at + 1)[0]
-        if not 4 <= length <= self._bytes_max:
+        if not 4 <= length <= self._bytes_max and not (4 <= length <= DROPPED_BYTES_MAX and data[at] in self._droppable):
             raise ProtocolError(f"a message of {length} bytes is announced, at most {self._bytes_max} are allowed")
         return 1 + length
 

@@ -21,7 +21,7 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.protocol.errors import ProtocolError
-from dsdb.protocol.postgres.frames import Fields, decode_text, message
+from dsdb.protocol.postgres.frames import DROPPED, Fields, decode_text, message
 from dsdb.sql.errors import SqlError
 from dsdb.sql.transaction_status import TransactionStatus
 
@@ -146,8 +146,20 @@ class CopyFail(msgspec.Struct, frozen=True, kw_only=True):
     reason: str
 
 
+class TooLarge(msgspec.Struct, frozen=True, kw_only=True):
+    """Stands for a message that was dropped because of its size.  instead_of: its class."""
+
+    instead_of: type
+    size_bytes: int
+
+
+DROPPABLE: dict[int, type] = {ord("Q"): Query, ord("P"): Parse, ord("B"): Bind, ord("d"): CopyData}
+"""The messages whose size depends on the user's statement or data, by type."""
+
 FirstMessage: TypeAlias = Startup | CancelRequest | EncryptionRequest
-ClientMessage: TypeAlias = Query | Parse | Bind | Describe | Execute | Close | Flush | Sync | Terminate | CopyData | CopyDone | CopyFail
+ClientMessage: TypeAlias = (
+    Query | Parse | Bind | Describe | Execute | Close | Flush | Sync | Terminate | CopyData | CopyDone | CopyFail | TooLarge
+)
 
 
 def decode_first(data: bytes) -> FirstMessage:
@@ -214,6 +226,7 @@ def _copy_data(fields: Fields) -> CopyData:
 
 
 _DECODERS: dict[int, Callable[[Fields], ClientMessage]] = {
+    DROPPED: lambda fields: TooLarge(instead_of=DROPPABLE[fields.take(1)[0]], size_bytes=fields.int32()),
     ord("Q"): lambda fields: Query(text=fields.text()),
     ord("P"): _parse,
     ord("B"): _bind,

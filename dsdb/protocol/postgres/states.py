@@ -26,6 +26,7 @@ from dsdb.protocol.postgres.messages import (
     Query,
     Sync,
     Terminate,
+    TooLarge,
 )
 
 
@@ -74,6 +75,8 @@ class ServerSide:
     def receive(self, message: ClientMessage) -> bool:
         """Move to the next state.  Return whether the message is to be handled.  Raises ProtocolError if it is out of order."""
         found = TRANSITIONS.get((self.phase, type(message)))
+        if found is None and isinstance(message, TooLarge):
+            found = TRANSITIONS.get((self.phase, message.instead_of))
         if found is None:
             raise ProtocolError(f"{type(message).__name__} is not allowed in a session that is {self.phase.value}")
         self.phase, is_handled = found

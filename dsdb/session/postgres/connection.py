@@ -35,6 +35,7 @@ from dsdb.protocol.postgres.messages import (
     Parse,
     Query,
     Sync,
+    TooLarge,
     command_complete,
     decode_message,
     error_response,
@@ -170,6 +171,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                     await self._commit_implicit(_SYNC)
                 case Flush():
                     await self._flush()
+                case TooLarge():
+                    is_group = message.instead_of is Query
+                    raise self._too_large(message)
         except ClientGoneError:
             raise
         except Exception as error:
@@ -181,6 +185,12 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self.is_reading_input = False
         if is_group:
             await self._finish()
+
+    def _too_large(self, message: TooLarge) -> ProgramLimitError:
+        return ProgramLimitError(
+            f"a message of {message.size_bytes} bytes is too large: a node takes at most {self._limits.request_bytes_max} bytes at once",
+            hint="Send the rows in several statements or pieces, or a large value in parts.",
+        )
 
     async def _finish(self) -> None:
         """End what a Query or a Sync leaves, and say that the session is ready."""
@@ -480,12 +490,14 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         await self._flush_whole()
 
     async def next_of_copy(self) -> ClientMessage:
-        """Return the next message with rows of COPY, or their end.  Raises SqlConnectionError, ProtocolViolationError."""
+        """Return the next message with rows of COPY, or their end.  Raises SqlError."""
         while (message := await self._read_message()) is not None:
             try:
                 is_handled = self._side.receive(message)
             except ProtocolError as error:
                 raise ProtocolViolationError(str(error)) from None
+            if isinstance(message, TooLarge):
+                raise self._too_large(message)
             if is_handled:
                 return message
             if not self._side.is_open:
@@ -505,8 +517,11 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         return self._reader.announced_bytes
 
     def _take(self, data: bytes) -> None:
+        # Dropped bytes take no memory.
+        kept_bytes = len(data) - self._reader.bytes_to_drop
         try:
             self._inbox.extend([decode_message(kind, fields) for kind, fields in self._reader.receive(data)])
-            self._inbox_bytes += len(data)
+            if kept_bytes > 0:
+                self._inbox_bytes += kept_bytes
         except ProtocolError as error:
             self._fault = error

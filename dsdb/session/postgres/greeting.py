@@ -15,6 +15,7 @@ from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.postgres.frames import STARTUP_BYTES_MAX, MessageReader, decode_text
 from dsdb.protocol.postgres.messages import (
     AUTHENTICATION_OK,
+    DROPPABLE,
     PASSWORD_MESSAGE,
     REFUSES_ENCRYPTION,
     CancelRequest,
@@ -90,9 +91,8 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
         prove=lambda exchange: _prove(stream, data, admission, exchange),
     )
     session.cancel_secret = secrets.randbits(32)
-    connection = PostgresConnection(
-        stream, session, admission.limits, reader=MessageReader(message_bytes_max=admission.limits.request_bytes_max)
-    )
+    reader = MessageReader(message_bytes_max=admission.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()))
+    connection = PostgresConnection(stream, session, admission.limits, reader=reader)
     unknown = [name for name in first.parameters if name.startswith("_pq_.")]
     greeting = [negotiate_version(0, unknown)] if first.minor or unknown else []
     greeting += [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid & 0xFFFFFFFF, session.cancel_secret)]
