@@ -2,6 +2,7 @@
 
     HTTP thread   problem() ─ last check at most CHECK_AGE_MAX_S old? ─▶ its result
                               older: wake `run`, wait up to PROBE_WAIT_S ─▶ the newest result
+                              a success older than UNREACHABLE_S does not count: wait for the check to end
     event loop    run ─▶ request one timestamp from the oracle ─▶ None, or the reason of the failure
 
 The oracle answers only while the system range has a quorum and a lease, so one timestamp proves both.
@@ -9,28 +10,38 @@ The oracle answers only while the system range has a quorum and a lease, so one 
 Invariants:
 - One check runs at a time, and at most one per `CHECK_AGE_MAX_S`, however many probes arrive.  A healthy node checks only for probes.
 - A fail-over takes less than `UNREACHABLE_S`, so it is not reported as a problem.
+- The node is healthy only if it got a timestamp that it requested at most `UNREACHABLE_S` before the probe.  That also holds after a long
+  time without probes, and after the process was paused.
 """
 
 import threading
+from typing import Protocol
 
 import trio
 
 from dsdb.env import Clock
 from dsdb.kv.errors import KvError
-from dsdb.oracle import OracleClient
+from dsdb.storage.timestamp import Timestamp
 
 CHECK_AGE_MAX_S = 1.0
 """Results up to this age are returned without a new check."""
 UNREACHABLE_S = 3.0
 """The node is unavailable if the oracle returns no timestamp for this long."""
 PROBE_WAIT_S = 0.5
-"""How long a probe waits for a check.  Common probes give up after one second."""
+"""How long a probe waits for a check if the last result still counts.  Common probes give up after one second."""
+
+
+class Oracle(Protocol):
+    """What a check needs of the oracle's client."""
+
+    async def fresh(self, *, timeout_s: float) -> Timestamp:
+        """Return a fresh timestamp.  Raises KvError."""
 
 
 class Readiness:
     """Checks on demand whether the node can serve statements."""
 
-    def __init__(self, oracle: OracleClient, clock: Clock) -> None:
+    def __init__(self, oracle: Oracle, clock: Clock) -> None:
         self._oracle = oracle
         self._clock = clock
         self._token: trio.lowlevel.TrioToken | None = None
@@ -38,8 +49,8 @@ class Readiness:
         self._wanted = trio.Event()
         self._problem: str | None = "the node is starting"
         self._is_checking = False
-        self._ended_at = float("-inf")
-        """When the last check ended, by `Clock.now`."""
+        self._checked_at = float("-inf")
+        """When the last check ended, by `Clock.now`; if it succeeded, when it began, because its reply may have waited through a pause."""
         self._next_end = threading.Event()
         """Set when the current check ends, or the next one if none is running."""
         self._is_stopping = False
@@ -67,29 +78,44 @@ class Readiness:
         self._refusal = reason
 
     def problem(self) -> str | None:
-        """Return why the node cannot serve, or None if it can.  Called from the HTTP thread; blocks up to PROBE_WAIT_S."""
-        token, asked_at, end = self._token, self._clock.now(), self._next_end
-        if token is not None and not self._is_stopping and asked_at - self._ended_at > CHECK_AGE_MAX_S:
+        """Return why the node cannot serve, or None if it can.  Called from the HTTP thread; blocks about UNREACHABLE_S at most."""
+        token, asked_at = self._token, self._clock.now()
+        if token is not None and not self._is_stopping and asked_at - self._checked_at > CHECK_AGE_MAX_S:
             try:
-                token.run_sync_soon(self._want)
+                unanswered = self._wait_checked(token, asked_at)
             except trio.RunFinishedError:
                 return "the node has stopped"
-            if not end.wait(PROBE_WAIT_S) and not self._is_checking and self._ended_at < asked_at:
-                return "the node's event loop does not answer"
+            if unanswered is not None:
+                return unanswered
         return "the node is stopping" if self._is_stopping else self._refusal or self._problem
+
+    def _wait_checked(self, token: trio.lowlevel.TrioToken, asked_at: float) -> str | None:
+        """Start a check, and wait until there is a result that counts.  Return why there is none.  Raises RunFinishedError."""
+        end = self._next_end
+        token.run_sync_soon(self._want)
+        if not end.wait(PROBE_WAIT_S) and not self._is_checking and not end.is_set():
+            return "the node's event loop does not answer"
+        while True:
+            end = self._next_end
+            if self._refusal or self._problem or asked_at - self._checked_at <= UNREACHABLE_S:
+                return None
+            token.run_sync_soon(self._want)
+            if not end.wait(asked_at + UNREACHABLE_S + PROBE_WAIT_S - self._clock.now()):
+                return f"the system range has not answered for {UNREACHABLE_S:g} seconds"
 
     def _want(self) -> None:
         if not self._is_checking:
             self._wanted.set()
 
     async def _check(self) -> None:
-        self._is_checking = True
+        self._is_checking, began = True, self._clock.now()
         try:
             await self._oracle.fresh(timeout_s=UNREACHABLE_S)
-            self._problem = None
+            self._problem, self._checked_at = None, began
         except KvError as error:
-            self._problem = str(error)
+            self._problem, self._checked_at = str(error), self._clock.now()
         finally:
-            self._ended_at, self._is_checking = self._clock.now(), False
             end, self._next_end = self._next_end, threading.Event()
             end.set()
+            # Last, or a probe could take a check that is just ending for an event loop that hangs.
+            self._is_checking = False
