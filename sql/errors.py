@@ -564,7 +564,11 @@ class AdminShutdownError(SqlError):
     sqlstate = "57P01"
 
 
-NODES_DOWN_HINT = "Start the nodes that are down. If their disks are lost for good, `dsdb debug recover` goes on without them."
+NODES_DOWN_HINT = (
+    "Start the nodes that are down, or repair the network to them. "
+    "If their disks are lost for good, `dsdb debug recover` goes on without them."
+)
+_LATER_HINT = "Run the statement again later. If it keeps failing, `dsdb node ls` shows which nodes answer."
 
 
 class CannotConnectNowError(SqlError):
@@ -573,7 +577,7 @@ class CannotConnectNowError(SqlError):
     sqlstate = "57P03"
 
     def __init__(self, message: str, *, hint: str | None = None) -> None:
-        super().__init__(message, hint=hint or (NODES_DOWN_HINT if "down: node" in message else "Run the statement again later."))
+        super().__init__(message, hint=hint or (NODES_DOWN_HINT if "down: node" in message else _LATER_HINT))
 
 
 class DataCorruptedError(SqlError):

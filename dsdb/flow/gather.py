@@ -63,6 +63,8 @@ SEEN_MAX = 1_024
 SEEN_SPANS_MAX = 16
 PAUSE_S = 0.02
 """Pause before spans that broke off are read again."""
+EXPLAINED_SPANS_MAX = 16
+"""Spans that broke off whose ranges are checked for a quorum.  Usually all have the same reason."""
 
 _DECODE_JOINED = msgspec.msgpack.Decoder(JoinedHeader).decode
 _ADDRESSING = (NotLeaseholder, RangeNotFound, RangeKeyMismatch, Unavailable, InvalidRequest)
@@ -336,6 +338,11 @@ class Gatherer:
             for desc in detail.descriptors:
                 self._router.cache.update(desc)
 
+    def lost_quorum(self, spans: Sequence[Span]) -> str | None:
+        """Name the missing nodes if a range at the start of one of the first spans has no quorum.  Call it after each failed try."""
+        entries = [self._router.cache.lookup(span.start) for span in spans[:EXPLAINED_SPANS_MAX]]
+        return next(filter(None, (self._router.lost_quorum(entry.desc.range_id) for entry in entries if entry is not None)), None)
+
     def now(self) -> float:
         """Return the time of `Clock.now`."""
         return self._clock.now()
@@ -404,8 +411,9 @@ class _StageRun:
                     raise self.error
             spans = sorted(self._unfinished)
             if spans:
+                lost = self._gatherer.lost_quorum(spans)
                 if self._gatherer.now() - self._progress_at > DEADLINE_S:
-                    raise RangeUnavailableError(f"a range does not answer: {self._reason}")
+                    raise RangeUnavailableError(lost or f"a range does not answer: {self._reason}")
                 await trio.sleep(PAUSE_S)
 
     def _grouped(self, pieces: list[tuple[NodeId, Piece]]) -> list[tuple[NodeId, tuple[Piece, ...]]]:

@@ -267,6 +267,7 @@ class Surveyor:
         while spans:
             left, reason = await self._round(request, spans, ts if is_past else None, gathering)
             vain = vain + 1 if left == spans else 0
+            reason = self._gatherer.lost_quorum(left) or reason
             if vain == TRIES:
                 raise RangeUnavailableError(f'table "{table.name}" could not be read for its statistics: {reason}')
             if left:

@@ -134,7 +134,8 @@ def sentence(detail: KvErrorDetail) -> str:
         case NotLeaseholder(range_id, None):
             return f"range {range_id} has no leader now"
         case NotLeaseholder(range_id) | RangeNotFound(range_id):
-            return f"range {range_id} is being moved"
+            # The range may have moved, or the replica may still name a leaseholder that is gone.
+            return f"the leaseholder of range {range_id} was not found"
         case RangeKeyMismatch():
             return "a range is being split"
         case Unavailable(reason) | AmbiguousResult(reason) | InvalidRequest(reason) | DiskTrouble(reason):

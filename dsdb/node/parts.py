@@ -311,9 +311,9 @@ class NodeParts:
             coordinator=self.coordinator,
             peers=self.peers,
             coordinating_node=self._coordinating_node,
+            router=self.router,
             transactions=self.transactions,
             imports=self.imports,
-            clock=self._clock,
             failed_tasks=lambda: self.activity.failed_tasks(),
         )
 

@@ -21,7 +21,7 @@ from dsdb.kv.errors import KvError, KvErrorDetail, NotLeaseholder, RangeNotFound
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.oracle.issuer import Issuer
 from dsdb.ranges import RangeCache
-from dsdb.ranges.quorum_loss import describe_quorum_loss
+from dsdb.ranges.quorum_loss import why_unavailable
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
 from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeLine, Timestamp
 
@@ -187,10 +187,7 @@ class OracleClient:
     def _lost_quorum(self) -> str | None:
         """Return a sentence that names the missing nodes of the system range; None if it has a quorum or is unknown."""
         entry = self._cache.by_id(SYSTEM_RANGE)
-        if entry is None:
-            return None
-        peers = self._peers
-        return describe_quorum_loss(entry.desc, lambda node_id: node_id == self._node_id or peers.is_connected(node_id), peers.refusal_by)
+        return None if entry is None else why_unavailable([entry.desc], self._node_id, self._peers)
 
     def _target(self) -> NodeId | None:
         entry = self._cache.by_id(SYSTEM_RANGE)

@@ -1,10 +1,25 @@
 """The message for users about a range that is unavailable because too many of its nodes are down."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
+from dsdb.rpc import Peers
 from dsdb.rpc.errors import node_instead
+
+
+def why_unavailable(descriptors: Iterable[RangeDescriptor], own: NodeId, peers: Peers) -> str | None:
+    """Describe the first of some ranges that lacks a quorum, as seen from this node; None if all have one.
+
+    Call it after every failed try.  A node counts as down only if a recent attempt to connect has failed, and this starts such attempts.
+    """
+    found = None
+    for descriptor in descriptors:
+        for replica in descriptor.voters:
+            if replica.node_id != own:
+                peers.connect_nowait(replica.node_id)
+        found = found or describe_quorum_loss(descriptor, lambda node_id: not peers.is_unreachable(node_id), peers.refusal_by)
+    return found
 
 
 def describe_quorum_loss(

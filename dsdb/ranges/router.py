@@ -47,7 +47,7 @@ from dsdb.kv.errors import (
     Refused,
     Unavailable,
 )
-from dsdb.kv.ids import SYSTEM_RANGE, NodeId, StoreId
+from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.kv.intent_requests import IntentRequest
 from dsdb.kv.lock_requests import KeepLocksRequest, LockRequest, UnlockRequest
 from dsdb.kv.merge_requests import MergeRequest, MergeStepRequest, ReadFrozenRequest
@@ -64,7 +64,7 @@ from dsdb.kv.requests import (
     VouchRequest,
 )
 from dsdb.ranges.cache import CachedRange, RangeCache
-from dsdb.ranges.quorum_loss import describe_quorum_loss
+from dsdb.ranges.quorum_loss import why_unavailable
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, RpcError, UnknownMethod
 from dsdb.storage.keys import META_PREFIX, SYSTEM_END, Span, key_after, meta_key, prefix_end
 
@@ -257,6 +257,7 @@ class Router:
     ) -> None:
         """Prepare the next try after one has failed.  Raises KvError if there is to be none."""
         if isinstance(error, KvError):
+            search.has_answer = True
             await self._learn_or_raise(error, entry, request, search)
             return
         if isinstance(error, UnknownMethod):
@@ -266,7 +267,8 @@ class Router:
         if not isinstance(error, NotSent):
             # A busy store would need as long again, for instance for a large commit.  Connections to silent nodes end sooner.
             search.call_timeout_s = DEADLINE_S
-        search.note(f"range {entry.desc.range_id}: {error}", in_doubt=isinstance(error, ReplyLost) and isinstance(request, _Repeatable))
+        if not (isinstance(error, NotSent) and search.has_answer):
+            search.note(f"range {entry.desc.range_id}: {error}", in_doubt=isinstance(error, ReplyLost) and isinstance(request, _Repeatable))
         entry.leaseholder = None
         await self._pause(search, entry.desc)
 
@@ -338,7 +340,7 @@ class Router:
             return reply
         with trio.move_on_after(left_s):
             return await self._local.serve(request)
-        reason = f"range {request.range_id} did not answer in time"
+        reason = self.lost_quorum(request.range_id) or f"range {request.range_id} did not answer in time"
         if isinstance(request, _WithoutEffect):
             raise KvError(Unavailable(reason))
         search.note(reason, in_doubt=True)
@@ -363,7 +365,7 @@ class Router:
             case AmbiguousResult() if isinstance(request, _Repeatable):
                 # The same attempt may be sent again.  It is applied once, and its outcome, record or intents are stored.
                 search.note(error.detail.reason, in_doubt=True)
-                await self._pause(search)
+                await self._pause(search, entry.desc)
             case _:
                 raise error
 
@@ -382,15 +384,17 @@ class Router:
                 entry.leaseholder = None
 
     async def _pause(self, search: "_Search", asked: RangeDescriptor | None = None) -> None:
+        lost = self.lost_quorum(SYSTEM_RANGE if asked is None else asked.range_id)
+        if self.clock.now() < search.deadline:
+            await trio.sleep(search.pause())
+        # A try without any time left could only hide the reason of the earlier ones behind its own timeout.
         if self.clock.now() >= search.deadline:
-            lost = None if asked is None else describe_quorum_loss(asked, self._is_reachable, self._peers.refusal_by)
-            if lost is not None:
-                raise KvError(Unavailable(lost))
-            raise KvError(Unavailable(f"no answer in time; last error: {search.reason}"))
-        await trio.sleep(search.pause())
+            raise KvError(Unavailable(lost or f"no answer in time; last error: {search.reason}"))
 
-    def _is_reachable(self, node_id: NodeId) -> bool:
-        return node_id == self.node_id or self._peers.is_connected(node_id)
+    def lost_quorum(self, range_id: RangeId = SYSTEM_RANGE) -> str | None:
+        """Name the missing nodes if a range has no quorum, or the system range, which every range needs.  Call it after each failed try."""
+        entries = [self.cache.by_id(each) for each in dict.fromkeys((range_id, SYSTEM_RANGE))]
+        return why_unavailable([entry.desc for entry in entries if entry is not None], self.node_id, self._peers)
 
     async def _entry(self, key: bytes, search: "_Search") -> CachedRange:
         entry = self.cache.lookup(key)
@@ -430,6 +434,8 @@ class _Search:
     def __init__(self, deadline: float, copies: SentCopies) -> None:
         self.deadline = deadline
         self.reason = "no replica was asked"
+        self.has_answer = False
+        """A replica has said why it does not serve.  That tells more than that another one cannot be reached."""
         self.is_commit = False
         self.call_timeout_s = CALL_TIMEOUT_S
         self.tried_local = False

@@ -7,7 +7,7 @@ Invariants:
 - Every call ends exactly once: with its reply, NotSent (no effect), ReplyLost (effect unknown) or CallFailed.  One sweeper ends calls after
   their deadline, so calls need no timers of their own.
 - After a connection breaks, the next call or message opens a new one, at most every RECONNECT_PAUSE_S.  While a peer is unreachable, calls
-  fail at once.
+  fail at once.  A failure older than FAILURE_AGE_MAX_S does not count, because the peer may be back.
 - A connection is used only once the intended node has answered on it.  An answer from another node at that address is no sign of life of
   the intended one.
 - If a peer owes answers and stays silent for SILENCE_MAX_S, its control and bulk connections are closed, and their calls end.
@@ -42,6 +42,10 @@ RECONNECT_PAUSE_S = 0.1
 """Minimum time between two attempts to connect to a peer."""
 REFUSED_PAUSE_S = 1.0
 """The same after a refusal, which usually needs an operator."""
+FAILURE_AGE_MAX_S = 1.0
+"""If no attempt to connect was due for this long, calls wait for the next one, …"""
+RECHECK_S = 0.25
+"""… but only so long, because the peer is probably still unreachable."""
 SWEEP_INTERVAL_S = 0.25
 """Interval at which overdue calls are ended, and so the precision of deadlines."""
 PING_AFTER_S = 0.5
@@ -149,6 +153,16 @@ class Peers:
             return False
         return peer.connection.send_oneway(method, message)
 
+    def connect_nowait(self, node_id: NodeId) -> None:
+        """Start to connect to a node, unless there is a connection."""
+        if self.is_running and not self.is_connected(node_id):
+            self._peer(node_id).start_connecting()
+
+    def is_unreachable(self, node_id: NodeId) -> bool:
+        """Return whether the last attempt to connect has failed.  Call `connect_nowait` before, so that an old failure does not count."""
+        peer = self._peers.get(node_id)
+        return peer is not None and peer.has_failed_lately
+
     def is_connected(self, node_id: NodeId) -> bool:
         """Return whether there is a control connection."""
         peer = self._peers.get(node_id)
@@ -245,7 +259,8 @@ class _Peer:
         self._peers, self._node_id, self._network, self._clock, self._nursery = peers, node_id, network, clock, nursery
         self.connection: _Connection | None = None
         self._connecting: trio.Event | None = None
-        self._error = "not tried yet"
+        self._error = "it does not answer"
+        """Why there is no connection."""
         self._refused: NotSent | None = None
         """The last error, if the node at the address refused this one."""
         self.refusal = ""
@@ -253,6 +268,8 @@ class _Peer:
         self._is_unreachable = False
         """The last attempt to connect failed, so calls do not wait for the next one."""
         self._retry_at = 0.0
+        self._recheck_until = 0.0
+        """Calls wait until then for an attempt that follows an old failure."""
         self._idle_bulk: list[tuple[NodeStream, FrameReader]] = []
         self._busy_bulk: list[NodeStream] = []
 
@@ -262,10 +279,18 @@ class _Peer:
         self.start_connecting()
         if self._connecting is not None and not self._is_unreachable:
             await self._connecting.wait()
+        elif self._connecting is not None and not self.has_failed_lately:
+            with trio.move_on_after(max(self._recheck_until - self._clock.now(), 0.0)):
+                await self._connecting.wait()
         connection: _Connection | None = self.connection  # the event may also mean that connecting failed
         if connection is None:
             raise self._unreachable()
         return connection
+
+    @property
+    def has_failed_lately(self) -> bool:
+        """Whether calls fail at once."""
+        return self._is_unreachable and self._clock.now() >= self._recheck_until
 
     @property
     def why_refused(self) -> str | None:
@@ -350,6 +375,8 @@ class _Peer:
             if not self._peers.is_running:
                 self._error = "this node is stopping"
                 return
+            if self._is_unreachable and self._refused is None and self._clock.now() - self._retry_at > FAILURE_AGE_MAX_S:
+                self._error, self._recheck_until = "it does not answer", self._clock.now() + RECHECK_S
             self._connecting = trio.Event()
             self._peers.tasks.start_job(self._nursery, "connections to nodes", self._run)
 
@@ -406,7 +433,7 @@ class _Peer:
                 await connection.read(frames)
                 nursery.cancel_scope.cancel()
         finally:
-            self.connection = None
+            self.connection, self._error, self._refused = None, "the connection to it has just ended", None
             self._retry_at = self._clock.now() + RECONNECT_PAUSE_S
             connection.fail_all()
             with trio.CancelScope(shield=True):

@@ -101,7 +101,7 @@ class FlushedCommit:
             if not self._may_be_committed:
                 # Only the record can commit it, and no request to do so was sent.
                 raise why from error
-            raise AmbiguousCommitError(f"it is not known whether the transaction was committed: {error}") from why
+            raise AmbiguousCommitError(str(error)) from why
         if reply.status is TxnStatus.COMMITTED:
             assert reply.ts is not None
             return await self._committed(reply.ts)

@@ -265,7 +265,7 @@ class ParallelCommit:
             try:
                 reply = await self._sender.send(meta.anchor, lambda desc: EndTxnRequest(desc.range_id, meta, None))
             except KvError as error:
-                raise AmbiguousCommitError(f"it is not known whether the commit was complete: {error}") from why
+                raise AmbiguousCommitError(str(error)) from why
             assert isinstance(reply, RecordReply)
             status = reply.status
             if status is TxnStatus.COMMITTED:

@@ -506,5 +506,7 @@ async def _retried(attempt: Callable[[], Awaitable[T]]) -> T:
         except RangeUnavailableError as error:
             raise CannotConnectNowError(f"the catalogue cannot be reached: {error}") from error
         except AmbiguousCommitError as error:
-            raise UnknownOutcomeError("whether the change of the catalogue took effect is not known") from error
+            raise UnknownOutcomeError(
+                f"whether the change of the catalogue took effect is not known: {error}", hint="Look at the schema before you run it again."
+            ) from error
     raise SerializationError("the catalogue was changed by others at the same time, too often", hint="Run the statement again.")

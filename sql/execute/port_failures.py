@@ -109,7 +109,7 @@ def to_sql_error(
             return found
         case AmbiguousCommitError():
             return UnknownOutcomeError(
-                "whether the statement took effect is not known: the connection to its range was lost while it committed",
+                f"whether the statement took effect is not known: {error}",
                 hint="Look at the rows before you run it again.",
             )
         case MultiRangeWriteError():

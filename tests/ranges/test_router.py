@@ -178,3 +178,17 @@ def test_the_router_waits_for_a_silent_store_until_the_deadline(request_: Reques
         assert isinstance(caught.value.detail, expected)
 
     run_in_simulated_time(main)
+
+
+@pytest.mark.parametrize("deadline_s", [1.0, 1.2, 1.4])
+def test_the_error_is_a_replicas_answer_unless_nodes_are_known_to_be_down(deadline_s: float) -> None:
+    """These peers never try to connect, so nothing is known of nodes 2 and 3."""
+
+    async def main() -> None:
+        router = router_to(ScriptedStore(NotLeaseholder(SYSTEM_RANGE)))
+        others = [ReplicaDescriptor(ReplicaId(at), NodeId(at), StoreId(at)) for at in (2, 3)]
+        router.cache.update(RangeDescriptor(SYSTEM_RANGE, b"", SYSTEM_END, 2, (HERE, *others), ReplicaId(4)), StoreId(1))
+        with pytest.raises(KvError, match=r"last error: range 1 has no leader now$"):
+            await router.send(b"", lambda _: ReadRequest(SYSTEM_RANGE, (b"",), Timestamp(5)), deadline_s=deadline_s)
+
+    run_in_simulated_time(main)

@@ -17,7 +17,7 @@ from dsdb.kv.ids import NodeId
 from dsdb.rpc import CallFailed, Declined, Method, MethodKind, NotSent, Peers, Refused, Registry, ReplyLost, RpcServer, UnknownMethod
 from dsdb.rpc.frames import FRAME_BYTES_MAX, RPC_MAGIC, FrameKind, FrameReader, encode_frame
 from dsdb.rpc.server import Hello
-from tests.sim.network import SimNetwork, SimStream
+from tests.sim.network import SimListener, SimNetwork, SimStream
 from tests.sim.simulated_time import run_in_simulated_time
 
 pytestmark = pytest.mark.usefixtures("both_loops")
@@ -371,6 +371,33 @@ def test_a_silent_peer_is_disconnected() -> None:
             with pytest.raises(NotSent):
                 await peers.call(NodeId(2), ECHO, Ask(""))
             assert trio.current_time() == began
+            nursery.cancel_scope.cancel()
+
+    run_in_simulated_time(body)
+
+
+def test_old_failures_to_connect_are_neither_reported_nor_believed() -> None:
+    async def body() -> None:
+        network = SimNetwork(random.Random(1))
+        there = Address("10.0.0.2", 1)
+        peers = Peers(network.host("here"), TrioClock(), address_of=lambda _: there)
+        async with trio.open_nursery() as nursery:
+
+            async def serve(listener: SimListener) -> None:
+                stream = await listener.accept()
+                await stream.receive_some(len(RPC_MAGIC))
+                await RpcServer(Server().registry).serve(stream)
+
+            await nursery.start(peers.run)
+            with pytest.raises(NotSent, match="Connection refused"):
+                await peers.call(NodeId(2), ECHO, Ask(""))
+            nursery.start_soon(serve, await network.host("there").listen(there))
+            await trio.sleep(10)
+            assert await peers.call(NodeId(2), ECHO, Ask("back")) == Answer("back")
+            network.reset("here", "there")
+            await trio.sleep(0.01)
+            with pytest.raises(NotSent, match="the connection to it has just ended"):
+                await peers.call(NodeId(2), ECHO, Ask(""))
             nursery.cancel_scope.cancel()
 
     run_in_simulated_time(body)

@@ -40,6 +40,7 @@ ENDED_S = 12.0
 def test_every_kind_of_statement_ends_in_time_without_a_quorum_and_is_served_after_it() -> None:
     """B22: statements hang while a range has no quorum."""
     told: list[tuple[str, str, float]] = []
+    messages: set[str] = set()
 
     class Alone(Simulation):
         async def ask(self, text: str) -> None:
@@ -50,6 +51,7 @@ def test_every_kind_of_statement_ends_in_time_without_a_quorum_and_is_served_aft
                     await execute(node, text)
                 except SqlError as error:
                     what = error.sqlstate
+                    messages.add(error.message)
             told.append((text, "never" if patience.cancelled_caught else what, trio.current_time() - began))
 
         async def run(self) -> Model:
@@ -75,6 +77,7 @@ def test_every_kind_of_statement_ends_in_time_without_a_quorum_and_is_served_aft
     simulate(5, 0.0, ("quorum",), clients=("insert", "count"), kind=Alone)
     assert {what for _, what, _ in told} <= {"57P03", "40003", "done"}, told
     assert not [each for each in told if each[2] > ENDED_S]
+    assert not [message for message in sorted(messages) if not message.endswith("are down: nodes 2, 3")]
     # No write was acknowledged.  The host may serve reads while its leases hold, and later only lists the ranges that it remembers.
     early, late = told[: len(STATEMENTS)], told[len(STATEMENTS) :]
     assert all(text.startswith("SELECT") for text, what, _ in early if what == "done"), told

@@ -15,8 +15,8 @@ DESCRIPTOR = RangeDescriptor(RangeId(7), b"a", b"b", 1, (), ReplicaId(1))
     ("detail", "words"),
     [
         (NotLeaseholder(RangeId(7), None, DESCRIPTOR), "range 7 has no leader now"),
-        (NotLeaseholder(RangeId(7), StoreId(2), DESCRIPTOR), "range 7 is being moved"),
-        (RangeNotFound(RangeId(7)), "range 7 is being moved"),
+        (NotLeaseholder(RangeId(7), StoreId(2), DESCRIPTOR), "the leaseholder of range 7 was not found"),
+        (RangeNotFound(RangeId(7)), "the leaseholder of range 7 was not found"),
         (RangeKeyMismatch((DESCRIPTOR,)), "a range is being split"),
         (Unavailable("no quorum"), "no quorum"),
     ],

@@ -17,13 +17,13 @@ from dsdb.coordinator import Coordinator
 from dsdb.coordinator.moves import kind_of
 from dsdb.coordinator.status import NodeStatus
 from dsdb.coordinator.view import NodeState, RangeView
-from dsdb.env import Clock
 from dsdb.env.tasks import TaskReport
 from dsdb.jobs import Imports, drop_feed, feed_jobs
 from dsdb.kv.errors import InvalidRequest, KvError, KvErrorDetail, Unavailable, sentence
 from dsdb.kv.ids import NodeId, RangeId
 from dsdb.node.cluster.administration import Administration, SetNodeStateRequest
 from dsdb.node.cluster.read_settings import ClusterSettings
+from dsdb.ranges import Router
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
 from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.cluster_ports import JobInfo, RefusedError, ScatterResult, StoreInfo
@@ -93,12 +93,13 @@ class Steering:
         coordinator: Coordinator,
         peers: Peers,
         coordinating_node: Callable[[], NodeId | None],
+        router: Router,
         transactions: TransactionFactory,
         imports: Imports,
-        clock: Clock,
         failed_tasks: Callable[[], Awaitable[Sequence[tuple[NodeId, TaskReport]]]],
     ) -> None:
         """failed_tasks: returns the failed background tasks of all nodes."""
+        self._router = router
         self._failed_tasks = failed_tasks
         self._node_id = node_id
         self._administration = administration
@@ -106,7 +107,7 @@ class Steering:
         self._peers = peers
         self._coordinating_node = coordinating_node
         self._transactions = transactions
-        self._clock = clock
+        self._clock = router.clock
         self.settings = settings.read
         self.change_setting = settings.change
         self._imports = imports
@@ -228,11 +229,13 @@ class Steering:
                 reason = sentence(error.detail)
                 if isinstance(error.detail, InvalidRequest):
                     raise RefusedError(reason) from error
-                if not isinstance(error.detail, Unavailable) or self._clock.now() > end:
+                if not isinstance(error.detail, Unavailable):
                     raise RangeUnavailableError(reason) from error
             except RpcError as error:
-                if self._clock.now() > end:
-                    raise RangeUnavailableError(str(error)) from error
+                reason = str(error)
+            reason = self._router.lost_quorum() or reason
+            if self._clock.now() > end:
+                raise RangeUnavailableError(reason)
             await trio.sleep(PAUSE_S)
 
 

@@ -1,0 +1,35 @@
+"""Statements that retry outside of the router also name the nodes that a range lacks for its quorum."""
+
+import pytest
+import trio
+
+from dsdb.env import Address
+from dsdb.sql.errors import NODES_DOWN_HINT, CannotConnectNowError
+from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.sim.sql_clients import Session
+
+
+def test_scans_and_steering_name_the_nodes_that_are_down() -> None:
+    async def fails(session: Session, text: str) -> None:
+        with pytest.raises(CannotConnectNowError, match=r"are down: nodes 2, 3$") as caught:
+            await session.run(text)
+        assert caught.value.hint == NODES_DOWN_HINT
+
+    async def body(hosts: Hosts) -> None:
+        one = await hosts.start(Host("h1", Address("10.0.0.1", 7432)))
+        others = [await hosts.start(Host(f"h{number}", Address(f"10.0.0.{number}", 7432)), one) for number in (2, 3)]
+        await until(lambda: has_replicas(one, {1, 2, 3}))
+        assert one.node is not None
+        scan, steering = Session(one.node), Session(one.node)
+        await scan.run("CREATE TABLE t (n INT PRIMARY KEY)")
+        # The transaction has its timestamp, so only the table's range can fail it.
+        await scan.run("BEGIN")
+        await scan.run("SELECT * FROM t WHERE n = 1")
+        for host in others:
+            hosts.kill(host)
+        async with trio.open_nursery() as nursery:
+            await trio.sleep(2)
+            nursery.start_soon(fails, scan, "SELECT count(*) FROM t")
+            nursery.start_soon(fails, steering, "ALTER NODE 3 SET STATE draining")
+
+    simulate(body)
