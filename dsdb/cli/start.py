@@ -57,7 +57,7 @@ CLEAN_STOP_S = 20.0
 QUICK_STOP_S = 2.0
 """The same after a second signal."""
 FAILED_STOP_S = 1.0
-"""The same after the store has failed.  A running commit cannot be cancelled, and would try in vain for ten seconds."""
+"""The same after the store has failed.  Usually the node has closed it long before, but a broken disk may hang."""
 LAST_WORDS = "the process ends with code"
 ENDING_SIGNALS = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGXCPU")
 """Signals that stop the node."""

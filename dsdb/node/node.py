@@ -84,7 +84,7 @@ class Node:
         self.parts: NodeParts | None = None
         """The parts of the node; None until `run` has opened the store."""
         self.on_store_failure: Callable[[Exception], None] = lambda _: None
-        """Called at once with the error that stops the store.  `run` raises it only when running commits have given up."""
+        """Called at once with the error that stops the store.  `run` raises it only after it has closed the engine, which may hang."""
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Start, serve until `stop` or cancellation, and close everything.  Raises StartError."""
@@ -174,12 +174,15 @@ class Node:
                 parts.tasks.start_soon(nursery, "connections accepted", partial(parts.dispatcher.accept, listener, nursery))
                 log.info("node %d serves at %s", self.node_id, self.address)
                 task_status.started()
-                await self._stop_asked.wait()
+                try:
+                    await self._stop_asked.wait()
+                finally:
+                    # Also after a failure or a cancellation, so that schema changes do not try to undo themselves.
+                    parts.services.is_stopping = True
                 if self._misplaced:
                     raise StartError(self._misplaced)
                 log.info("stopping: sessions are drained")
                 parts.readiness.stop()
-                parts.services.is_stopping = True
                 parts.store.announce_stop()
                 await parts.sessions.drain(grace_seconds=DRAIN_S)
                 await parts.cleaner.drain(FINISH_S)

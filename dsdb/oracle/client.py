@@ -23,6 +23,7 @@ from dsdb.oracle.issuer import Issuer
 from dsdb.ranges import RangeCache
 from dsdb.ranges.quorum_loss import why_unavailable
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
+from dsdb.rpc.errors import STOPPING
 from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeLine, Timestamp
 
 TIMEOUT_S = 8.0
@@ -183,6 +184,9 @@ class OracleClient:
             if now >= deadline:
                 raise KvError(Unavailable(reason))
             await trio.sleep(PAUSE_S)
+            if self._peers.has_stopped:
+                # The cancellation of the node does not reach a commit.
+                raise KvError(Unavailable(STOPPING))
 
     def _lost_quorum(self) -> str | None:
         """Return a sentence that names the missing nodes of the system range; None if it has a quorum or is unknown."""

@@ -17,7 +17,7 @@ Invariants:
 - A request goes only to replicas of the range that it names.  If that range no longer holds the key, the caller must split the request
   again.  (The leaseholder of another range would answer NotLeaseholder forever.)
 - Every request ends within `deadline_s`: with a reply, with a KvError of the range, with Unavailable (it had no effect) or with
-  AmbiguousResult (its effect is unknown) (B22).
+  AmbiguousResult (its effect is unknown) (B22).  Once the node ends, no try follows, even where a commit shields the request.
 
 Not here: transactions (`dsdb.txn`), and the checks of a leaseholder (`dsdb.store`).
 """
@@ -66,6 +66,7 @@ from dsdb.kv.requests import (
 from dsdb.ranges.cache import CachedRange, RangeCache
 from dsdb.ranges.quorum_loss import why_unavailable
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, RpcError, UnknownMethod
+from dsdb.rpc.errors import STOPPING
 from dsdb.storage.keys import META_PREFIX, SYSTEM_END, Span, key_after, meta_key, prefix_end
 
 log = logging.getLogger("dsdb.ranges")
@@ -387,6 +388,8 @@ class Router:
         lost = self.lost_quorum(SYSTEM_RANGE if asked is None else asked.range_id)
         if self.clock.now() < search.deadline:
             await trio.sleep(search.pause())
+        if self._peers.has_stopped:
+            raise KvError(Unavailable(STOPPING))
         # A try without any time left could only hide the reason of the earlier ones behind its own timeout.
         if self.clock.now() >= search.deadline:
             raise KvError(Unavailable(lost or f"no answer in time; last error: {search.reason}"))

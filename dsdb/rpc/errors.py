@@ -2,6 +2,8 @@
 
 import re
 
+STOPPING = "this node is stopping"
+"""Why nothing is sent once the node's tasks were cancelled."""
 _OTHER_NODE = re.compile(r"node (\d+) is at this address, not node \d+")
 """How a node of the same cluster refuses a connection that wants another node, in all versions."""
 

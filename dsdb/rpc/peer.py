@@ -24,7 +24,7 @@ from dsdb.env import Address, Clock, Network, NodeStream, TlsNetwork, UntrustedE
 from dsdb.env.pending import Pending
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.ids import NodeId
-from dsdb.rpc.errors import CallFailed, FrameError, NotSent, NotTrusted, Refused, ReplyLost, RpcError, UnknownMethod, node_instead
+from dsdb.rpc.errors import STOPPING, CallFailed, FrameError, NotSent, NotTrusted, Refused, ReplyLost, RpcError, UnknownMethod, node_instead
 from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, RPC_MAGIC, Frame, FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.method import Method, ReplyT, RequestT
 from dsdb.rpc.send_queue import SendQueue
@@ -93,6 +93,8 @@ class Peers:
         self._nursery: trio.Nursery | None = None
         self._sweep_wanted: trio.Event | None = None
         """Wakes the sweeper, which sleeps while no call waits for an answer."""
+        self.has_stopped = False
+        """`run` has ended, because the node ends.  Callers that are shielded from its cancellation must not try again."""
         self.hello = Hello("", NodeId(0))
         """Identifies this node when it connects; set once its identity is known."""
         self.on_refusal: Callable[[str], None] = lambda _: None
@@ -102,7 +104,7 @@ class Peers:
         """Keep the connections, and end calls whose deadline has passed."""
         self._peers.clear()  # connections of an earlier run that failed; they are closed
         async with trio.open_nursery() as nursery:
-            self._nursery = nursery
+            self._nursery, self.has_stopped = nursery, False
             task_status.started()
             try:
                 while True:
@@ -114,7 +116,7 @@ class Peers:
                         self._sweep_wanted = trio.Event()
                         await self._sweep_wanted.wait()
             finally:
-                self._nursery = None
+                self._nursery, self.has_stopped = None, True
                 with trio.CancelScope(shield=True):
                     for peer in self._peers.values():
                         await peer.close_idle()
@@ -373,7 +375,7 @@ class _Peer:
     def start_connecting(self) -> None:
         if self._connecting is None and self._clock.now() >= self._retry_at:
             if not self._peers.is_running:
-                self._error = "this node is stopping"
+                self._error = STOPPING
                 return
             if self._is_unreachable and self._refused is None and self._clock.now() - self._retry_at > FAILURE_AGE_MAX_S:
                 self._error, self._recheck_until = "it does not answer", self._clock.now() + RECHECK_S

@@ -214,7 +214,7 @@ class OnlineChange:
                 continue
             except (CannotConnectNowError, SerializationError, UnknownOutcomeError, DiskFullError) as error:
                 # The next try finds out whether this one has published a version.
-                if trio.current_time() > give_up_at:
+                if trio.current_time() > give_up_at or (self._services.is_stopping and isinstance(error, CannotConnectNowError)):
                     self._failure = UnknownOutcomeError(
                         f"the outcome of the change is not known: {error}", hint=f"It goes on as job {self._job.job_id}: see SHOW JOBS."
                     )
@@ -323,6 +323,8 @@ class OnlineChange:
                     await txn.commit()
                 return
             except PortError:
+                if self._services.is_stopping:
+                    raise
                 await trio.sleep(_POLL_S)  # usually a heartbeat has changed the row in between
 
     async def _write_beat(self) -> None:
