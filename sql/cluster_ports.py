@@ -271,6 +271,8 @@ class StoreInfo(msgspec.Struct, frozen=True, kw_only=True):
     used_bytes: int
     capacity_bytes: int | None
     requests_per_s: float
+    waits_for: str | None = None
+    """What delays the replicas or leases that it is to get or give up."""
 
 
 class JobInfo(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,6 +12,7 @@ and works towards it whether or not a command waits.
 """
 
 import contextlib
+from collections.abc import Iterable, Iterator, Mapping
 
 import click
 
@@ -57,8 +58,17 @@ def list_nodes(place: str | None, output_format: str, url: str) -> None:
         nodes = asking.records("SELECT * FROM system.nodes ORDER BY node_id")
         print_rows(list(_COLUMNS.values()), [[node.get(name) for name in _COLUMNS] for node in nodes], output_format)
         with contextlib.suppress(Error):  # without a quorum nobody knows
-            for (node_id,) in asking.rows("SELECT node_id FROM system.stores WHERE liveness = 'full' ORDER BY 1"):
-                click.echo(f"The disk of node {node_id} is full or hangs. Other nodes serve its ranges meanwhile.", err=True)
+            for note in store_notes(asking.records("SELECT * FROM system.stores ORDER BY node_id")):
+                click.echo(note, err=True)
+
+
+def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
+    """Explain what the list of nodes does not show, from the rows of system.stores."""
+    for store in stores:
+        if store["liveness"] == "full":
+            yield f"The disk of node {store['node_id']} is full or hangs. Other nodes serve its ranges meanwhile."
+        if store.get("waits_for"):
+            yield f"Node {store['node_id']}: {store['waits_for']}."
 
 
 @node_command.command("drain")

@@ -97,12 +97,13 @@ def _replica_for(context: PlanContext, source: StoreView, target: StoreView, dif
             continue
         if difference < scale.one + range_view.size_bytes * scale.unit + scale.margin:
             continue
-        if _fits(context, range_view, source, target):
+        if fits(context, range_view, source, target) and context.is_safe(range_view, add=(target,), remove=(source.store_id,)):
             return range_view
     return None
 
 
-def _fits(context: PlanContext, range_view: RangeView, source: StoreView, target: StoreView) -> bool:
+def fits(context: PlanContext, range_view: RangeView, source: StoreView, target: StoreView) -> bool:
+    """Say whether a range would be placed as well on `target` as on `source`, and has a live leaseholder."""
     stores = context.view.stores
     placement = context.view.placements.of(range_view.desc)
     if not placement.allows(target.locality):
@@ -112,8 +113,6 @@ def _fits(context: PlanContext, range_view: RangeView, source: StoreView, target
         return False
     rest = [stores[store_id] for store_id in voters if store_id != source.store_id and store_id in stores]
     if any(store.host == target.host for store in rest):
-        return False
-    if not context.is_safe(range_view, add=(target,), remove=(source.store_id,)):
         return False
     is_preferred = placement.prefers(source.locality) and placement.lease_preference
     if is_preferred and not any(placement.prefers(store.locality) for store in [*rest, target]):

@@ -329,7 +329,9 @@ class Coordinator:
         collector = await self._fresh_collector()
         underway = {range_id: str(move) for range_id, move in self._underway.items()}
         moves = MoveStatuses(underway, self._failures)
-        return node_statuses(collector.view, collector.silence_s, moves, collector.behind, collector.reliable_in_s)
+        return node_statuses(
+            collector.view, collector.silence_s, moves, collector.behind, collector.reliable_in_s, collector.newcomer_for_s
+        )
 
     async def underway(self) -> list[tuple[Move, int]]:
         """Return the moves under way, and when each began by the wall clock.  Raises KvError if this node does not coordinate."""

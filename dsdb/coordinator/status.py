@@ -1,12 +1,15 @@
 """Describes the nodes for administrators, and decides which changes of a node's state are refused."""
 
+import heapq
 import math
 from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
+from dsdb.coordinator.balance import fits
 from dsdb.coordinator.placement import REPLICAS, Locality, replication_factor
-from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView
+from dsdb.coordinator.plan_context import PlanContext, Settings
+from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView, voters_of
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.sql.catalog.placement_constraints import constraints_text
 
@@ -33,7 +36,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     capacity_bytes: int = 0
     """The size of the store plus the free space of its disk; 0 if unknown."""
     waits_for: str = ""
-    """For a node that is drained or decommissioned: what delays its next range, as a clause.  Empty if nothing is known to."""
+    """What delays the next range that the node gives up, or gets if it is active and has few, as a clause.  Empty if nothing is known."""
     behind: int | None = None
     """Replicas that still need data, or whose range has no leaseholder: another node must not stop now.  None if unknown."""
     refuses_writes: bool = False
@@ -53,6 +56,7 @@ def node_statuses(
     moves: MoveStatuses | None = None,
     behind: Callable[[StoreId], int | None] = lambda _: None,
     reliable_in_s: Callable[[StoreId], float] = lambda _: 0.0,
+    newcomer_for_s: Callable[[StoreId], float] = lambda _: 0.0,
 ) -> list[NodeStatus]:
     """Describe the nodes, by id."""
     found = []
@@ -60,6 +64,10 @@ def node_statuses(
     for store_id, store in sorted(view.stores.items(), key=lambda item: item[1].node_id):
         totals = view.totals[store_id]
         leads_system = system is not None and system.leaseholder == store_id
+        if store.takes_replicas:
+            delay = why_few_replicas(view, store, reliable_in_s, newcomer_for_s)
+        else:
+            delay = waits_for(view, store, moves or MoveStatuses(), reliable_in_s)
         found.append(
             NodeStatus(
                 node_id=store.node_id,
@@ -73,7 +81,7 @@ def node_statuses(
                 requests_per_s=totals.requests_per_s,
                 store_id=store_id,
                 capacity_bytes=store.capacity_bytes,
-                waits_for=waits_for(view, store, moves or MoveStatuses(), reliable_in_s),
+                waits_for=delay,
                 behind=behind(store_id),
                 refuses_writes=store.is_full,
             )
@@ -134,6 +142,53 @@ def _obstacle(view: ClusterView, range_view: RangeView, leaving: StoreView, reli
         else:
             found.append(_hindrances([store], reliable_in_s))
     return f"no node can take a replica of range {desc.range_id} now: {'; '.join(found)}"
+
+
+def why_few_replicas(
+    view: ClusterView, store: StoreView, reliable_in_s: Callable[[StoreId], float], newcomer_for_s: Callable[[StoreId], float]
+) -> str:
+    """Say why a store with less than half as many replicas as another gets none now.  Empty if it can, or if it has its share."""
+    have = view.totals[store.store_id].replicas
+    if 2 * have >= max(view.totals[store_id].replicas for store_id in view.stores):
+        return ""
+    if (too_few := too_few_machines(view)) is not None and not have:
+        return too_few
+    if view.is_nearly_full(store):
+        return f"the disk of node {store.node_id} is nearly full"
+    if not store.is_reliable:
+        return _hindrances([store], reliable_in_s)
+    context, delay = PlanContext(view, (), Settings()), ""
+    for range_id in heapq.nsmallest(EXAMINED_MAX, view.ranges.keys() - view.replicas_on[store.store_id] - {SYSTEM_RANGE}):
+        range_view = view.ranges[range_id]
+        voters = [view.stores[store_id] for store_id in voters_of(range_view.desc) if store_id in view.stores]
+        for source in voters:
+            is_fuller = source.takes_replicas and view.totals[source.store_id].replicas > have + 1
+            if is_fuller and source.store_id != range_view.leaseholder and fits(context, range_view, source, store):
+                if context.is_safe(range_view, add=(store,), remove=(source.store_id,)):
+                    return ""
+                delay = delay or _exchange_delay(range_id, [*voters, store], reliable_in_s, newcomer_for_s)
+    return delay or ("" if have else "no range needs to move there: the ranges are too few, or their placement rules it out")
+
+
+def _exchange_delay(
+    range_id: RangeId, stores: Sequence[StoreView], reliable_in_s: Callable[[StoreId], float], newcomer_for_s: Callable[[StoreId], float]
+) -> str:
+    """Say for how long `safety` keeps a range from moving to a reliable store.  stores: its voters, and that one."""
+    doubtful = [store for store in stores if not (store.takes_replicas and store.is_reliable)]
+    if doubtful:
+        is_lost = any(
+            store.state is not StoreState.LIVE and store.node_state is NodeState.ACTIVE and not store.is_full for store in doubtful
+        )
+        step = " (start it, or decommission it if it is gone for good)" if is_lost else ""
+        return f"range {range_id} stays where it is while {_hindrances(doubtful, reliable_in_s)}{step}"
+    newcomers = [store for store in stores if store.is_newcomer]
+    if not newcomers:
+        return ""
+    first = min(newcomers, key=lambda store: newcomer_for_s(store.store_id))
+    return (
+        f"most replicas of range {range_id} would be on nodes that started lately; "
+        f"node {first.node_id} counts as one for about {max(math.ceil(newcomer_for_s(first.store_id)), 1)} s more"
+    )
 
 
 def _hindrances(stores: Sequence[StoreView], reliable_in_s: Callable[[StoreId], float]) -> str:

@@ -167,10 +167,17 @@ class ReportCollector:
 
     def reliable_in_s(self, store_id: StoreId) -> float:
         """Return in how long a store becomes reliable if it stays healthy, 0 if it is."""
+        return self._proven_in_s(store_id, min(RELIABLE_AFTER_S, self.dead_after_s))
+
+    def newcomer_for_s(self, store_id: StoreId) -> float:
+        """Return for how much longer a store is a newcomer if it stays healthy, 0 if it is none."""
+        return self._proven_in_s(store_id, NEWCOMER_S)
+
+    def _proven_in_s(self, store_id: StoreId, wanted_s: float) -> float:
         tracker, now = self._trackers[store_id], self._clock.now()
         healthy_s = tracker.healthy_s(now)
         # Half the cluster's age grows half as fast as the time for which the store has been healthy.
-        return max(0.0, min(min(RELIABLE_AFTER_S, self.dead_after_s) - healthy_s, self._cluster_age_s(now) - 2 * healthy_s))
+        return max(0.0, min(wanted_s - healthy_s, self._cluster_age_s(now) - 2 * healthy_s))
 
     def _cluster_age_s(self, now: float) -> float:
         return max((tracker.age_s + now - tracker.heard_at for tracker in self._trackers.values()), default=0.0)

@@ -167,6 +167,7 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("used_bytes", BIGINT),
         ("capacity_bytes", BIGINT),
         ("requests_per_s", DOUBLE),
+        ("waits_for", TEXT),
     ),
     "table_statistics": (("database_name", TEXT), ("table_name", TEXT), *STATISTICS_COLUMNS),
     "transactions": (

@@ -7,6 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from dsdb.cli.main import main
+from dsdb.cli.node_commands import store_notes
 from dsdb.cli.operator_session import print_rows
 from dsdb.cli.upgrade_check import disk_problems, job_problems, node_problems, range_problems
 
@@ -60,3 +61,15 @@ def test_upgrade_check_names_what_would_pause() -> None:
     assert list(disk_problems(stores)) == ["the disk of node 1 has only 0 MiB left, less than 512 MiB"]
     jobs = [{"kind": "schema change", "what": "CREATE INDEX", "ended_at": ended} for ended in (None, 5)]
     assert list(job_problems(jobs)) == ["a schema change is not finished: CREATE INDEX"]
+
+
+def test_the_list_of_nodes_explains_full_disks_and_waits() -> None:
+    stores: list[dict[str, object]] = [
+        {"node_id": 1, "liveness": "full"},
+        {"node_id": 2, "liveness": "live", "waits_for": None},
+        {"node_id": 4, "liveness": "live", "waits_for": "node 3 does not answer"},
+    ]
+    assert list(store_notes(stores)) == [
+        "The disk of node 1 is full or hangs. Other nodes serve its ranges meanwhile.",
+        "Node 4: node 3 does not answer.",
+    ]

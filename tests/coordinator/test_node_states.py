@@ -2,6 +2,8 @@
 
 import pytest
 
+from dsdb.coordinator.moves import ChangeReplicas
+from dsdb.coordinator.plan import plan
 from dsdb.coordinator.status import MoveStatuses, node_statuses, refusal_of, too_few_machines
 from dsdb.coordinator.view import NodeState
 from dsdb.kv.ids import NodeId, RangeId
@@ -92,3 +94,29 @@ def test_the_warning_of_too_few_machines_counts_dead_nodes_but_not_removed_ones(
     """Ranges keep their three replicas while a node is down."""
     warning = too_few_machines(parse(stores)[0])
     assert warning is None if said is None else warning is not None and warning.startswith(said)
+
+
+@pytest.mark.parametrize(
+    ("stores", "said"),
+    [
+        (["", "", "", "newcomer"], ""),
+        (["", "", "", "new"], "node 4 has just started or recovered, and gets replicas in about 42 s"),
+        (
+            ["", "", "suspect", "newcomer"],
+            "range 2 stays where it is while node 3 does not answer (start it, or decommission it if it is gone for good)",
+        ),
+        (
+            ["newcomer", "newcomer", "", "newcomer"],
+            "most replicas of range 2 would be on nodes that started lately; node 1 counts as one for about 100 s more",
+        ),
+        (
+            ["zone=a", "zone=b", "zone=c", "zone=a"],
+            "no range needs to move there: the ranges are too few, or their placement rules it out",
+        ),
+    ],
+)
+def test_an_empty_node_reports_a_reason_exactly_if_it_gets_no_replica(stores: list[str], said: str) -> None:
+    view, _ = parse([*[f"store {number} {words}" for number, words in enumerate(stores, 1)], "range 2..5 on 1* 2 3"])
+    statuses = node_statuses(view, lambda _: 0.0, reliable_in_s=lambda _: 41.5, newcomer_for_s=lambda store_id: 100.0 * store_id)
+    assert [status.waits_for for status in statuses] == ["", "", "", said]
+    assert any(isinstance(move, ChangeReplicas) for move in plan(view)) == (not said)

@@ -139,6 +139,7 @@ class Steering:
                 used_bytes=status.bytes,
                 capacity_bytes=status.capacity_bytes or None,
                 requests_per_s=abs(round(status.requests_per_s, 1)),  # rounding errors may leave the running sum slightly below zero
+                waits_for=status.waits_for or None,
             )
             for status in sorted(statuses, key=lambda status: status.store_id)
         ]

@@ -59,6 +59,7 @@ async def store_rows(execution: Execution) -> list[Row]:
             info.used_bytes,
             info.capacity_bytes,
             info.requests_per_s,
+            info.waits_for,
         )
         for info in await execution.services.steering.stores()
     ]

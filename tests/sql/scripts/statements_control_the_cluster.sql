@@ -163,8 +163,8 @@ SELECT 0
 
 SELECT * FROM system.stores;
 ---
-store_id | node_id | liveness | silence_s | replicas | leases | used_bytes | capacity_bytes | requests_per_s
-1 | 1 | live | 0 | 1 | 1 | 1000 | NULL | 0.5
+store_id | node_id | liveness | silence_s | replicas | leases | used_bytes | capacity_bytes | requests_per_s | waits_for
+1 | 1 | live | 0 | 1 | 1 | 1000 | NULL | 0.5 | NULL
 SELECT 1
 
 SELECT range_id, node_id, start_key FROM system.leases;
