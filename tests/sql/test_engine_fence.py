@@ -9,6 +9,7 @@ import numpy as np
 import pyarrow as pa
 import pytest
 import trio
+import trio.testing
 
 from dsdb.sql import errors
 from dsdb.sql.execute.engine.engine_errors import EngineFaultError
@@ -242,16 +243,42 @@ def test_a_query_that_ignores_cancellation_does_not_block_others(monkeypatch: py
         trio.run(main, engine)
 
 
-def test_an_internal_engine_error_fails_only_its_own_query(engine: QueryEngine) -> None:
-    # Invalid UTF-8 causes an internal error of DuckDB, after which that database refuses every query.
+async def break_database(engine: QueryEngine) -> None:
+    """Cause an internal error of DuckDB by invalid UTF-8.  After that, its database refuses every query."""
     offsets, data = pa.py_buffer(np.array([0, 2], np.int32).tobytes()), pa.py_buffer(b"\xff\xfe")
     broken = pa.table({"x": pa.Array.from_buffers(pa.string(), 1, [None, offsets, data])})
+    with pytest.raises(EngineFaultError, match="INTERNAL"):
+        await engine.run("SELECT upper(x) FROM broken", {"broken": broken})
+
+
+def test_a_query_is_repeated_if_another_closes_the_broken_database_under_it(engine: QueryEngine) -> None:
+    found: list[pa.Table] = []
+
+    async def waits_for_a_thread() -> None:
+        found.append(await engine.run("SELECT x + 1 AS y FROM input", {"input": pa.table({"x": [1]})}))
+
+    async def main() -> None:
+        await engine.run("SELECT 1", {})
+        threads, engine._threads = engine._threads, trio.CapacityLimiter(1)
+        held = engine._threads
+        async with trio.open_nursery() as nursery, held:
+            # This query has its connection, but gets no thread until the database is closed.
+            nursery.start_soon(waits_for_a_thread)
+            await trio.testing.wait_all_tasks_blocked()
+            assert held.statistics().tasks_waiting == 1
+            engine._threads = threads
+            await break_database(engine)
+
+    trio.run(main)
+    assert [table.to_pylist() for table in found] == [[{"y": 2}]]
+
+
+def test_an_internal_engine_error_fails_only_its_own_query(engine: QueryEngine) -> None:
     counted: list[int] = []
 
     async def main() -> None:
         async def break_it() -> None:
-            with pytest.raises(EngineFaultError, match="INTERNAL"):
-                await engine.run("SELECT upper(x) FROM broken", {"broken": broken})
+            await break_database(engine)
 
         async def count() -> None:
             counted.append((await engine.run("SELECT count(*) AS n FROM range(3000000) WHERE range % 7 = 0", {})).to_pylist()[0]["n"])

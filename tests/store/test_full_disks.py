@@ -9,7 +9,9 @@ from store_cluster import Cluster, simulate
 from dsdb.kv.errors import DiskTrouble, KvError, NotLeaseholder
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.kv.requests import ReadRequest, TransferLeaseRequest
+from dsdb.raft.status import Role
 from dsdb.storage.errors import DiskFullError, StorageError, WriteStallError
+from dsdb.store.store_messages import StoreFrame
 
 TABLES = RangeId(2)
 FULL = DiskFullError("no space")
@@ -103,6 +105,40 @@ def test_reads_go_on_where_only_the_leaseholder_can_write(is_third_dead: bool) -
         with trio.fail_after(2):
             await cluster.put(b"\x10key", b"there is room")
             assert await cluster.get(b"\x10waits") == b"until there is room"
+
+    simulate(3, body)
+
+
+def test_a_leader_beside_a_full_follower_steps_down_once_its_lease_has_ended() -> None:
+    async def body(cluster: Cluster) -> None:
+        await lead_by_first(cluster)
+        cluster.refuse_writes(2, FULL)
+        await cluster.put(b"\x10key", b"store 2 notices its disk")
+        await trio.sleep(1)
+        cluster.network.isolate(StoreId(1), [StoreId(2), StoreId(3)])
+        await cluster.eventually(lambda: cluster.store(1).range_status(TABLES).raft.role is not Role.LEADER)
+
+    simulate(3, body)
+
+
+def test_every_frame_of_a_stopping_store_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A single frame without it would make the receiver forget the stop."""
+
+    async def body(cluster: Cluster) -> None:
+        await lead_by_first(cluster)
+        send, seen = cluster.network.send, set()
+
+        def record(sender: StoreId, to: StoreId, frame: StoreFrame) -> None:
+            if sender == 1:
+                seen.add((frame.request is not None, frame.is_stopping))
+            send(sender, to, frame)
+
+        cluster.store(1).announce_stop()
+        monkeypatch.setattr(cluster.network, "send", record)
+        for _ in range(10):
+            await cluster.put(b"\x10key", b"written")
+            await trio.sleep(0.05)
+        assert seen == {(False, True), (True, True)}, "frames with and without a request for support"
 
     simulate(3, body)
 
