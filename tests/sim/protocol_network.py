@@ -402,6 +402,9 @@ class Network:
 class Wire:
     """The network as one process sees it.  It implements the store's Transport and replaces `rpc.Peers`."""
 
+    has_stopped = False
+    """A simulated process only ends by a crash."""
+
     def __init__(self, network: Network, process: Process) -> None:
         self._network = network
         self._process = process
@@ -421,6 +424,13 @@ class Wire:
     def is_connected(self, node_id: NodeId) -> bool:
         """Return whether this process believes that it is connected to a node."""
         return self._network.is_connected(self._process, node_id)
+
+    def is_unreachable(self, node_id: NodeId) -> bool:
+        """Return whether this process has no connection to a node."""
+        return not self.is_connected(node_id)
+
+    def connect_nowait(self, _: NodeId) -> None:
+        """Do nothing: simulated connections need no attempts."""
 
     def refusal_by(self, _: NodeId) -> str | None:
         """Return None: simulated nodes do not refuse each other."""
