@@ -15,9 +15,11 @@ Subclasses are converted as their base class, and NumPy's scalars as the Python 
 
 import datetime
 import decimal
+import itertools
 import json
 import uuid
 from collections.abc import Callable, Sequence
+from operator import itemgetter
 from typing import Any, TypeAlias
 
 from dsdb.driver.errors import DataError, ProgrammingError
@@ -59,6 +61,29 @@ def dump_parameters(parameters: Sequence[Any]) -> tuple[bytes, list[Any]]:
         types.append(number)
         values.append(wire_value)
     return bytes(types), values
+
+
+def dump_rows(rows: Sequence[Sequence[Any]]) -> list[tuple[bytes, list[Any], int]]:
+    """Return the types, the wire values and the number of each stretch of rows that have the same types.  Raises as `dump_parameters`."""
+    if set(map(type, rows)) <= {list, tuple} and len(set(map(len, rows))) == 1:
+        numbers = [number for column in zip(*rows) if (number := _plain_type(column)) is not None]
+        if len(numbers) == len(rows[0]):
+            return [(bytes(numbers), list(itertools.chain.from_iterable(rows)), len(rows))]
+    stretches = []
+    for types, group in itertools.groupby(map(dump_parameters, rows), itemgetter(0)):
+        dumped = [values for _, values in group]
+        stretches.append((types, list(itertools.chain.from_iterable(dumped)), len(dumped)))
+    return stretches
+
+
+def _plain_type(column: Sequence[Any]) -> int | None:
+    """Return the type of values that all have the same one and need no conversion; None for others."""
+    kinds = set(map(type, column))
+    if kinds == {int}:
+        return _INT if min(column) >= _INT32_MIN and max(column) <= _INT32_MAX else None
+    if kinds <= {str, type(None)}:
+        return None if any("\0" in text for text in column if text) else _UNKNOWN
+    return _DOUBLE if kinds == {float} else _BOOL if kinds == {bool} else None
 
 
 def _dump_one(value: Any) -> tuple[int, Any]:

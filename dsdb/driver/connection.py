@@ -28,7 +28,6 @@ from typing import Any, TypeVar
 import msgspec
 
 from dsdb.driver import errors, results
-from dsdb.driver.adapt import dump_parameters
 from dsdb.driver.cursor import Cursor
 from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.errors import InterfaceError, OperationalError, error_of
@@ -38,17 +37,9 @@ from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Io
 from dsdb.driver.kept_settings import KeptSettings
 from dsdb.driver.named_tables import with_files
-from dsdb.driver.outcomes import (
-    LOST,
-    UNDONE,
-    encode_execute,
-    encode_pipeline,
-    error_of_message,
-    lost_alone,
-    lost_in_pipeline,
-    lost_in_transaction,
-)
+from dsdb.driver.outcomes import LOST, UNDONE, encode_execute, error_of_message, lost_alone, lost_in_pipeline, lost_in_transaction
 from dsdb.driver.parameters.names import Parameters
+from dsdb.driver.parameters.pipelines import Runs, encode_pipeline
 from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Streamed
 from dsdb.driver.retries import RUN_ATTEMPTS_MAX, run_again
 from dsdb.driver.statement_text import may_commit
@@ -257,6 +248,11 @@ class Connection(ConnectionExtensions):
         """Whether the next statement commits on its own."""
         return self._begins() is Begin.NO and not self.in_transaction
 
+    @property
+    def runs_max(self) -> int:
+        """Lists of parameters that the node accepts in one message."""
+        return self._wire.welcome.runs_max
+
     def run_statement(self, sql: str, parameters: Sequence[Any], given: Sequence[Given] = ()) -> Answer:
         """Send a statement with its parameters and tables, and return its answer.  Results that stream are not read yet."""
         sql, files = with_files(sql, parameters)
@@ -279,17 +275,13 @@ class Connection(ConnectionExtensions):
                 self._settings.keep(sql, types, values, in_transaction=self.in_transaction)
             return answer
 
-    def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
-        """Run a statement once for each list of parameters, all sent together.  Returns the number of affected rows.
-
-        After a failure the remaining ones are not run.
-        """
-        dumped = [dump_parameters(row) for row in rows]
+    def run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> int:
+        """Run a statement for many lists of parameters, all sent together, up to the first failure.  Returns the affected rows' number."""
         with self._lock:
             self._check_open()
             self._drain()
             wire, begin = self._usable_wire(), self._begins()
-            streams, data = encode_pipeline(wire, sql, dumped, begin)
+            streams, data = encode_pipeline(wire, sql, pipeline, begin)
             self._current_stream = streams[0]
             try:
                 wire.send(data)
@@ -300,14 +292,16 @@ class Connection(ConnectionExtensions):
             return self._pipeline_answers(sql, streams, begin)
 
     def _pipeline_answers(self, sql: str, streams: list[int], begin: Begin) -> int:
-        counts: list[int] = []
+        affected = runs = 0
         failure = None
         for stream in streams:
             self._current_stream = stream
             try:
-                message = self._receive(stream)
-                assert type(message) is Rows, message
-                counts.append(message.row_count or 0)
+                while self._current_stream:
+                    message = self._receive(stream)
+                    assert type(message) is Rows, message
+                    affected += message.row_count or 0
+                    runs += message.runs
             except WireClosedError as error:
                 failure = lost_in_pipeline(self._lost(sql, error, begin), error, failure)
                 break
@@ -315,9 +309,9 @@ class Connection(ConnectionExtensions):
                 failure = failure or error
         self._current_stream = 0
         if failure is not None:
-            failure.rows_done = len(counts)
+            failure.rows_done = runs
             raise failure
-        return sum(counts)
+        return affected
 
     def receive_rest(self) -> None:
         """Receive the rest of the current result, and keep it in memory."""

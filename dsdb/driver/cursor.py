@@ -15,6 +15,7 @@ from dsdb.driver.ingest import IngestConnection, ingest
 from dsdb.driver.named_tables import with_variables
 from dsdb.driver.parameters.executemany import ROWS_MAX, run_many, with_table
 from dsdb.driver.parameters.names import Parameters, with_numbered_rows, with_numbers
+from dsdb.driver.parameters.pipelines import Runs
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_rows
 from dsdb.driver.values import Description
 from dsdb.sql.transaction_status import TransactionStatus
@@ -46,10 +47,14 @@ class StatementConnection(IngestConnection, Protocol):
     def is_embedded(self) -> bool:
         """Whether the node runs in this process."""
 
+    @property
+    def runs_max(self) -> int:
+        """Lists of parameters that the node accepts in one message."""
+
     def run_statement(self, sql: str, parameters: Sequence[Any], given: Sequence[Given] = ()) -> Answer:
         """Run a statement with its parameters and tables."""
 
-    def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
+    def run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""
 
     def fail_transaction(self, reason: BaseException) -> None:
@@ -359,6 +364,11 @@ class Cursor:
         """Whether the open transaction has failed."""
         return self._connection.transaction_status is TransactionStatus.FAILED
 
+    @property
+    def runs_max(self) -> int:
+        """Lists of parameters that the node accepts in one message."""
+        return self._connection.runs_max
+
     def run_rows(self, sql: str, parameters: Sequence[Any]) -> int:
         """Run a statement that is no query, and drop the rows of its RETURNING.  Returns the number of affected rows."""
         self._check_not_cancelled()
@@ -368,10 +378,10 @@ class Cursor:
         self._has_sent_rows = True
         return sum(batch.num_rows for batch in _batches(result)) if isinstance(result, Streamed) else result.row_count or 0
 
-    def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
+    def run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""
         self._check_not_cancelled()
-        row_count = self._connection.run_pipeline(sql, rows)
+        row_count = self._connection.run_pipeline(sql, pipeline)
         self._has_sent_rows = True
         return row_count
 

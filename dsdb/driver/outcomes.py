@@ -1,14 +1,11 @@
 """The errors of a statement: those of its encoding, those that the node reports, and those after a broken connection."""
 
 import re
-from collections.abc import Sequence
-from typing import Any
 
 from dsdb.driver.errors import DatabaseError, DataError, error_of
 from dsdb.driver.statement_text import is_read_only, may_commit
 from dsdb.driver.wire import Wire, WireClosedError
 from dsdb.protocol.messages import ErrorMessage, Execute, encode_request
-from dsdb.sql.transaction_status import Begin
 
 UNDONE = "Nothing of the statement took effect; its rows are to be given anew."
 LOST = "The transaction is lost: nothing of it took effect."
@@ -31,21 +28,6 @@ def encode_execute(wire: Wire, message: Execute) -> bytes:
             hint="Send the rows in several statements, or a large value in parts.",
         )
     return data
-
-
-def encode_pipeline(wire: Wire, sql: str, rows: Sequence[tuple[bytes, list[Any]]], begin: Begin) -> tuple[list[int], bytes]:
-    """Encode a chained statement for the types and values of each row.  Return their streams and frames.  Raises as `encode_execute`."""
-    streams = [wire.side.open_stream() for _ in rows]
-    executes = [
-        Execute(stream=stream, sql=sql, types=types, values=values, chained=at > 0, begin=begin)
-        for at, (stream, (types, values)) in enumerate(zip(streams, rows))
-    ]
-    try:
-        return streams, b"".join([encode_execute(wire, execute) for execute in executes])
-    except DatabaseError:
-        for stream in streams:
-            wire.side.drop_stream(stream)
-        raise
 
 
 _FOREIGN_PARAMETER = re.compile(r"%s|%\(\w+\)s|(?<![:\w]):[A-Za-z_]\w*")

@@ -54,6 +54,13 @@ def parameter_datums(types: Sequence[SqlType], values: Sequence[Any]) -> list[Da
     return list(map(_parameter, types, values))
 
 
+def column_datums(sql_type: SqlType, values: list[Any]) -> Sequence[Datum]:
+    """Check many values of one parameter and return them as datums.  Raises as `parameter_datums` does."""
+    if sql_type.kind is Kind.INT and set(map(type, values)) == {int} and min(values) >= INT64_MIN and max(values) <= INT64_MAX:
+        return values
+    return [_parameter(sql_type, value) for value in values]
+
+
 def _parameter(sql_type: SqlType, value: Any) -> Datum:
     if value is None:
         return None

@@ -17,6 +17,8 @@
                      ◀──────────────────   TableCredit 3 …
     TableEnd 3       ──────────────────▶
                      ◀──────────────────   Rows 3
+    Execute 4        ──────────────────▶                                              a statement with many lists of parameters
+                     ◀──────────────────   Rows 4 …                                    each for one or more runs
     Bye              ──────────────────▶
 
 The statements of a session run one after another, in the order of their Execute.  A client may send more of them before the first answer.
@@ -87,6 +89,10 @@ class Execute(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=2)
     types: one TypeName per parameter, as a byte; values: the parameters (`datums`); inline_rows_max: larger results are sent as batches;
     timeout_ms: 0 for the session's setting; credit_bytes: initial credit for batches of the result; begin: the transaction to begin if none
     is open; tables: tables for the statement.  A parameter that is a table has type UNKNOWN and no value.
+
+    runs: how often to run the text, at most `Welcome.runs_max`.  If it is more than once, the text is a single statement without tables,
+    and `values` has the parameters of one run after those of the other.  The effect is that of a pipeline with an Execute for each run.
+    But several runs may share a result, and outside a transaction its commit.  All results but the last have `more` set.
     """
 
     stream: int
@@ -99,6 +105,7 @@ class Execute(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=2)
     chained: bool = False
     begin: Begin = Begin.NO
     tables: tuple[TableInput, ...] = ()
+    runs: int = 1
 
 
 class Credit(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=3):
@@ -164,7 +171,8 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=64
     """The session is open.
 
     sessions: the number of sessions that the node serves, including this one; request_bytes_max: the size of the largest message that the
-    node accepts (a larger one ends the session); scram: the node's final message of SCRAM-SHA-256, empty without a password.
+    node accepts (a larger one ends the session); scram: the node's final message of SCRAM-SHA-256, empty without a password;
+    runs_max: the limit for `Execute.runs`.  Older nodes ignore that field and do not send this one.
     """
 
     session_id: int
@@ -173,12 +181,14 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=64
     sessions: int = 1
     request_bytes_max: int = REQUEST_BYTES_MAX
     scram: str = ""
+    runs_max: int = 1
 
 
 class Rows(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=65):
     """A complete result.
 
-    columns: encoded by `encode_columns`, so that a client can recognise repeated ones by their bytes; rows: values as in `datums`.
+    columns: encoded by `encode_columns`, so that a client can recognise repeated ones by their bytes; rows: values as in `datums`;
+    runs: how many of `Execute.runs` it answers.  Then `row_count` is their sum.
     """
 
     stream: int
@@ -188,6 +198,7 @@ class Rows(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=65):
     row_count: int | None = None
     more: bool = False
     transaction: TransactionStatus = TransactionStatus.NONE
+    runs: int = 1
 
 
 class Schema(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=66):

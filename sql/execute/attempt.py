@@ -6,7 +6,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.audited import note_failure, note_statement
 from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
-from dsdb.sql.execute.next_runs import next_parameters, run_next
+from dsdb.sql.execute.next_runs import NextRuns, may_run_together
 from dsdb.sql.execute.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.planning import StatementPlanner
@@ -51,13 +51,12 @@ async def run_attempt(
             execution.parameters = await run_in_thread(cached.values, parameters, now, number)
         else:
             execution.parameters = cached.values(parameters, now, number)
-        if execution.is_in_block and session.next_runs is not None:
-            execution.next_parameters = next_parameters(statement, execution, lambda given: cached.values(given, now, number))
-        result = await plan.run(execution)
-        if execution.unchecked_keys:
-            await enforce_foreign_keys(execution)
-        if execution.next_parameters:
-            result.next_results = await run_next(plan, execution)
+        if session.next_runs and execution.is_in_block and may_run_together(statement, execution.services):
+            result = await NextRuns(cached, execution, (now, number)).run()
+        else:
+            result = await plan.run(execution)
+            if execution.unchecked_keys:
+                await enforce_foreign_keys(execution)
         if execution.is_in_block and execution.txn.is_full:
             await execution.flush()
         if catalog.fences:

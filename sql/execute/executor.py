@@ -76,7 +76,7 @@ class StatementExecutor:
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
-        if not begin and session.next_runs is None and self._planner.had_direct_plan(statement.text):
+        if not begin and not session.next_runs and self._planner.had_direct_plan(statement.text):
             begun = self.begin_directly(session, statement, parameters)
             if begun is not None:
                 return begun.result_nowait() or await self.finish_directly(session, statement, parameters, begun)
@@ -103,15 +103,17 @@ class StatementExecutor:
     async def _run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result:
         call = await resolve_execute(self._services, session, statement, parameters) if isinstance(statement.tree, CALLS) else None
         if call is not None:
-            session.next_runs = None
+            session.next_runs = ()
             return await check_columns(call, await self.run(session, call.statement, call.parameters, begin=begin))
         if session.transaction is not None or begin or type(statement.tree) is TransactionStatement:
             result = await self._transactions.run(session, statement, parameters, begin)
             if result is not None:
                 return result
         if runs_in_block(statement) or (session.temporary.empties_at_commit and writes_rows(statement)):
+            # Each run needs its own commit, which empties temporary tables.
+            session.next_runs = ()
             return await self._transactions.run_alone(session, statement, parameters)
-        if session.next_runs is not None and self._may_commit_together(session, statement):
+        if session.next_runs and self._may_commit_together(session, statement):
             result = await self._transactions.run_together(session, statement, parameters)
             if result is not None:
                 return result
@@ -157,7 +159,7 @@ class StatementExecutor:
     def _may_commit_together(self, session: SessionState, statement: ParsedStatement) -> bool:
         """Tell whether the next runs of a statement may share its transaction.  Not under a time limit, which is meant for one run."""
         is_plain = session.commits_runs_together and not session.statement_timeout_ms and statement.as_of is None
-        return is_plain and may_run_together(statement, self._services) and bool(session.next_runs and session.next_runs())
+        return is_plain and may_run_together(statement, self._services)
 
     def cursor_of(self, result: Result) -> Cursor:
         """Return a cursor over the rows of a result, for a client that reads them in steps."""

@@ -1,14 +1,18 @@
 """Runs an INSERT, UPDATE or DELETE for further parameters that the client has sent with it, as `executemany` does.
 
-    run ▸ next run ▸ …    one plan, one check of the catalogue and one request for the locks of all of them
+    runs ─▶ parts, each with one request for its locks ─┬─ UPDATE and DELETE by key: many runs at once (`dml.point_runs`)
+                                                        └─ other statements, and after an error: run by run
+
+All runs share one plan, one check of the catalogue and one result.
 
 Invariants:
-- Each run sees the writes of the earlier ones, has its own result, and checks its constraints itself.
-- A run that fails is undone.  The client's message for it runs it again, and so gets its error.
+- Each run sees the writes of the earlier ones, and the constraints hold after each.
+- Only the first run raises its error.  A later one that fails is undone, and ends the statement.  The session then runs it as the first
+  of the next statement, and so gets its error.
 - Runs happen only in a transaction block.  In autocommit they share one that is begun for them (`SessionTransactions.run_together`).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 import trio
@@ -16,15 +20,19 @@ from sqlglot import exp
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
-from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.dml.update import DeletePlan, UpdatePlan
+from dsdb.sql.execute.plan_cache import CachedPlan
+from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.storage.datum import Datum
 
 SECONDS_MAX = 0.25
-"""Time for next runs, because it counts towards the time limit of the first statement."""
+"""No further part or single run begins after so much time, because in autocommit the rows stay locked until the last."""
 PAUSE_AFTER_S = 0.002
 """Other tasks run after so much time."""
+PART_RUNS_MAX = 256
+"""Runs whose rows are locked and read together.  So many rows fit into the transaction's value cache."""
 
 
 def may_run_together(statement: ParsedStatement, services: Services) -> bool:
@@ -33,44 +41,90 @@ def may_run_together(statement: ParsedStatement, services: Services) -> bool:
     return isinstance(tree, exp.Insert | exp.Update | exp.Delete) and not tree.args.get("returning") and (audit is None or not audit.is_on)
 
 
-def next_parameters(
-    statement: ParsedStatement, execution: Execution, values_of: Callable[[Sequence[Parameter]], Sequence[Datum]]
-) -> list[Sequence[Datum]]:
-    """Return the plan's parameter values for the next runs, up to the first that has a wrong value."""
-    found: list[Sequence[Datum]] = []
-    is_fit = execution.is_in_block and may_run_together(statement, execution.services)
-    next_runs = execution.session.next_runs
-    with suppress(SqlError):
-        for parameters in next_runs() if is_fit and next_runs is not None else ():
-            found.append(values_of(parameters))
-    return found
+class NextRuns:
+    """A statement's first run, and the session's `next_runs`.  statement_values: the end of the plan's parameters in every run."""
 
+    def __init__(self, cached: CachedPlan, execution: Execution, statement_values: tuple[Datum, ...]) -> None:
+        self._cached = cached
+        self._execution = execution
+        self._statement_values = statement_values
+        self._first = execution.parameters
+        self._until = trio.current_time() + SECONDS_MAX
+        # Runs that have succeeded, the rows that they have changed, and their command tag without its number.
+        self._runs = self._rows = 0
+        self._command = ""
 
-async def run_next(plan: Plan, execution: Execution) -> list[Result]:
-    """Run a plan for `next_parameters`, until one run fails or the time is over.  Raises PortErrors."""
-    results: list[Result] = []
-    runs, execution.next_parameters = execution.next_parameters, ()
-    txn, until, notices = execution.txn, trio.current_time() + SECONDS_MAX, execution.notices
-    pause_at = trio.current_time() + PAUSE_AFTER_S
-    for parameters in runs:
-        now = trio.current_time()
-        if txn.is_full or now > until:
-            break
-        if now > pause_at:
-            await trio.lowlevel.checkpoint()
-            pause_at = trio.current_time() + PAUSE_AFTER_S
-        execution.parameters, execution.unchecked_keys, execution.notices = parameters, None, []
-        mark = txn.savepoint()
+    async def run(self) -> Result:
+        """Run the plan until a run fails or the time is over.  Raises PortErrors, and SqlErrors of the first run."""
+        plan = self._cached.plan
+        point_runs = plan.point_runs() if isinstance(plan, UpdatePlan | DeletePlan) else None
+        while point_runs is not None and (part := self._next_part()):
+            runs, rows = await point_runs.run(part, self._execution)
+            self._runs, self._rows, self._command = self._runs + runs, self._rows + rows, point_runs.command
+            if runs < len(part):
+                break
+        while (part := self._next_part()) and await self._run_each(plan, part):
+            pass
+        result = Result(f"{self._command} {self._rows}", row_count=self._rows)
+        result.runs = self._runs
+        return result
+
+    def _next_part(self) -> list[Sequence[Datum]]:
+        """Return the plan's parameters for the next runs, up to the first that has a wrong value."""
+        if self._must_end():
+            return []
+        part = [] if self._runs else [self._first]
+        given = self._execution.session.next_runs[max(self._runs - 1, 0) : self._runs - 1 + PART_RUNS_MAX]
+        last, converters = self._statement_values, self._cached.converters
+        if not self._cached.converts:
+            return part + [values + last for values in given]
+        with suppress(SqlError):
+            for values in given:
+                part.append((*[value if f is None or value is None else f(value) for value, f in zip(values, converters)], *last))
+        return part
+
+    def _must_end(self) -> bool:
+        return self._runs > 0 and (self._execution.txn.is_full or trio.current_time() > self._until)
+
+    async def _run_each(self, plan: Plan, part: Sequence[Sequence[Datum]]) -> bool:
+        """Run the plan for each list of parameters.  Return whether further runs may follow."""
+        execution = self._execution
+        # The first run locks the rows of the others.  A plan that cannot be run again in this statement removes them.
+        execution.next_parameters = part[1:]
+        may_go_on = await self._run_one(plan, part[0]) and bool(execution.next_parameters)
+        execution.next_parameters = ()
+        if not may_go_on:
+            return False
+        pause_at = trio.current_time() + PAUSE_AFTER_S
+        for parameters in part[1:]:
+            if trio.current_time() > pause_at:
+                await trio.lowlevel.checkpoint()
+                pause_at = trio.current_time() + PAUSE_AFTER_S
+            if self._must_end() or not await self._run_one(plan, parameters):
+                return False
+        return True
+
+    async def _run_one(self, plan: Plan, parameters: Sequence[Datum]) -> bool:
+        """Run the plan once.  Return False, without an effect, if it fails."""
+        execution, txn = self._execution, self._execution.txn
+        execution.parameters, execution.unchecked_keys = parameters, None
+        notices = len(execution.notices)
+        # The first run needs no savepoint, because its failure is that of the statement.
+        mark = txn.savepoint() if self._runs else None
         try:
             result = await plan.run(execution)
             if execution.unchecked_keys:
                 await enforce_foreign_keys(execution)
         except SqlError:
+            if mark is None:
+                raise
             txn.rollback_to(mark)
-            break
+            del execution.notices[notices:]
+            return False
         finally:
-            txn.release(mark)
-        result.notices = (*result.notices, *execution.notices)
-        results.append(result)
-    execution.notices = notices
-    return results
+            if mark is not None:
+                txn.release(mark)
+        execution.notices[notices:notices] = result.notices
+        self._runs, self._rows = self._runs + 1, self._rows + (result.row_count or 0)
+        self._command = self._command or result.tag.rpartition(" ")[0]
+        return True

@@ -8,7 +8,7 @@ Invariants:
 - The batches are read, or closed, before the session's next statement runs; in a transaction they wait (`cursors.waiting_batches`).
 """
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from operator import attrgetter
 
 import msgspec
@@ -51,7 +51,7 @@ class Result:
     is_binary: whether PostgreSQL's clients get the values in binary form, as from a BINARY cursor.
     """
 
-    __slots__ = ("batches", "columns", "is_binary", "next_results", "notices", "row_count", "rows", "tag")
+    __slots__ = ("batches", "columns", "is_binary", "notices", "row_count", "rows", "runs", "tag")
 
     def __init__(
         self,
@@ -64,8 +64,8 @@ class Result:
         notices: tuple[Notice, ...] = (),
         is_binary: bool = False,
     ) -> None:
-        self.next_results: Sequence[Result] = ()
-        """Results of further runs of the statement, with the session's `next_runs`."""
+        self.runs = 1
+        """Runs of the statement that this is the result of: its own, and the first ones of the session's `next_runs`."""
         self.tag = tag
         self.columns = columns
         self.rows = rows

@@ -4,7 +4,7 @@ Invariants:
 - Only the session's own statements change it, one at a time.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -14,7 +14,6 @@ from dsdb.sql.catalog.temporary import NO_OBJECTS
 from dsdb.sql.errors import InvalidParameterError, UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.execute.cursors.open_cursors import OpenCursors
-from dsdb.sql.execute.result import Parameter
 from dsdb.sql.execute.setting_values import WITHOUT_EFFECT, Settings, checked_memory
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.functions.catalog_functions import Caller
@@ -27,6 +26,7 @@ from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.time_zone import fixed_zone, named_zone
+from dsdb.storage.datum import Datum
 from dsdb.storage.timestamp import Timestamp
 
 TIMEOUT_MAX_MS = 2**31 - 1
@@ -195,10 +195,10 @@ class SessionState:
         """Transaction of the running statement outside a block, for system.transactions."""
         self.inputs: StatementInputs = NO_INPUTS
         """Rows sent with the running statement."""
-        self.next_runs: Callable[[], Sequence[Sequence[Parameter]]] | None = None
-        """Returns the parameters with which the client has also sent the running statement, to run after it."""
+        self.next_runs: Sequence[tuple[Datum, ...]] = ()
+        """Further values for the parameters of the running statement, of the same types.  It may also run for the first ones."""
         self.commits_runs_together = False
-        """Whether those runs may share a transaction outside a block.  False for the rest of a pipeline in which that has failed."""
+        """Whether those runs may share a transaction outside a block.  The executor resets it if that has failed."""
         self.read_only = False
         """Whether new transactions are READ ONLY."""
         self.sequence_values: dict[int, int] = {}

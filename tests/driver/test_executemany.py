@@ -9,7 +9,8 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.driver.parameters.executemany import PIPELINE_MAX
+from dsdb.driver.parameters.pipelines import CHUNK_ROWS, PIPELINE_ROWS_MAX
+from dsdb.session.native.runs import FEW_RUNS
 
 ROWS = 300
 
@@ -39,11 +40,17 @@ def wait_for_a_waiter(connection: Connection) -> None:
         time.sleep(0.01)
 
 
-def test_runs_share_commits_and_see_each_other(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture
+def commits(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> list[object]:
+    """The transactions that commit from now on."""
     from dsdb.txn import KvTransaction
 
-    commits, commit = [], KvTransaction.commit
-    monkeypatch.setattr(KvTransaction, "commit", lambda txn, **options: commits.append(txn) or commit(txn, **options))
+    found, commit = list[object](), KvTransaction.commit
+    monkeypatch.setattr(KvTransaction, "commit", lambda txn, **options: found.append(txn) or commit(txn, **options))
+    return found
+
+
+def test_runs_share_commits_and_see_each_other(connection: Connection, commits: list[object]) -> None:
     cursor = connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", [(number // 3,) for number in range(ROWS)] + [(-1,)])
     assert cursor.rowcount == ROWS
     assert not connection.in_transaction
@@ -92,6 +99,58 @@ def test_a_locked_row_holds_up_only_the_runs_from_its_own_on(connection: Connect
         with pytest.raises(dsdb.OperationalError, match="lock timeout"):
             connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", rows)
     assert changed(connection) == list(range(10))
+
+
+def test_few_runs_before_a_locked_row_commit_alone(connection: Connection, directory: str, commits: list[object]) -> None:
+    rows = [(number % 10,) for number in range(4 * FEW_RUNS + 5)] + [(10,)]
+    with dsdb.connect(directory) as holder:
+        holder.execute("SELECT * FROM t WHERE id = 10 FOR UPDATE")
+        connection.execute("SET lock_timeout = '50ms'")
+        with pytest.raises(dsdb.OperationalError, match="lock timeout") as caught:
+            connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", rows)
+    assert connection.execute("SELECT sum(n) FROM t").fetchone() == (caught.value.rows_done,) == (len(rows) - 1,)
+    assert len(commits) < FEW_RUNS / 4
+
+
+def test_a_node_without_many_runs_gets_a_message_for_each_row(directory: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdb.session.native.greeting.RUNS_MAX", 1)
+    monkeypatch.setattr("dsdb.session.native.runs.RUNS_MAX", 1)
+    with dsdb.connect(directory, autocommit=True) as old:
+        old.execute("CREATE TEMPORARY TABLE one AS SELECT 0 AS n")
+        with pytest.raises(dsdb.DataError) as caught:
+            old.cursor().executemany("UPDATE one SET n = n + 6 / ?", [(1,), (2,), (3,), (0,), (6,)])
+        assert caught.value.rows_done == 3
+        assert old.execute("SELECT n FROM one").fetchall() == [(11,)]
+
+
+def test_each_run_finds_a_table_empty_that_commits_empty(directory: str) -> None:
+    with dsdb.connect(directory, autocommit=True) as own:
+        own.execute("CREATE TEMPORARY TABLE brief (id INT PRIMARY KEY) ON COMMIT DELETE ROWS")
+        assert own.cursor().executemany("INSERT INTO brief VALUES (1 + ?)", [(1,), (1,), (1,)]).rowcount == 3
+
+
+def test_a_failure_among_flushed_runs_keeps_the_earlier_ones(connection: Connection) -> None:
+    connection.execute("ALTER TABLE t ADD COLUMN body TEXT")
+    rows = [(1 if number < 11 else -5, 1 << 20, number % 10) for number in range(14)]
+    with pytest.raises(dsdb.IntegrityError) as caught:
+        connection.cursor().executemany("UPDATE t SET n = n + ?, body = repeat('x', ?) WHERE id = ?", rows)
+    assert caught.value.rows_done == 11
+    assert connection.execute("SELECT sum(n), count(body) FROM t").fetchone() == (11, 10)
+
+
+def test_statistics_count_each_run(connection: Connection) -> None:
+    connection.cursor().executemany("UPDATE t SET n = 1 + n WHERE id = ?", [(number,) for number in range(ROWS)])
+    found = connection.execute("SELECT runs FROM system.statement_statistics WHERE statement = 'UPDATE t SET n = ? + n WHERE id = ?'")
+    assert found.fetchall() == [(ROWS,)]
+
+
+@pytest.mark.parametrize("wrong", [object(), "\ud800"], ids=["object", "surrogate"])
+def test_the_chunks_before_a_value_that_cannot_be_sent_are_committed(connection: Connection, wrong: object) -> None:
+    rows = [(wrong if number == CHUNK_ROWS + 1 else "1", number) for number in range(ROWS)]
+    with pytest.raises(dsdb.Error) as caught:
+        connection.cursor().executemany("UPDATE t SET n = ? WHERE id = ?", rows)
+    assert caught.value.rows_done == CHUNK_ROWS
+    assert changed(connection) == list(range(CHUNK_ROWS))
 
 
 def test_concurrent_calls_lose_no_update(connection: Connection, directory: str) -> None:
@@ -147,18 +206,17 @@ def test_the_outcome_is_known_if_the_node_ends_the_session(connection: Connectio
 
 def test_cancel_between_two_groups_stops_the_later_ones(connection: Connection) -> None:
     def rows() -> Iterator[tuple[int]]:
-        for number in range(ROWS):
-            if number == PIPELINE_MAX:
-                connection.cancel()
-            yield (number,)
+        yield from ((number,) for number in range(100 - PIPELINE_ROWS_MAX, 100))
+        connection.cancel()
+        yield from ((number,) for number in range(100, ROWS))
 
     with pytest.raises(dsdb.OperationalError, match="user request"):
         connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", rows())
-    assert changed(connection) == list(range(PIPELINE_MAX))
+    assert changed(connection) == list(range(100))
     assert connection.cursor().executemany("UPDATE t SET n = 0 WHERE id = ?", [(0,), (1,)]).rowcount == 2
 
 
-@pytest.mark.parametrize(("count", "can_commit"), [(3, True), (PIPELINE_MAX + 3, False)])
+@pytest.mark.parametrize(("count", "can_commit"), [(3, True), (CHUNK_ROWS + 3, False)])
 def test_a_transaction_cannot_commit_a_part_of_the_rows(connection: Connection, directory: str, count: int, can_commit: bool) -> None:
     def rows() -> Iterator[tuple[int]]:
         yield from ((number,) for number in range(count))

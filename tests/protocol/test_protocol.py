@@ -144,7 +144,7 @@ def test_messages_round_trip(message: ClientMessage | ServerMessage) -> None:
 def test_a_welcome_without_a_request_limit_has_the_default_one() -> None:
     before = frame(msgspec.msgpack.encode([64, 1, 2, "x", 4]))
     assert decode_server_message(before[4:]) == Welcome(
-        session_id=1, node_id=2, server_version="x", sessions=4, request_bytes_max=REQUEST_BYTES_MAX
+        session_id=1, node_id=2, server_version="x", sessions=4, request_bytes_max=REQUEST_BYTES_MAX, runs_max=1
     )
 
 

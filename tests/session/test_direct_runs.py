@@ -190,6 +190,18 @@ async def test_a_pipeline_goes_on_only_after_a_success(scene):
 
 
 @in_scene
+async def test_a_message_with_many_runs_is_not_taken_for_one(scene):
+    insert = "INSERT INTO u VALUES (gen_random_uuid())"
+    await scene.ask("CREATE TABLE u (id UUID PRIMARY KEY)")
+    await scene.ask(insert)
+    await scene.wait_asleep()
+    await scene.client.say(scene.message(insert, runs=3))
+    while (await scene.client.hear()).more:
+        pass
+    assert await scene.ask("SELECT count(*) FROM u") == [(4,)]
+
+
+@in_scene
 async def test_a_stopping_node_answers_the_commit_and_then_ends_the_session(scene):
     deliver = await scene.hold(scene.message(INSERT, 2, "two"))
     (session,) = scene.parts.sessions._sessions

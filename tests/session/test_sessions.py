@@ -32,8 +32,10 @@ from dsdb.protocol.messages import (
 )
 from dsdb.session import SessionLimits, SessionServer
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.types.sql_type import TypeName
 
 HELLO = Hello(user="u", database="d")
+INT = bytes([TypeName.INT])
 PATIENCE_S = 60.0
 """A limit far above the duration of any test, even on a busy machine."""
 
@@ -488,6 +490,61 @@ def test_a_pipeline_stops_at_its_first_failure() -> None:
         await client.say(*(Execute(stream=at + 1, sql=sql, chained=chained) for at, (sql, chained) in enumerate(texts)))
         heard = [await client.hear() for _ in texts]
         assert [getattr(message, "sqlstate", "rows") for message in heard] == ["rows", "23505", "0A000", "0A000", "rows", "rows"]
+
+    run_with(test)
+
+
+def test_the_runs_of_a_statement_stop_at_the_first_wrong_value() -> None:
+    async def test(gateway: Gateway) -> None:
+        client = gateway.connect()
+        await client.open()
+        await client.say(Execute(stream=1, sql="point ?", types=INT, values=[5, 6], runs=2))
+        assert [((heard := await client.hear()).rows, heard.more) for _ in range(2)] == [([(5,)], True), ([(6,)], False)]
+        await client.say(Execute(stream=2, sql="point ?", types=INT, values=[7, "8", 9], runs=3), Ping())
+        assert (await client.hear()).rows == [(7,)]
+        assert (await client.hear()).sqlstate == "08P01"
+        assert await client.hear() == Pong()
+
+    run_with(test)
+
+
+def test_runs_that_do_not_fit_their_message_are_refused() -> None:
+    async def test(gateway: Gateway) -> None:
+        client = gateway.connect()
+        runs_max = (await client.open()).runs_max
+        wrong = [("rows 1", 0, []), ("rows 1", runs_max + 1, []), ("rows 1", 2, [1]), ("rows 1; rows 1", 2, [])]
+        for stream, (sql, runs, values) in enumerate(wrong, 1):
+            await client.say(Execute(stream=stream, sql=sql, values=values, runs=runs))
+        assert [(await client.hear()).sqlstate for _ in wrong] == ["08P01", "08P01", "08P01", "0A000"]
+
+    run_with(test)
+
+
+@pytest.mark.parametrize("sql", ["INSERT INTO t VALUES (?)", "update 0.001"])
+def test_many_short_runs_can_be_cancelled(sql: str) -> None:
+    async def test(gateway: Gateway) -> None:
+        client = gateway.connect()
+        runs = (await client.open()).runs_max
+        await client.say(Execute(stream=1, sql=sql, types=INT, values=[1] * runs, runs=runs))
+        while gateway.server.statistics().statements < 3:
+            await trio.lowlevel.checkpoint()
+        await client.say(Cancel(stream=1), Execute(stream=2, sql="rows 2"))
+        while type(heard := await client.hear()) is not ErrorMessage:
+            assert heard.stream == 1
+        assert (heard.stream, heard.sqlstate) == (1, "57014")
+        assert (await client.hear()).row_count == 2
+
+    run_with(test)
+
+
+def test_many_short_runs_end_with_their_connection() -> None:
+    async def test(gateway: Gateway) -> None:
+        client = gateway.connect()
+        runs = (await client.open()).runs_max
+        await client.say(Execute(stream=1, sql="INSERT INTO t VALUES (?)", types=INT, values=[1] * runs, runs=runs))
+        await client.stream.aclose()
+        await gateway.wait_for_sessions(0)
+        assert len(gateway.executor.inserted) < 100
 
     run_with(test)
 

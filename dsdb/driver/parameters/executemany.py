@@ -2,7 +2,7 @@
 
     INSERT INTO t (…) VALUES (?, …)     1,000 rows and more: as Arrow tables (`bulk_rows`)
                                         fewer: one statement with up to ROWS_MAX rows, which succeeds or fails as a whole
-    other INSERT, UPDATE, DELETE        pipelined: sent together, and run up to the first failure, many at a time
+    other INSERT, UPDATE, DELETE        sent together (`pipelines`), and run up to the first failure, many at a time
     other statements                    one at a time
 
 `execute` of an INSERT with a long list of VALUES also sends an Arrow table (`with_table`).
@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.errors import DatabaseError, Error, ProgrammingError
 from dsdb.driver.parameters import bulk_rows
+from dsdb.driver.parameters.pipelines import CHUNK_ROWS, Runs, pipelines
 from dsdb.driver.statement_text import InsertText, insert_of_rows, insert_text, is_pipelined
 from dsdb.sql.types.sql_type import SqlType
 
@@ -27,8 +28,6 @@ ROWS_MAX = 64
 """Rows of one statement.  The first time, the node plans it in some 0.5 ms for each row.  More rows would hardly make a row cheaper."""
 PARAMETERS_MAX = 16_384
 """Parameters of one statement."""
-PIPELINE_MAX = 256
-"""Statements sent before the first answer is read."""
 _REFUSED_AS_ONE = ("0A000", "54000")
 """SQLSTATEs after which the rows are tried one by one.  The refused statement had no effect."""
 
@@ -40,10 +39,14 @@ class Runner(Protocol):
     def has_failed(self) -> bool:
         """Whether the open transaction has failed, so that it can run no more statements."""
 
+    @property
+    def runs_max(self) -> int:
+        """Lists of parameters that the node accepts in one message."""
+
     def run_rows(self, sql: str, parameters: Sequence[Any]) -> int:
         """Run a statement that is no query.  Returns the number of affected rows."""
 
-    def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
+    def run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""
 
     def can_read(self, table: str) -> bool:
@@ -68,13 +71,13 @@ class _Progress:
 
     def run_each(self, sql: str, rows: Iterable[Sequence[Any]]) -> None:
         """Run a statement for each row, in pipelines."""
-        for chunk in _chunks(rows, PIPELINE_MAX):
+        for pipeline in pipelines(_chunks(rows, CHUNK_ROWS), self.runner.runs_max):
             try:
-                self.affected += self.runner.run_pipeline(sql, chunk)
+                self.affected += self.runner.run_pipeline(sql, pipeline)
             except Error as error:
                 self.rows_done += error.rows_done or 0
                 raise
-            self.rows_done += len(chunk)
+            self.rows_done += sum([runs.count for runs in pipeline])
 
 
 def run_many(runner: Runner, sql: str, rows: Iterable[Sequence[Any]]) -> int:

@@ -48,11 +48,11 @@ def rows_message(
     row_count: int | None,
     more: bool,
     transaction: TransactionStatus,
+    runs: int = 1,
 ) -> Rows:
     """Return the message for a complete small result."""
-    return Rows(
-        stream=stream, columns=_encode_columns(columns), rows=rows, tag=tag, row_count=row_count, more=more, transaction=transaction
-    )
+    encoded = _encode_columns(columns)
+    return Rows(stream=stream, columns=encoded, rows=rows, tag=tag, row_count=row_count, more=more, transaction=transaction, runs=runs)
 
 
 def schema_message(stream: int, columns: tuple[ResultColumn, ...]) -> Schema:

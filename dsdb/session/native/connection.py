@@ -2,17 +2,16 @@
 
 Invariants:
 - Every Execute gets one answer.
+- An Execute with many runs takes several turns in the inbox, each of which is a statement of the session (`runs`).
 - Tables that come with a statement are read only for it (`inputs`).
 
 Not here: the exchange of messages (`dsdb.protocol.messages`), reading beside a running statement (`connection`), interruptions (`session`).
 """
 
-import contextlib
-import itertools
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Sequence
-from functools import cache, partial
+from collections.abc import AsyncIterator, Awaitable
 
+import msgspec
 import pyarrow as pa
 import trio
 
@@ -47,15 +46,13 @@ from dsdb.session.link import send_last
 from dsdb.session.native.answer import ArrowMessages, chain, closing, error_message, final_error, once, rows_message, schema_message
 from dsdb.session.native.direct import DirectAnswers, parameters_of
 from dsdb.session.native.inputs import InputReader
+from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.memory_budget import FREE_BYTES
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
-
-NEXT_RUNS_MAX = 255
-"""Messages of a pipeline that run together.  So few finish in 10 to 30 ms, and their rows fit into the value cache."""
 
 
 class NativeConnection(ClientConnection[ClientMessage]):
@@ -89,6 +86,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
         # The first stream of the current pipeline, and whether the client has cancelled its rest.
         self._pipeline_stream = 0
         self._is_pipeline_cancelled = False
+        # The remaining runs of the Execute that waits at the head of the inbox for its next turn.
+        self._runs: Runs | None = None
         self._direct: DirectAnswers | None = None
         if isinstance(stream, NodeStream) and stream.is_polled:
             self._direct = DirectAnswers(stream, session, inbox, self._take, self._note_direct)
@@ -131,7 +130,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
             self._pipeline_stream, self._is_pipeline_cancelled = message.stream, False
         if message.stream in self._cancelled or self._is_pipeline_cancelled:
             self._cancelled.discard(message.stream)
-            self._is_pipeline_failed = True
+            self._is_pipeline_failed, self._runs = True, None
             self._state.fail_transaction()
             self._queue(self._error(message.stream, QueryCanceledError("canceling statement due to user request")))
             return
@@ -141,7 +140,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         if message.tables:
             self._begin_inputs(message)
         try:
-            await self._run_text(message)
+            await (self._run_text(message) if message.runs == 1 else self._run_next(message))
             self._is_pipeline_failed = False
         except ClientGoneError:
             raise
@@ -154,7 +153,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
     def _note_direct(self, stream: int) -> None:
         """Record that a direct run has begun.  Further statements of its pipeline may follow."""
         self._pipeline_stream, self._is_pipeline_cancelled, self._is_pipeline_failed = stream, False, False
-        self._state.commits_runs_together = True
         self._inbox_bytes = 0
 
     async def _finish(self, message: Execute, direct: DirectAnswers) -> None:
@@ -198,9 +196,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
             raise FeatureNotSupportedError(
                 "parameters cannot be given to several statements at once", hint="Send each statement on its own."
             )
-        if not message.chained:
-            self._state.commits_runs_together = True
-        self._state.next_runs = cache(partial(self._next_runs, message)) if self._inbox and len(statements) == 1 else None
         last = len(statements) - 1
         for at, statement in enumerate(statements):
             if at:
@@ -209,31 +204,32 @@ class NativeConnection(ClientConnection[ClientMessage]):
             self._state.has_committed = False
             result = await self.session.executor.run(self._state, statement, parameters, begin=message.begin)
             await self._answer(message, result, more=at < last)
-            if result.next_results:
-                self._answer_next_runs(result.next_results)
 
-    def _answer_next_runs(self, results: Sequence[Result]) -> None:
-        """Answer the messages of a pipeline whose statements ran with the last one.  It never waits, because they may have committed."""
-        status = self._state.status
-        for result in results:
-            message = self._inbox.popleft()
-            assert type(message) is Execute, "as `_next_runs` found"
-            self._cancelled.discard(message.stream)
-            self._queue_notices(message.stream, result)
-            self._queue(rows_message(message.stream, (), [], tag=result.tag, row_count=result.row_count, more=False, transaction=status))
-        self.session.count_next_runs(len(results))
-
-    def _next_runs(self, message: Execute) -> list[list[Parameter]]:
-        """Return the parameters of the next runs of a statement in its pipeline, as far as they have arrived and have the same types."""
-        runs: list[list[Parameter]] = []
-        with contextlib.suppress(ProtocolError, SqlError):
-            for waiting in itertools.islice(self._inbox, NEXT_RUNS_MAX):
-                if type(waiting) is not Execute or not waiting.chained or waiting.sql != message.sql or waiting.types != message.types:
-                    break
-                if waiting.stream in self._cancelled or waiting.tables or waiting.begin != message.begin:
-                    break
-                runs.append(parameters_of(waiting))
-        return runs
+    async def _run_next(self, message: Execute) -> None:
+        """Run the next of a message's many runs, and as many more as the executor runs with it.  The others wait in the inbox."""
+        runs, self._runs = self._runs or Runs(message), None
+        if message.chained:
+            # Each turn may be too short for the sweep, and yet all of them take long.  The client may also leave between two.
+            if self._is_at_end:
+                raise ClientGoneError
+            self._watch()
+        self.session.parameters = parameters = runs.first()
+        statements = await self.session.executor.prepare_in_thread(message.sql)
+        if len(statements) != 1:
+            raise FeatureNotSupportedError("only a single statement can run many times", hint="Send each statement on its own.")
+        state = self._state
+        state.next_runs = runs.following(has_time_limit=bool(message.timeout_ms or state.statement_timeout_ms))
+        state.commits_runs_together = runs.may_commit_together
+        try:
+            result = await self.session.executor.run(state, statements[0], parameters, begin=message.begin)
+        finally:
+            state.next_runs = ()
+        runs.advance(result.runs, may_commit_together=state.commits_runs_together)
+        self.session.count_next_runs(result.runs - 1)
+        await self._answer(message, result, more=runs.has_more)
+        if runs.has_more:
+            self._runs = runs
+            self._inbox.appendleft(msgspec.structs.replace(message, chained=True))
 
     def _error(self, stream: int, error: SqlError) -> ErrorMessage:
         return error_message(stream, error, self._state.status)
@@ -280,6 +276,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
                     row_count=result.row_count,
                     more=more,
                     transaction=self._state.status,
+                    runs=result.runs,
                 )
             )
 

@@ -74,10 +74,10 @@ class DirectAnswers:
 
     def _begin(self) -> bool:
         message, session = self._inbox[0], self._session
-        if type(message) is not Execute or message.begin or message.chained or message.tables or message.inline_rows_max < 1:
+        if type(message) is not Execute or message.begin or message.chained or message.tables or message.runs != 1:
             return False
         statement = session.executor.direct_statement(message.sql)
-        if statement is None or session.ending is not None:
+        if statement is None or session.ending is not None or message.inline_rows_max < 1:
             return False
         try:
             parameters = parameters_of(message)

@@ -12,6 +12,7 @@ from dsdb.session.link import read_some, send_last
 from dsdb.session.log_ins import Client
 from dsdb.session.native.answer import final_error
 from dsdb.session.native.connection import NativeConnection
+from dsdb.session.native.runs import RUNS_MAX
 from dsdb.session.session import Admission
 from dsdb.sql.errors import InvalidPasswordError, ProtocolViolationError, SqlError
 from dsdb.sql.scram import ServerExchange
@@ -64,6 +65,7 @@ class _Greeting:
             sessions=admission.statistics().sessions,
             request_bytes_max=admission.limits.request_bytes_max,
             scram=self._last,
+            runs_max=RUNS_MAX,
         )
         try:
             await self._stream.send_all(encode_message(welcome))

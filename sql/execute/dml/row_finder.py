@@ -56,13 +56,15 @@ class RowFinder:
         self._access: KeyAccess = key_access(target.table, conjuncts, target.columns)
         self.is_point = self._access.is_point
         """Whether the condition fixes the primary key."""
-        self._keys = self._access.key_finder()
+        self.keys = self._access.key_finder()
+        """Returns the keys that a point access names for some parameters."""
         self._is_narrowed = bool(self._access.equal or self._access.lower or self._access.upper)
         paths = [] if self._access.is_point else index_paths(target.table, conjuncts, target.columns)
         self._path = best_path(paths, self._access)
         conditions = () if self._path is None else self._path.row_conditions
         self._conditions = [binder.compile(condition, target.columns) for condition in conditions]
-        self._filters: list[Compiled] = [binder.compile(residual, target.columns) for residual in self._access.residual]
+        self.filters: list[Compiled] = [binder.compile(residual, target.columns) for residual in self._access.residual]
+        """The conditions that the keys do not decide."""
         layout = target.rows.layout
         self._names = tuple(field_name(column.column_id) for column in layout.columns)
         self._result_columns = [ResultColumn(column.name, column.type) for column in target.table.columns]
@@ -70,7 +72,7 @@ class RowFinder:
     async def rows(self, execution: Execution) -> list[Row]:
         """Return all rows."""
         if self.is_point:
-            return _passing(await self._get(execution), self._filters, execution)
+            return _passing(await self._get(execution), self.filters, execution)
         found: HeldRows[Row] = HeldRows("the rows to change need")
         async with aclosing(self.parts(execution)) as parts:
             async for part in parts:
@@ -121,7 +123,7 @@ class RowFinder:
         how = "Point Get" if self._access.is_point else "Scan of a key span" if self._is_narrowed else "Full Scan"
         if self._path is not None:
             how = f"Look-up by index {self._path.index.name}"
-        return [f"  -> {how} on {self._target.table.name}" + (", filtered" if self._filters else "")]
+        return [f"  -> {how} on {self._target.table.name}" + (", filtered" if self.filters else "")]
 
     async def _by_index(self, path: IndexPath, execution: Execution) -> list[Row]:
         """Find rows by an index, and lock them.  Raises TooManyEntriesError."""
@@ -141,18 +143,18 @@ class RowFinder:
 
     async def _get(self, execution: Execution) -> list[Row]:
         if execution.next_parameters:
-            await execution.lock_ahead(self._keys)
-        keys = self._keys(execution.parameters)
+            await execution.lock_ahead(self.keys)
+        keys = self.keys(execution.parameters)
         decode = self._target.rows.decode
         return [decode(value) for value in await execution.get_for_update(keys) if value is not None]
 
     async def _scan(self, execution: Execution) -> tuple[list[pa.RecordBatch], Sequence[Compiled]]:
         """Read the rows.  Return them with the filters that they have not passed yet."""
-        if not self._filters or self._access.equal:
-            return await self._read(execution), self._filters
+        if not self.filters or self._access.equal:
+            return await self._read(execution), self.filters
         few = await self._read(execution, FEW_ROWS + 1)
         if sum(batch.num_rows for batch in few) <= FEW_ROWS:
-            return few, self._filters
+            return few, self.filters
         if self._query is None:
             self._query = self._plan_query()
         try:
@@ -161,7 +163,7 @@ class RowFinder:
             return await _gather(result.batches, execution.services.engine.spool()), ()
         except NumericOutOfRangeError:
             # A number has more digits than the engine supports.  The evaluator supports them all.
-            return await self._read(execution), self._filters
+            return await self._read(execution), self.filters
 
     async def _read(self, execution: Execution, limit: int | None = None) -> list[pa.RecordBatch]:
         access = self._access

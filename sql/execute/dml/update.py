@@ -26,6 +26,7 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.dml.assignments import assigned_value, assignments, generated_always, is_default
 from dsdb.sql.execute.dml.lock_found_rows import find_and_lock
+from dsdb.sql.execute.dml.point_runs import PointRuns
 from dsdb.sql.execute.dml.row_finder import RowFinder
 from dsdb.sql.execute.dml.target_table import (
     Returning,
@@ -189,6 +190,21 @@ class UpdatePlan:
         returned = [self._returning.row(new, execution.parameters) for _, new in changes]
         return Result(tag, columns=self._returning.columns, rows=returned, row_count=len(returned))
 
+    def point_runs(self) -> PointRuns[Row] | None:
+        """Return the plan for many runs at once.  None unless it finds rows by key, and changes neither unique keys nor sequences."""
+        if self._finder is None or not self._finder.is_point or self._numbered or self._writer.moves_keys(self._positions):
+            return None
+        return PointRuns("UPDATE", self.target, self._finder, self._changed, self._write)
+
+    def _changed(self, old: Row, parameters: Sequence[Datum]) -> Row:
+        row = list(old)
+        for position, value in self._sets:
+            row[position] = value(old, parameters)
+        return self._rules.completed(row, parameters)
+
+    async def _write(self, changes: Sequence[tuple[Row, Row]], execution: Execution) -> None:
+        await self._writer.update(changes, self._positions, execution)
+
     async def _changes(self, found: Sequence[tuple[Row, Row]], execution: Execution) -> list[tuple[Row, Row]]:
         """Return old and new rows.  found: each row, with the values from which its new ones are computed."""
         parameters, rows = execution.parameters, list[list[Datum]]()
@@ -270,6 +286,17 @@ class DeletePlan:
             return Result(tag, row_count=len(rows))
         returned = [self._returning.row(row, execution.parameters) for row in rows]
         return Result(tag, columns=self._returning.columns, rows=returned, row_count=len(returned))
+
+    def point_runs(self) -> PointRuns[None] | None:
+        """Return the plan for many runs at once.  None unless it finds rows by key, and no foreign key refers to them."""
+        table = self.target.table
+        is_parent = bool(table.referenced_by) or any(key.parent_id == table.table_id for key in table.foreign_keys)
+        if self._finder is None or not self._finder.is_point or is_parent:
+            return None
+        return PointRuns("DELETE", self.target, self._finder, lambda old, parameters: None, self._write)
+
+    async def _write(self, changes: Sequence[tuple[Row, None]], execution: Execution) -> None:
+        await self._writer.delete([old for old, _ in changes], execution)
 
 
 def _condition(where: exp.Expr | None, target: Target, binder: StatementBinder, commands: Sequence[str]) -> exp.Expr | None:
