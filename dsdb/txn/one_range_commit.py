@@ -155,6 +155,9 @@ class OneRangeCommit:
         whole = Span(entry.start_key, entry.end_key)
         if self._greatest >= whole.end:
             return None
+        if not plan.reads or (whole.start <= plan.reads[0].start and plan.reads[-1].end <= whole.end):
+            # The usual case, in which thousands of spans need not be cut one by one.
+            return self._request(entry, ts, plan.reads, has_other_reads=False)
         elsewhere = spans_outside(plan.reads, whole)
         if elsewhere:
             # The gateway chooses the timestamp, because only it can refresh the reads in other ranges.  It refreshes before each send,
