@@ -17,7 +17,7 @@ from dsdb.sql.execute.dml import point_runs
 
 KEYS = 24
 SCHEMA = """
-    CREATE TABLE parent (id INT PRIMARY KEY, n INT);
+    CREATE TABLE parent (id INT PRIMARY KEY, n INT, ticket INT GENERATED ALWAYS AS IDENTITY);
     CREATE TABLE plain (id INT PRIMARY KEY, n INT NOT NULL CHECK (n >= 0), note TEXT, code INT UNIQUE, doc JSONB,
                         twice BIGINT GENERATED ALWAYS AS (n::BIGINT * 2) STORED);
     CREATE INDEX ON plain (n);
@@ -50,13 +50,15 @@ STATEMENTS = [
     ("UPDATE plain SET n = n + 1, doc = ? WHERE id = ANY (?)", "json keys"),
     ("UPDATE plain SET n = n + 1 WHERE id = ?::INT", "digits"),
     ("UPDATE plain SET n = ? WHERE id = ?", "digits key"),
-    ("UPDATE plain SET n = n + 1 WHERE id = 100 / ?", "step"),
+    ("UPDATE plain SET n = n + 1 WHERE id = 12 / ?", "step"),
     ("UPDATE plain SET n = n + 1 WHERE id = 3", ""),
     ("UPDATE plain SET n = n + ? WHERE code = ?", "step key"),
     ("UPDATE plain SET code = ? WHERE id = ?", "code key"),
-    ("UPDATE plain SET code = code + ? WHERE id = ?", "step key"),
+    ("UPDATE plain SET code = 100 + ? WHERE id = ?", "key hot"),
     ("UPDATE plain SET id = ? WHERE id = ?", "code key"),
-    ("UPDATE plain SET n = n + 1, note = sign(nextval('numbers')) WHERE id = ?", "key"),
+    # These never fail, because a run that fails in a group takes more numbers than a single one.
+    ("UPDATE parent SET n = nextval('numbers') WHERE id = ?", "hot"),
+    ("UPDATE parent SET ticket = DEFAULT WHERE id = ?", "hot"),
     ("INSERT INTO plain (id, n) VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET n = plain.n + excluded.n", "key step"),
     ("DELETE FROM plain WHERE id = ? AND 100 / ? > 0", "key step"),
     ("UPDATE child SET parent = ? WHERE id = ?", "parent hot"),
@@ -68,6 +70,7 @@ STATEMENTS = [
     ("DELETE FROM tree WHERE id = ?", "hot"),
     ("DELETE FROM chain WHERE id = ?", "hot"),
     ("UPDATE guarded SET n = n + ? WHERE id = ?", "step key"),
+    ("UPDATE guarded SET id = id + 100 WHERE id = ?", "key"),
     ("DELETE FROM guarded WHERE id = ?", "key"),
     ("UPDATE asking SET n = n + ? WHERE id = ?", "step key"),
 ]
@@ -115,7 +118,7 @@ def refill(connection: Connection) -> None:
 
 
 def outcome(connection: Connection, sql: str, rows: list[tuple], *, is_loop: bool, autocommit: bool) -> tuple:
-    """Return the number of changed rows or the error, and then the table, also as its index has it."""
+    """Return the number of changed rows or the error, and then the table, also as its indexes have it."""
     table = next(word for word in sql.split() if word in FILLS)
     connection.execute("SET ROLE clerk")
     connection.autocommit = autocommit
@@ -134,7 +137,9 @@ def outcome(connection: Connection, sql: str, rows: list[tuple], *, is_loop: boo
         connection.rollback()
     connection.autocommit = True
     connection.execute("RESET ROLE")
-    indexed = connection.execute("SELECT n, id FROM plain WHERE n >= 0 ORDER BY n, id").fetchall() if table == "plain" else None
+    by_index = "SELECT {0}, id FROM plain WHERE {0} = ANY (?) ORDER BY id"
+    columns = ("n", "code") if table == "plain" else ()
+    indexed = [connection.execute(by_index.format(name), [list(range(6 * KEYS))]).fetchall() for name in columns]
     return ended, connection.execute(f"SELECT * FROM {table} ORDER BY id").fetchall(), indexed
 
 
