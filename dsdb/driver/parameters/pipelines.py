@@ -22,7 +22,7 @@ from dsdb.sql.transaction_status import Begin
 
 CHUNK_ROWS = 256
 """Rows that are converted together."""
-PIPELINE_ROWS_MAX = 4_096
+PIPELINE_ROWS_MAX = 2_048
 """Rows of one pipeline."""
 MESSAGES_MAX = 256
 """Messages of a pipeline with several chunks.  Their answers must fit into the sockets' buffers while the client still sends."""

@@ -21,8 +21,8 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.result import Parameter
 from dsdb.storage.datum import Datum
 
-RUNS_MAX = 4_096
-"""Runs of one Execute.  Their values are checked within a few milliseconds."""
+RUNS_MAX = 2_048
+"""Runs of one Execute, and so of one commit in autocommit.  Its steps hold the event loop for about 3 µs a row."""
 FEW_RUNS = 256
 """So few runs finish in 10 to 30 ms.  No more run together under a time limit, because it is meant for one run."""
 
