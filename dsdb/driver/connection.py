@@ -39,7 +39,7 @@ from dsdb.driver.kept_settings import KeptSettings
 from dsdb.driver.named_tables import with_files
 from dsdb.driver.outcomes import LOST, UNDONE, encode_execute, error_of_message, lost_alone, lost_in_pipeline, lost_in_transaction
 from dsdb.driver.parameters.names import Parameters
-from dsdb.driver.parameters.pipelines import Runs, encode_pipeline
+from dsdb.driver.parameters.pipelines import Runs, encode_pipeline, packed
 from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Streamed
 from dsdb.driver.retries import RUN_ATTEMPTS_MAX, run_again
 from dsdb.driver.statement_text import may_commit
@@ -275,7 +275,7 @@ class Connection(ConnectionExtensions):
                 self._settings.keep(sql, types, values, in_transaction=self.in_transaction)
             return answer
 
-    def run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> int:
+    def run_packed(self, sql: str, pipeline: Sequence[Runs]) -> int:
         """Run a statement for many lists of parameters, all sent together, up to the first failure.  Returns the affected rows' number."""
         with self._lock:
             self._check_open()
@@ -290,6 +290,10 @@ class Connection(ConnectionExtensions):
                 self._current_stream = 0
                 raise self._lost(sql, error, begin) from None
             return self._pipeline_answers(sql, streams, begin)
+
+    def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
+        """Do what `run_packed` does, for lists of parameters.  Released versions have this method."""
+        return self.run_packed(sql, packed(rows))
 
     def _pipeline_answers(self, sql: str, streams: list[int], begin: Begin) -> int:
         affected = runs = 0

@@ -15,7 +15,7 @@ from dsdb.driver.ingest import IngestConnection, ingest
 from dsdb.driver.named_tables import with_variables
 from dsdb.driver.parameters.executemany import ROWS_MAX, run_many, with_table
 from dsdb.driver.parameters.names import Parameters, with_numbered_rows, with_numbers
-from dsdb.driver.parameters.pipelines import Runs
+from dsdb.driver.parameters.pipelines import Runs, packed
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_rows
 from dsdb.driver.values import Description
 from dsdb.sql.transaction_status import TransactionStatus
@@ -54,7 +54,7 @@ class StatementConnection(IngestConnection, Protocol):
     def run_statement(self, sql: str, parameters: Sequence[Any], given: Sequence[Given] = ()) -> Answer:
         """Run a statement with its parameters and tables."""
 
-    def run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> int:
+    def run_packed(self, sql: str, pipeline: Sequence[Runs]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""
 
     def fail_transaction(self, reason: BaseException) -> None:
@@ -378,12 +378,16 @@ class Cursor:
         self._has_sent_rows = True
         return sum(batch.num_rows for batch in _batches(result)) if isinstance(result, Streamed) else result.row_count or 0
 
-    def run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> int:
+    def run_packed(self, sql: str, pipeline: Sequence[Runs]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""
         self._check_not_cancelled()
-        row_count = self._connection.run_pipeline(sql, pipeline)
+        row_count = self._connection.run_packed(sql, pipeline)
         self._has_sent_rows = True
         return row_count
+
+    def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
+        """Do what `run_packed` does, for lists of parameters.  Released versions have this method."""
+        return self.run_packed(sql, packed(rows))
 
     def can_read(self, table: str) -> bool:
         """Return whether the user may read all columns of a table."""

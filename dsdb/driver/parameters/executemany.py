@@ -46,7 +46,7 @@ class Runner(Protocol):
     def run_rows(self, sql: str, parameters: Sequence[Any]) -> int:
         """Run a statement that is no query.  Returns the number of affected rows."""
 
-    def run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> int:
+    def run_packed(self, sql: str, pipeline: Sequence[Runs]) -> int:
         """Run a statement once for each list of parameters.  Returns the number of affected rows."""
 
     def can_read(self, table: str) -> bool:
@@ -73,7 +73,7 @@ class _Progress:
         """Run a statement for each row, in pipelines."""
         for pipeline in pipelines(_chunks(rows, CHUNK_ROWS), self.runner.runs_max):
             try:
-                self.affected += self.runner.run_pipeline(sql, pipeline)
+                self.affected += self.runner.run_packed(sql, pipeline)
             except Error as error:
                 self.rows_done += error.rows_done or 0
                 raise

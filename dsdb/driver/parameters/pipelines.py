@@ -48,7 +48,7 @@ def pipelines(chunks: Iterable[Sequence[Sequence[Any]]], runs_max: int) -> Itera
     rows_max = min(PIPELINE_ROWS_MAX, MESSAGES_MAX * runs_max)
     try:
         for chunk in chunks:
-            stretches = [Runs(types, values, count, _size_of(values)) for types, values, count in dump_rows(chunk)]
+            stretches = packed(chunk)
             more = sum([runs.size for runs in stretches])
             if pipeline and (size + more > MESSAGE_BYTES or len(pipeline) + len(stretches) > MESSAGES_MAX):
                 yield pipeline
@@ -66,6 +66,11 @@ def pipelines(chunks: Iterable[Sequence[Sequence[Any]]], runs_max: int) -> Itera
         raise
     if pipeline:
         yield pipeline
+
+
+def packed(rows: Sequence[Sequence[Any]]) -> list[Runs]:
+    """Convert rows to one pipeline.  Raises the errors of `dump_rows`."""
+    return [Runs(types, values, count, _size_of(values)) for types, values, count in dump_rows(rows)]
 
 
 def _size_of(values: list[Any]) -> int:
