@@ -1,5 +1,6 @@
 """`executemany`: its runs share commits in autocommit, and errors and cancellations leave a known part of them."""
 
+import itertools
 import threading
 import time
 from collections.abc import Iterator
@@ -184,6 +185,24 @@ def test_cancel_stops_a_run_that_waits_behind_finished_ones(connection: Connecti
         assert caught.value.sqlstate == "57014"
         runner.rollback()
         assert changed(runner) == ([0] if autocommit else [])
+
+
+@pytest.mark.parametrize("timeout", ["0", "30s"], ids=["together", "alone"])
+def test_cancel_in_the_middle_leaves_rows_done_committed(connection: Connection, directory: str, timeout: str) -> None:
+    with dsdb.connect(directory, autocommit=True) as runner:
+        runner.execute(f"SET statement_timeout = '{timeout}'")
+
+        def cancel_when_it_has_begun() -> None:
+            while not changed(connection):
+                time.sleep(0.01)
+            runner.cancel()
+
+        canceller = threading.Thread(target=cancel_when_it_has_begun, daemon=True)
+        canceller.start()
+        with pytest.raises(dsdb.OperationalError, match="user request") as caught:
+            runner.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = ?", itertools.cycle(zip(range(ROWS))))
+        canceller.join()
+        assert runner.execute("SELECT sum(n) FROM t").fetchone() == (caught.value.rows_done,)
 
 
 def test_the_outcome_is_known_if_the_node_ends_the_session(connection: Connection, directory: str) -> None:
