@@ -50,7 +50,7 @@ class TableParameterError(ProgrammingError):
 
 def dump_parameters(parameters: Sequence[Any]) -> tuple[bytes, list[Any]]:
     """Return the types and the wire values of parameters.  Raises DataError, ProgrammingError and TableParameterError."""
-    if not isinstance(parameters, list | tuple):
+    if not isinstance(parameters, (list, tuple)):
         raise ProgrammingError(
             f"parameters are given as {type(parameters).__name__}", hint="Give a list or tuple, one value for each `?` or `$1`."
         )

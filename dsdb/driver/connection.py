@@ -32,7 +32,7 @@ from dsdb.driver.cursor import Cursor
 from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.errors import InterfaceError, OperationalError, error_of
 from dsdb.driver.frames.adbc import AdbcConnection
-from dsdb.driver.giving import Given, dump_given, first_answer
+from dsdb.driver.giving import Given, answer_after, dump_given, give
 from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Io
 from dsdb.driver.kept_settings import KeptSettings
@@ -258,8 +258,8 @@ class Connection(ConnectionExtensions):
         sql, files = with_files(sql, parameters)
         types, values, tables = dump_given(parameters) if parameters else (b"", [], [])
         with self._lock:
-            self._check_open()
             if self._streaming is not None:
+                self._check_open()
                 self._drain()
             stream, first = self._exchange(sql, types, values, (*tables, *files, *given))
             self._current_stream = stream
@@ -381,7 +381,7 @@ class Connection(ConnectionExtensions):
                         inline_rows_max=INLINE_ROWS_MAX,
                         credit_bytes=results.CREDIT_BYTES,
                         begin=begin,
-                        tables=tuple([table.announced() for table in tables]),
+                        tables=tuple([table.announced() for table in tables]) if tables else (),
                     ),
                 )
             except errors.DatabaseError:
@@ -389,14 +389,11 @@ class Connection(ConnectionExtensions):
                 raise
             self._current_stream = stream
             has_left = False
-
-            def sent() -> None:
-                nonlocal has_left
-                has_left = True
-
             try:
                 wire.send(data)
-                message = first_answer(wire, stream, tables, sent)
+                message = give(wire, stream, tables) if tables else None
+                has_left = message is None
+                message = message or answer_after(wire, tables)
             except WireClosedError as error:
                 self._current_stream = 0
                 # A node that ends the session before it answers has not started the statement.

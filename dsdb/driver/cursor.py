@@ -127,7 +127,7 @@ class Cursor:
         if is_copy(sql):
             self._row_count = run_copy(self._connection, sql, None)
             return self
-        if isinstance(parameters, list | tuple) and len(parameters) > ROWS_MAX:
+        if isinstance(parameters, (list, tuple)) and len(parameters) > ROWS_MAX:
             sql, parameters = with_table(self, sql, parameters)
         given = with_variables(sql, self._table_names) if self._connection.is_embedded else ()
         answer = self._answer = self._connection.run_statement(sql, parameters, given)

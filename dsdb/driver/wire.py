@@ -6,11 +6,13 @@ Invariants:
 - On Linux, an operation on a failed node or network ends with an error after about SILENCE_MAX_S.
 """
 
+import math
 import os
 import secrets
 import socket
 import sys
 import threading
+import time
 from collections import deque
 from typing import TYPE_CHECKING
 
@@ -55,6 +57,8 @@ _ENDED = "the session has ended, for instance because the node stopped, an opera
 SILENCE_MAX_S = 15
 """A node counts as dead if its kernel sends nothing for this long.  The kernel also answers for a busy or stopped process."""
 _PROBE_AFTER_S, _PROBE_EVERY_S = 5, 2
+_JUST_NOW_S = 0.000_2
+"""A connection that was read so recently counts as open.  A check costs a system call, and the connection could break after it anyway."""
 # Plain integers, because combining enum members takes longer than the system call.
 _PEEK = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)
 _WAIT_ALL = int(socket.MSG_WAITALL)
@@ -135,6 +139,7 @@ class Wire:
         self._reader = FrameReader(frame_bytes_max=RESPONSE_BYTES_MAX)
         self._send_lock = threading.Lock()
         self._waiting: deque[ServerMessage] = deque()
+        self._read_at = -math.inf
         self.side = ClientSide()
         self.notices: list[NoticeText] = []
         self.is_closed = False
@@ -256,6 +261,7 @@ class Wire:
         if not data:
             self.close()
             raise WireClosedError("the node closed the connection")
+        self._read_at = time.monotonic()
         for frame in self._reader.receive(data):
             self._waiting.append(decode_server_message(frame))
 
@@ -286,6 +292,8 @@ class Wire:
         """Return whether the connection is open, as far as the client can tell without a request.  Call this only between statements."""
         if self.is_closed or self._waiting:
             return False
+        if time.monotonic() - self._read_at < _JUST_NOW_S:
+            return True
         try:
             # Between statements a node sends only a final error message.
             if self._socket.recv(1, _PEEK):
