@@ -49,7 +49,7 @@ from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
-from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.result import Result
 from dsdb.sql.memory_budget import FREE_BYTES
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
