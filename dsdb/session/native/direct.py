@@ -19,11 +19,11 @@ from dsdb.env.network import NodeStream
 from dsdb.protocol.datums import parameter_datums, parameter_types
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.messages import ClientMessage, Execute, encode_message
-from dsdb.session.native.answer import rows_message
+from dsdb.session.native.answer import error_message, rows_message
 from dsdb.session.session import Session
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.direct_runs import ROW_BYTES_MAX, DirectRun
-from dsdb.sql.execute.result import Parameter
+from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.transaction_status import TransactionStatus
 
@@ -109,16 +109,21 @@ class DirectAnswers:
         result = self.begun[1].result_nowait()
         if result is None:
             return False
-        stream = self._session.running_id
         self.begun = None
         self._inbox.popleft()
-        rows = result.rows or []
-        data = encode_message(
-            rows_message(stream, result.columns, rows, tag=result.tag, row_count=result.row_count, more=False, transaction=_NO_TRANSACTION)
-        )
+        data = self._encoded(result)
         try:
             self.unsent = data[self._stream.send_nowait(data) :]
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             self.unsent = data  # the task gets the same error
         self._session.end_statement()
         return not self.unsent
+
+    def _encoded(self, result: Result) -> bytes:
+        stream, columns, rows, count = self._session.running_id, result.columns, result.rows or [], result.row_count
+        try:
+            message = rows_message(stream, columns, rows, tag=result.tag, row_count=count, more=False, transaction=_NO_TRANSACTION)
+            return encode_message(message)
+        except Exception as error:
+            # The root of a statement: the run has ended, so the client must get its answer here, even after a bug.
+            return encode_message(error_message(stream, self._session.fail_statement(error)))
