@@ -268,3 +268,8 @@ def test_returning_runs_for_all_rows_and_a_query_is_refused(connection: Connecti
     assert connection.execute("SELECT sum(n) FROM t").fetchone() == (5003,)
     with pytest.raises(dsdb.ProgrammingError, match="give no rows"):
         cursor.executemany("SELECT n FROM t WHERE id = ?", [(1,), (2,)])
+
+
+def test_a_text_of_several_statements_runs_whole_each_time(connection: Connection) -> None:
+    connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = 0; UPDATE t SET n = n * 2 WHERE id = 0", [()] * 3)
+    assert connection.execute("SELECT n FROM t WHERE id = 0").fetchone() == (14,)

@@ -93,7 +93,9 @@ def encode_pipeline(wire: Wire, sql: str, pipeline: Sequence[Runs], begin: Begin
     """Encode a pipeline as chained statements.  Return their streams and frames.  Raises as `encode_execute`."""
     # A character takes up to four bytes.
     room = wire.welcome.request_bytes_max - 4 * len(sql) - _HEAD_BYTES
-    parts = [part for runs in pipeline for part in _parts(runs, wire.welcome.runs_max, min(MESSAGE_BYTES, room - len(runs.types)))]
+    # Only a text without parameters can have several statements, and those cannot share a message.
+    runs_max = 1 if ";" in sql and not pipeline[0].types else wire.welcome.runs_max
+    parts = [part for runs in pipeline for part in _parts(runs, runs_max, min(MESSAGE_BYTES, room - len(runs.types)))]
     streams = [wire.side.open_stream() for _ in parts]
     executes = [
         Execute(stream=stream, sql=sql, types=part.types, values=part.values, chained=at > 0, begin=begin, runs=part.count)
