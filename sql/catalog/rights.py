@@ -34,7 +34,8 @@ def acting_role(catalog: CatalogSnapshot, user: str) -> RoleDescriptor:
 
 def has_only_root(catalog: CatalogSnapshot) -> bool:
     """Tell whether nobody has created a role yet."""
-    return len(catalog.roles()) == 1
+    roles = catalog.roles()
+    return len(roles) == 1 and not roles[0].has_outlived_role
 
 
 def role_ids(catalog: CatalogSnapshot, role: RoleDescriptor, *, is_inherited: bool = True) -> frozenset[int]:

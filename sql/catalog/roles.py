@@ -92,6 +92,8 @@ class RoleDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     settings: tuple[tuple[str, str], ...] = ()
     """Settings of its new sessions, by ALTER ROLE … SET."""
     comment: str | None = None
+    has_outlived_role: bool = False
+    """Of root: whether a role has been dropped.  Then users without a role stay refused, even if root is the only role left."""
 
 
 ROOT = RoleDescriptor(

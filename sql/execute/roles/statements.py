@@ -197,6 +197,9 @@ class _RoleChange:
                     hint=f'REASSIGN OWNED BY and DROP OWNED BY "{role.name}" remove the dependencies, in each database.',
                 )
             self._editor.remove_role(role)
+            root = self._latest(next(each for each in catalog.roles() if each.role_id == ROOT_ID))
+            if not root.has_outlived_role:
+                self._editor.replace_role(root, msgspec.structs.replace(root, has_outlived_role=True))
         return notices
 
     def grant(self, statement: GrantRoleStatement) -> Sequence[Notice]:

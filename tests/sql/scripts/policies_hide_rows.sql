@@ -489,7 +489,6 @@ DROP TABLE
 
 CREATE ROLE own LOGIN;
 ---
-warning: 00000 this is the first role: from now on, users without a role cannot connect or run statements. Create one for each
 CREATE ROLE
 
 GRANT CREATE ON SCHEMA public TO own;

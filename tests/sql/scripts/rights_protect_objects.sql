@@ -325,7 +325,6 @@ DROP ROLE
 
 CREATE ROLE cy;
 ---
-warning: 00000 this is the first role: from now on, users without a role cannot connect or run statements. Create one for each
 CREATE ROLE
 
 ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT, INSERT ON TABLES TO cy;
