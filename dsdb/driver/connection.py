@@ -314,7 +314,7 @@ class Connection(ConnectionExtensions):
         self._current_stream = 0
         if failure is not None:
             failure.rows_done = runs
-            raise failure
+            raise self._failed(failure)  # not the errors of the statements that were then not run
         return affected
 
     def receive_rest(self) -> None:

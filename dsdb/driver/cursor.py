@@ -7,7 +7,7 @@ from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
 
 from dsdb.driver.copying import is_copy, run_copy
 from dsdb.driver.data_frames import pandas_frame, polars_frame
-from dsdb.driver.errors import DataError, Error, InterfaceError, NotSupportedError, ProgrammingError, error_of
+from dsdb.driver.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError, error_of
 from dsdb.driver.files.client_columns import for_clients
 from dsdb.driver.frames.html_table import ROWS_SHOWN, html_table
 from dsdb.driver.giving import Given
@@ -147,10 +147,10 @@ class Cursor:
         except BaseException as error:
             if self._has_sent_rows:
                 self._connection.fail_transaction(error)
-            if isinstance(error, Error) and not is_autocommit:
-                error.rows_done = None
-            elif isinstance(error, Error) and error.rows_done:
-                error.add_note(f"The first {error.rows_done} rows of executemany are committed.")
+            if (rows_done := getattr(error, "rows_done", None)) is not None and not is_autocommit:
+                vars(error)["rows_done"] = None
+            elif rows_done:
+                error.add_note(f"The first {rows_done} rows of executemany are committed.")
             raise
         finally:
             self._cancels = None

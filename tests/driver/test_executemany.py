@@ -273,3 +273,35 @@ def test_returning_runs_for_all_rows_and_a_query_is_refused(connection: Connecti
 def test_a_text_of_several_statements_runs_whole_each_time(connection: Connection) -> None:
     connection.cursor().executemany("UPDATE t SET n = n + 1 WHERE id = 0; UPDATE t SET n = n * 2 WHERE id = 0", [()] * 3)
     assert connection.execute("SELECT n FROM t WHERE id = 0").fetchone() == (14,)
+
+
+def test_an_iterator_may_reuse_its_row_and_its_values(connection: Connection) -> None:
+    def rows(row: list | dict) -> Iterator[list | dict]:
+        tags, (key, value) = [], list(row) if isinstance(row, dict) else (1, 0)
+        for number in range(3):
+            tags.append(number)
+            row[key], row[value] = number, tags
+            yield row
+
+    connection.execute("ALTER TABLE t ADD COLUMN tags INT[]")
+    for text, row in (("? WHERE id = ?", [0, 0]), (":tags WHERE id = :id", {"id": 0, "tags": 0})):
+        connection.execute("UPDATE t SET tags = NULL")
+        connection.cursor().executemany(f"UPDATE t SET tags = {text}", rows(row))
+        # So many rows come as Arrow batches, and their arrays are lists too.
+        assert connection.execute("SELECT tags FROM t ORDER BY id").fetchall()[:4] == [([0],), ([0, 1],), ([0, 1, 2],), (None,)]
+
+
+def test_an_error_of_the_iterator_tells_how_many_rows_are_committed(connection: Connection) -> None:
+    with pytest.raises(ZeroDivisionError) as caught:
+        connection.cursor().executemany("UPDATE t SET n = ? WHERE id = ?", ((1 + 0 // (280 - key), key) for key in range(ROWS)))
+    assert caught.value.rows_done > 0
+    assert changed(connection) == list(range(caught.value.rows_done))
+
+
+def test_commit_names_the_row_that_failed_and_not_those_after_it(connection: Connection) -> None:
+    connection.autocommit = False
+    with pytest.raises(dsdb.IntegrityError):
+        connection.cursor().executemany("UPDATE t SET n = ? WHERE id = ?", [(-1, 0), (None, 1)])
+    with pytest.raises(dsdb.ProgrammingError, match="violates check constraint"):
+        connection.commit()
+    connection.autocommit = True

@@ -81,7 +81,7 @@ class _Progress:
 
 
 def run_many(runner: Runner, sql: str, rows: Iterable[Sequence[Any]]) -> int:
-    """Run a statement once for each list of parameters.  Returns the number of affected rows.  Sets `rows_done` of an Error."""
+    """Run a statement once for each list of parameters.  Returns the number of affected rows.  Sets `rows_done` of any error."""
     insert, progress = insert_text(sql), _Progress(runner)
     try:
         if insert is not None:
@@ -94,8 +94,9 @@ def run_many(runner: Runner, sql: str, rows: Iterable[Sequence[Any]]) -> int:
         else:
             for parameters in rows:
                 progress.run(sql, parameters, 1)
-    except Error as error:
-        error.rows_done = progress.rows_done
+    except BaseException as error:
+        # Also an error of the iterator, or Ctrl-C, leaves rows done.
+        vars(error)["rows_done"] = progress.rows_done
         raise
     return progress.affected
 

@@ -7,10 +7,13 @@ Invariants:
 - A name that occurs several times is one parameter.
 """
 
+import copy
 import functools
 import itertools
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from datetime import date, datetime
+from decimal import Decimal
 from typing import Any, TypeAlias
 
 from dsdb.driver.errors import ProgrammingError
@@ -20,7 +23,8 @@ _PLACEHOLDER = re.compile(
     |(?<![:\w\])]):(?P<colon>[^\W\d]\w*)|%\((?P<percent>\w+)\)s""",
     re.DOTALL | re.VERBOSE,
 )
-
+_CONSTANT_TYPES = frozenset({int, float, str, bytes, bool, type(None), Decimal, date, datetime})
+"""The most frequent types of values that cannot change."""
 
 Parameters: TypeAlias = Sequence[Any] | Mapping[str, Any]
 
@@ -35,7 +39,7 @@ def with_numbers(sql: str, parameters: Parameters) -> tuple[str, Sequence[Any]]:
 
 def with_numbered_rows(sql: str, rows: Iterable[Parameters]) -> tuple[str, Iterable[Sequence[Any]]]:
     """Do the same for a statement and many rows, all of which are lists or all dictionaries."""
-    iterator = iter(rows)
+    iterator = iter(rows) if isinstance(rows, (list, tuple)) else map(_copied, rows)
     first = next(iterator, None)
     if first is None:
         return sql, ()
@@ -44,6 +48,18 @@ def with_numbered_rows(sql: str, rows: Iterable[Parameters]) -> tuple[str, Itera
         return sql, map(_listed, all_rows)
     text, names = _numbered(sql)
     return text, (_in_order(names, row) for row in all_rows)
+
+
+def _copied(row: Any) -> Any:
+    """Copy what an iterator could change for its next row, because rows are collected before they are sent."""
+    if isinstance(row, (list, tuple)):
+        return tuple(row) if _CONSTANT_TYPES.issuperset(map(type, row)) else tuple(map(_copied_value, row))
+    return {name: _copied_value(value) for name, value in row.items()} if isinstance(row, Mapping) else row
+
+
+def _copied_value(value: Any) -> Any:
+    is_mutable = isinstance(value, (list, dict, bytearray)) or type(value).__name__ == "ndarray"
+    return copy.deepcopy(value) if is_mutable else value
 
 
 @functools.lru_cache(maxsize=512)
@@ -64,8 +80,8 @@ def _in_order(names: Sequence[str], values: Parameters) -> list[Any]:
         raise ProgrammingError("some rows of parameters are dictionaries, and others are not")
     for name in names:
         if name not in values:
-            known = ", ".join(map(str, values)) or "no values"
-            raise ProgrammingError(f"the parameter {name!r} has no value", sqlstate="42P02", hint=f"There are {known}.")
+            hint = f"The dictionary has these names: {', '.join(map(repr, values))}." if values else "The dictionary is empty."
+            raise ProgrammingError(f"the parameter {name!r} has no value", sqlstate="42P02", hint=hint)
     if values and not names:
         raise ProgrammingError(
             "the values have names, and the statement has no named parameters",
