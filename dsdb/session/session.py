@@ -142,6 +142,8 @@ class Session:
         """The scope of the latest send within a statement.  It is shielded from interruptions, so that no message is cut."""
         self.ending: SqlError | None = None
         """If set, no further statement starts, and the session ends with this error."""
+        self.is_pipeline_cancelled = False
+        """Somebody has asked to cancel since the current pipeline began, so its remaining statements must not run."""
         self.watch: Callable[[], None] = _watch_nothing
         """Starts to read the connection while a statement runs."""
 
@@ -192,7 +194,9 @@ class Session:
         if is_ended:
             self.ending = AdminShutdownError("terminating connection due to administrator command")
             self.interrupt(self.ending)
-        elif self.running_id:
+            return
+        self.is_pipeline_cancelled = True
+        if self.running_id:
             self.interrupt(QueryCanceledError("canceling statement due to user request"))
 
     def info(self, node_id: int, now_us: int) -> SessionInfo:
@@ -309,6 +313,7 @@ class Session:
         reason, self._interruption = self._interruption, None
         running_id = self.running_id
         if running_id:
+            self._has_failed = True
             self.end_statement()
             self.state.fail_transaction()
             if reason is not None and self.state.has_committed:

@@ -87,3 +87,24 @@ def test_new_sessions_take_their_timeouts_from_the_cluster_settings(operator: Co
     late.rollback()
     assert late.execute("SELECT 1").fetchone() == (1,)
     operator.execute("RESET CLUSTER SETTING idle_in_transaction_session_timeout")
+
+
+def test_a_statement_that_timed_out_counts_as_an_error(operator: Connection) -> None:
+    with operator.clone() as holder, operator.clone() as other:
+        holder.execute("BEGIN; SELECT n FROM t WHERE id = 1 FOR UPDATE")
+        other.execute("SET statement_timeout = '50ms'")
+        with pytest.raises(dsdb.OperationalError):
+            other.execute("DELETE FROM t WHERE id = 1")
+    assert operator.execute("SELECT runs, errors FROM system.statement_statistics WHERE statement LIKE 'DELETE%'").fetchall() == [(1, 1)]
+
+
+def test_the_session_of_the_last_role_does_not_become_root_when_the_role_is_dropped() -> None:
+    with dsdb.connect(autocommit=True) as root:
+        root.execute("CREATE TABLE secret (id INT PRIMARY KEY); CREATE ROLE ann LOGIN")
+        url = "dsdb://ann@{}:{}".format(*root._node.address)
+        with dsdb.connect(url, autocommit=True) as ann:
+            root.execute("DROP ROLE ann")
+            with pytest.raises(dsdb.Error, match='role "ann" does not exist'):
+                ann.execute("SELECT * FROM secret")
+        with pytest.raises(dsdb.Error, match='role "ann" does not exist'):
+            dsdb.connect(url)

@@ -190,6 +190,17 @@ async def test_a_pipeline_goes_on_only_after_a_success(scene):
 
 
 @in_scene
+async def test_a_cancellation_too_late_for_a_commit_stops_the_rest_of_its_pipeline(scene):
+    deliver = await scene.hold(scene.message(INSERT, 2, "two"))
+    (session,) = scene.parts.sessions._sessions
+    session.cancel_by_request(is_ended=False)
+    await scene.client.say(scene.message(INSERT, 3, "three", chained=True))
+    await trio.testing.wait_all_tasks_blocked()
+    deliver()
+    assert [await scene.hear(), await scene.hear()] == ["INSERT 0 1", "57014"]
+
+
+@in_scene
 async def test_a_message_with_many_runs_is_not_taken_for_one(scene):
     insert = "INSERT INTO u VALUES (gen_random_uuid())"
     await scene.ask("CREATE TABLE u (id UUID PRIMARY KEY)")

@@ -83,9 +83,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._input_reader: InputReader | None = None
         # Whether a statement of the current pipeline has failed.
         self._is_pipeline_failed = False
-        # The first stream of the current pipeline, and whether the client has cancelled its rest.
+        # The first stream of the current pipeline.
         self._pipeline_stream = 0
-        self._is_pipeline_cancelled = False
         # The remaining runs of the Execute that waits at the head of the inbox for its next turn.
         self._runs: Runs | None = None
         self._direct: DirectAnswers | None = None
@@ -127,8 +126,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
             self._queue(self._error(message.stream, FeatureNotSupportedError("not run: a statement before it in the pipeline has failed")))
             return
         if not message.chained:
-            self._pipeline_stream, self._is_pipeline_cancelled = message.stream, False
-        if message.stream in self._cancelled or self._is_pipeline_cancelled:
+            self._pipeline_stream, self.session.is_pipeline_cancelled = message.stream, False
+        if message.stream in self._cancelled or self.session.is_pipeline_cancelled:
             self._cancelled.discard(message.stream)
             self._is_pipeline_failed, self._runs = True, None
             self._state.fail_transaction()
@@ -152,7 +151,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
 
     def _note_direct(self, stream: int) -> None:
         """Record that a direct run has begun.  Further statements of its pipeline may follow."""
-        self._pipeline_stream, self._is_pipeline_cancelled, self._is_pipeline_failed = stream, False, False
+        self._pipeline_stream, self.session.is_pipeline_cancelled, self._is_pipeline_failed = stream, False, False
         self._inbox_bytes = 0
 
     async def _finish(self, message: Execute, direct: DirectAnswers) -> None:
@@ -406,7 +405,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         elif stream != running and any(type(waiting) is Execute and waiting.stream == stream for waiting in self._inbox):
             self._cancelled.add(stream)
         elif stream == running or (self._pipeline_stream <= stream <= self._side.last_stream and not message.rows_only):
-            self._is_pipeline_cancelled = True
+            self.session.is_pipeline_cancelled = True
             if running:
                 self.session.interrupt(QueryCanceledError("canceling statement due to user request"))
 
