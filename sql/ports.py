@@ -469,6 +469,9 @@ class TransactionState(msgspec.Struct, frozen=True, kw_only=True):
     is_committing: bool
 
 
+FREE_SPACE_HINT = "Free some space on the full disks; `dsdb node ls` names their nodes. Writes then resume by themselves."
+
+
 class PortError(Exception):
     """Base of the errors of a Transaction or StageRunner.  Unless a class says otherwise, none of the transaction's writes are visible."""
 
@@ -487,6 +490,10 @@ class TransactionRetryError(PortError):
     def __init__(self, message: str, key: bytes | None = None) -> None:
         super().__init__(message)
         self.key = key
+
+
+class CommitDisturbedError(TransactionRetryError):
+    """A split or a move of a lease has ended the commit, and no other transaction: run the transaction again."""
 
 
 class TransactionLateError(TransactionRetryError):

@@ -66,7 +66,8 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
     """Explain what the list of nodes does not show, from the rows of system.stores."""
     for store in stores:
         if store["liveness"] == "full":
-            yield f"The disk of node {store['node_id']} is full or hangs. Other nodes serve its ranges meanwhile."
+            advice = "Free some space. A range takes writes only while most of its nodes have room."
+            yield f"The disk of node {store['node_id']} is full or hangs. {advice}"
         if store.get("waits_for"):
             yield f"Node {store['node_id']}: {store['waits_for']}."
 

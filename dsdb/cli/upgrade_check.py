@@ -97,7 +97,7 @@ def disk_problems(stores: Iterable[Row]) -> Iterator[str]:
         if store["liveness"] == "full":
             yield f"the disk of node {store['node_id']} is full or hangs"
         elif free is not None and free < FREE_BYTES_MIN and store["liveness"] == "live":
-            yield f"the disk of node {store['node_id']} has only {free >> 20} MiB left, less than {FREE_BYTES_MIN >> 20} MiB"
+            yield f"the disk of node {store['node_id']} has only {free >> 20} MiB left: free at least {FREE_BYTES_MIN >> 20} MiB"
 
 
 def job_problems(jobs: Iterable[Row]) -> Iterator[str]:

@@ -19,8 +19,8 @@ from dsdb.sql.ports import AmbiguousCommitError, PortError, TransactionRetryErro
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.flushing import LOST_REASONS, FlushedWrites
-from dsdb.txn.port_errors import deadline_exceeded, error_without_effect
+from dsdb.txn.flushing import FlushedWrites
+from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, lost_error, unknown_outcome
 
 ROUNDS_MAX = 20
 """Timestamps at which a commit is tried before the transaction must run again.  Readers may push it above each of them."""
@@ -61,7 +61,7 @@ class FlushedCommit:
                 if reply.status is TxnStatus.COMMITTED:
                     assert reply.ts is not None
                     return await self._committed(reply.ts)
-                return await self._abort(TransactionRetryError(LOST_REASONS[reply.status]))
+                return await self._abort(lost_error(reply.status))
         except KvError as error:
             return await self._abort(error_without_effect(error))
         except PortError as error:
@@ -107,6 +107,6 @@ class FlushedCommit:
             return await self._committed(reply.ts)
         if reply.status is not TxnStatus.ABORTED and self._may_be_committed:
             await self._flushed.abandon()
-            raise AmbiguousCommitError(f"the record of the commit is {reply.status}") from why
+            raise unknown_outcome(reply.status) from why
         await self._flushed.finish(None)
         raise why

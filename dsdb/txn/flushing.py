@@ -43,6 +43,7 @@ from dsdb.txn.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.buffer import Layer
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
+from dsdb.txn.port_errors import lost_error
 from dsdb.txn.read_spans import condense, spans_of_keys
 from dsdb.txn.row_locks import LockHeartbeats
 from dsdb.txn.sender import Sender
@@ -161,7 +162,7 @@ class FlushedWrites:
             self.meta = msgspec.structs.replace(self.meta, first_ts=await self.sender().fresh())
             status = await self._ask_record()
         if status is not TxnStatus.PENDING:
-            raise TransactionRetryError(LOST_REASONS[status])
+            raise lost_error(status)
         self._has_record = True
 
     async def _ask_record(self) -> TxnStatus:
@@ -296,14 +297,6 @@ class FlushedWrites:
 
     def _forget(self) -> None:
         self._heartbeats.stop_record_heartbeats(self.meta.attempt)
-
-
-LOST_REASONS = {
-    TxnStatus.ABORTED: "another transaction aborted this one, or took its gateway for dead",
-    TxnStatus.GONE: "the lease of the range that keeps the record moved",
-    TxnStatus.COMMITTED: "the transaction has ended already",
-    TxnStatus.STAGING: "the transaction has ended already",
-}
 
 
 async def _sorted_keys(writes: Iterable[bytes]) -> list[bytes]:

@@ -16,7 +16,7 @@ from dsdb.kv.errors import AmbiguousResult, Conflict, DeadlinePassed, Gone, KvEr
 from dsdb.kv.requests import BumpReply, CommitReply, CommitRequest, OutcomeReply, RefuseRequest
 from dsdb.ranges import CachedRange, FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError, TransactionRetryError
+from dsdb.sql.ports import CommitDisturbedError, PortError, TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.commit_plan import CommitPlan, refresh
@@ -108,7 +108,7 @@ class OneRangeCommit:
                     if not self._copies.in_doubt:
                         self._counters.became_many += self._has_sent
                         return None
-                    return await self._give_up(TransactionRetryError("the range was split during the commit"))
+                    return await self._give_up(CommitDisturbedError("the range was split during the commit"))
                 if isinstance(reply, CommitReply):
                     self._counters.one_range_commits += 1
                     return reply.ts

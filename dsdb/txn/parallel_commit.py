@@ -41,7 +41,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, port_error
+from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, lost_error, port_error, unknown_outcome
 from dsdb.txn.read_spans import merge, spans_of_keys
 from dsdb.txn.sender import Sender
 
@@ -53,11 +53,6 @@ READ_KEYS_MAX = 512
 """Keys of one read: 3 to 5 ms of work for its leaseholder."""
 PREWRITE_KEYS_MAX = 100_000
 """Larger than any buffer, so each range gets one prewrite."""
-
-_LOST = {
-    TxnStatus.ABORTED: "another transaction that met its intents aborted this one",
-    TxnStatus.GONE: "the lease of the range that keeps the record moved during the commit",
-}
 
 
 class _Staging:
@@ -133,7 +128,7 @@ class ParallelCommit:
             if reply.status is TxnStatus.COMMITTED:
                 assert reply.ts is not None
                 return await self._committed(reply.ts, is_recorded=self._is_two_round)
-            return await self._abort(TransactionRetryError(_LOST[reply.status]), reply.status)
+            return await self._abort(lost_error(reply.status), reply.status)
         return await self._abort(TransactionRetryError("the commit timestamp was bumped too often"))
 
     # ---- Before ----
@@ -207,7 +202,7 @@ class ParallelCommit:
             if laid.bound:
                 return laid
         reply = await self._stage(_Staging(self._meta, ts, self._keys, (), self._values, is_final=True))
-        assert isinstance(reply, BumpReply) or reply.status in (TxnStatus.COMMITTED, *_LOST), reply
+        assert isinstance(reply, BumpReply) or reply.status in (TxnStatus.COMMITTED, TxnStatus.ABORTED, TxnStatus.GONE), reply
         self._counters.two_round_commits += isinstance(reply, RecordReply) and reply.status is TxnStatus.COMMITTED
         return reply
 
@@ -273,6 +268,6 @@ class ParallelCommit:
                 self._counters.recovered_commits += 1
                 return await self._committed(reply.ts, is_recorded=True)
             if status is not TxnStatus.ABORTED and (status is not TxnStatus.GONE or self._may_be_staged):
-                raise AmbiguousCommitError(f"the record of the commit is {status}") from why
+                raise unknown_outcome(status) from why
         await self._cleaner.clean_up(CleanupJob(meta, self._keys, None, has_record=self._may_be_staged))
         raise why

@@ -16,9 +16,12 @@ from dsdb.kv.errors import (
     Unavailable,
     sentence,
 )
+from dsdb.kv.intent_requests import TxnStatus
 from dsdb.sql.errors import DataCorruptedError, DiskFullError, InvalidParameterError, SqlError
 from dsdb.sql.ports import (
+    FREE_SPACE_HINT,
     AmbiguousCommitError,
+    CommitDisturbedError,
     DeadlineExceededError,
     KeyExistsError,
     PortError,
@@ -49,9 +52,25 @@ def port_error(error: KvError) -> PortError | SqlError:
         case BelowThreshold():
             return RangeUnavailableError("the statement ran longer than old versions are kept")
         case DiskTrouble(reason, damaged):
-            return DataCorruptedError(reason) if damaged else DiskFullError(reason)
+            return DataCorruptedError(reason) if damaged else DiskFullError(reason, hint=FREE_SPACE_HINT)
         case detail:
             return RangeUnavailableError(sentence(detail))
+
+
+def lost_error(status: TxnStatus) -> TransactionRetryError:
+    """Return the error for a transaction that cannot go on because of the state of its record."""
+    if status is TxnStatus.GONE:
+        return CommitDisturbedError("the lease of a range moved while the transaction wrote to it")
+    if status is TxnStatus.ABORTED:
+        return TransactionRetryError("another transaction aborted this one, or took its gateway for dead")
+    return TransactionRetryError("the transaction has ended already")
+
+
+def unknown_outcome(status: TxnStatus) -> AmbiguousCommitError:
+    """Return the error for a commit that could not be aborted, and whose record does not say that it has committed."""
+    if status is TxnStatus.GONE:
+        return AmbiguousCommitError("the lease of a range moved during the commit, and the new leaseholder does not know its outcome")
+    return AmbiguousCommitError(f"the record of the commit is {status}")
 
 
 def error_without_effect(error: KvError) -> PortError | SqlError:

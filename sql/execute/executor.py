@@ -22,7 +22,7 @@ from collections.abc import AsyncIterator, Collection, Sequence
 import trio
 
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError, UnknownOutcomeError
+from dsdb.sql.errors import CannotConnectNowError, DiskFullError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.execute.attempt import run_attempt
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
@@ -41,7 +41,7 @@ from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX,
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.settings import ShowStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
-from dsdb.sql.ports import DeadlineExceededError, PortError, Transaction, TransactionLateError, TransactionRetryError
+from dsdb.sql.ports import FREE_SPACE_HINT, DeadlineExceededError, PortError, Transaction, TransactionLateError, TransactionRetryError
 from dsdb.sql.transaction_status import Begin
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.errors import CorruptionError
@@ -52,6 +52,8 @@ ATTEMPTS_MAX = 20
 _PAUSE_SECONDS = 0.001
 """Back-off after the first conflict.  It doubles with each further one, up to the maximum."""
 _PAUSE_SECONDS_MAX = 0.1
+_OF_DISKS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
+"""Errors that a full disk may cause."""
 
 
 class StatementExecutor:
@@ -82,8 +84,8 @@ class StatementExecutor:
                 return begun.result_nowait() or await self.finish_directly(session, statement, parameters, begun)
         try:
             return await self._run(session, statement, parameters, begin)
-        except (CannotConnectNowError, UnknownOutcomeError) as error:
-            error.detail = error.detail or self._services.full_disks()
+        except _OF_DISKS as error:
+            self._name_full_disks(error)
             raise
 
     def begin_directly(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> DirectRun | None:
@@ -96,9 +98,15 @@ class StatementExecutor:
         """Continue a statement that `begin_directly` has begun.  Raises and handles a cancellation as `run` does."""
         try:
             return await self._attempts(session, statement, parameters, begun)
-        except (CannotConnectNowError, UnknownOutcomeError) as error:
-            error.detail = error.detail or self._services.full_disks()
+        except _OF_DISKS as error:
+            self._name_full_disks(error)
             raise
+
+    def _name_full_disks(self, error: SqlError) -> None:
+        if error.detail is None:
+            error.detail = self._services.full_disks()
+            if error.detail is not None and isinstance(error, CannotConnectNowError):
+                error.hint = FREE_SPACE_HINT
 
     async def _run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result:
         call = await resolve_execute(self._services, session, statement, parameters) if isinstance(statement.tree, CALLS) else None

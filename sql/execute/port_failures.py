@@ -28,6 +28,7 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.ports import (
     AmbiguousCommitError,
+    CommitDisturbedError,
     DeadlineExceededError,
     KeyExistsError,
     MultiRangeWriteError,
@@ -118,6 +119,8 @@ def to_sql_error(
             )
         case RangeUnavailableError():
             return CannotConnectNowError(f"the rows cannot be reached now: {error}")
+        case CommitDisturbedError():
+            return SerializationError(f"could not serialize access: {error}", hint=RETRY_HINT)
         case TransactionRetryError():
             return _changed_by_others(error, catalog, access, statements)
         case RowLockedError():

@@ -58,7 +58,7 @@ def test_upgrade_check_names_what_would_pause() -> None:
     (single,) = range_problems([{"range_id": 1, "replicas": "{1}", "quarantined": "{}"}], {1, 2})
     assert single == "1 range with one replica (1) would pause with its node: use three nodes"
     stores = [{"node_id": 1, "liveness": "live", "capacity_bytes": 2 << 30, "used_bytes": free} for free in (0, 2 << 30)]
-    assert list(disk_problems(stores)) == ["the disk of node 1 has only 0 MiB left, less than 512 MiB"]
+    assert list(disk_problems(stores)) == ["the disk of node 1 has only 0 MiB left: free at least 512 MiB"]
     jobs = [{"kind": "schema change", "what": "CREATE INDEX", "ended_at": ended} for ended in (None, 5)]
     assert list(job_problems(jobs)) == ["a schema change is not finished: CREATE INDEX"]
 
@@ -70,6 +70,6 @@ def test_the_list_of_nodes_explains_full_disks_and_waits() -> None:
         {"node_id": 4, "liveness": "live", "waits_for": "node 3 does not answer"},
     ]
     assert list(store_notes(stores)) == [
-        "The disk of node 1 is full or hangs. Other nodes serve its ranges meanwhile.",
+        "The disk of node 1 is full or hangs. Free some space. A range takes writes only while most of its nodes have room.",
         "Node 4: node 3 does not answer.",
     ]

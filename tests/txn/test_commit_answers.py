@@ -8,7 +8,7 @@ import trio
 from dsdb.kv.errors import AmbiguousResult, KvError
 from dsdb.kv.intent_requests import EndTxnRequest, PrewriteRequest, Pusher, RecordReply, StageRequest, TxnStatus
 from dsdb.kv.requests import CommitRequest, RefuseRequest, Reply, Request
-from dsdb.sql.ports import AmbiguousCommitError, KeyExistsError, RangeUnavailableError, TransactionRetryError
+from dsdb.sql.ports import AmbiguousCommitError, CommitDisturbedError, KeyExistsError, RangeUnavailableError, TransactionRetryError
 from tests.txn.directed import A, B, C, D, World, lose_reply, run
 
 
@@ -52,7 +52,7 @@ def test_gone_is_unknown_only_if_it_may_have_been_staged(was_staged: bool) -> No
         txn.put(A, b"1")
         txn.put(D, b"1")
         world.link.intercept = intercept
-        with pytest.raises(AmbiguousCommitError if was_staged else TransactionRetryError):
+        with pytest.raises(AmbiguousCommitError if was_staged else CommitDisturbedError, match="the lease of a range moved"):
             await txn.commit()
         assert world.gateway.counters.unknown_outcomes == was_staged
 

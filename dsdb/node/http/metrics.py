@@ -21,7 +21,7 @@ def health(parts: "NodeParts | None") -> tuple[bool, dict[str, Any]]:
     problem = parts.readiness.problem()
     hint = NODES_DOWN_HINT if problem is not None and "down: node" in problem else None
     if parts.store.refuses_writes:
-        hint = "the disk of this node is full or hangs: other nodes serve its ranges until it takes writes again"
+        hint = "the disk of this node is full or hangs: free some space; a range takes writes only while most of its nodes have room"
     return problem is None, {
         "status": "ok" if problem is None else "unavailable",
         "reason": problem,
