@@ -162,6 +162,8 @@ def test_the_console_runs_as_the_user_of_the_certificate(secure: ProcessCluster,
 def test_connections_of_a_role_are_counted_over_the_cluster(secure: ProcessCluster, certificates: Certificates) -> None:
     first, second = [f"dsdb://few:some%20password@{node.address}/?sslrootcert={certificates.good}/ca.crt" for node in secure.nodes[:2]]
     with dsdb.connect(secure.url, autocommit=True) as connection:
+        # After the first role, the user of the other tests needs one too.
+        connection.execute("CREATE ROLE ada LOGIN SUPERUSER")
         connection.execute("CREATE ROLE few LOGIN PASSWORD 'some password' CONNECTION LIMIT 1")
         try:
             with dsdb.connect(first):
