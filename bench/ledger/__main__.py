@@ -3,7 +3,7 @@
 Three nodes, one client.  Node 1 leads all ranges and issues the timestamps; the client is connected to node 2, or to node 1 with --near.
 For each kind of statement and each station a line tells, per statement:
 
-    messages      to other nodes                     wake-ups      sleeps of the event loop that something ended
+    messages      to other nodes                     wake-ups      sleeps of the event loop's thread, also in syncs
     commands      proposed to Raft                   switches      steps of tasks
     writes        batches written to the engine      system calls  of the whole process (needs `perf`)
     syncs         of the engine's log                allocations   of Python objects (needs a C compiler)

@@ -9,6 +9,7 @@ import ctypes
 import functools
 import json
 import os
+import resource
 import signal
 import subprocess
 import sys
@@ -94,11 +95,6 @@ class Counters(trio.abc.Instrument):
         """Count the switch to a task."""
         self.counts[self._host_of(task), "switches"] += 1
 
-    def before_io_wait(self, timeout: float) -> None:
-        """Count a sleep of the event loop, after which something must wake it."""
-        if timeout > 0:
-            self.counts["", "wake-ups"] += 1
-
 
 def count_allocations() -> Callable[[], int]:
     """Return a function that returns the number of allocations so far; always 0 without a C compiler."""
@@ -125,6 +121,8 @@ def main() -> None:
 
         def write(*_: object) -> None:
             counts = {name: count for (_, name), count in counters.counts.items()} | {"allocations": allocations()}
+            # Trio does not see the sleeps of the poller, so ask the kernel.  A signal handler runs in the thread of the event loop.
+            counts["wake-ups"] = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
             new = target.with_suffix(".new")
             new.write_text(json.dumps(counts))
             new.rename(target)
