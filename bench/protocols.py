@@ -1,7 +1,8 @@
 """`python -m bench.protocols`: point reads over PostgreSQL's protocol, beside those of the native driver.
 
 One client reads random rows of one node by key, a few with each driver in turn.  The fastest slices count, because other load on the
-machine can only slow them down.  The goal is 0.8 of the native driver's rate.
+machine can only slow them down.  The goal is 0.8 of the native driver's rate.  It is missed, because only the native protocol
+answers point reads without a task.
 """
 
 import random
