@@ -32,7 +32,7 @@ from dsdb.driver.cursor import Cursor
 from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.errors import InterfaceError, OperationalError, error_of
 from dsdb.driver.frames.adbc import AdbcConnection
-from dsdb.driver.giving import Given, answer_after, dump_given, give
+from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Io
 from dsdb.driver.kept_settings import KeptSettings
@@ -389,11 +389,14 @@ class Connection(ConnectionExtensions):
                 raise
             self._current_stream = stream
             has_left = False
+
+            def sent() -> None:
+                nonlocal has_left
+                has_left = True
+
             try:
                 wire.send(data)
-                message = give(wire, stream, tables) if tables else None
-                has_left = message is None
-                message = message or answer_after(wire, tables)
+                message = first_answer(wire, stream, tables, sent)
             except WireClosedError as error:
                 self._current_stream = 0
                 # A node that ends the session before it answers has not started the statement.

@@ -123,12 +123,16 @@ def give(wire: Wire, stream: int, tables: Sequence[Given]) -> ServerMessage | No
     return None
 
 
-def answer_after(wire: Wire, tables: Sequence[Given]) -> ServerMessage:
-    """Return the first message of the answer to a statement whose tables were all sent, and keep the warnings about them."""
-    for table in tables:
-        while table.source.warnings:
-            wire.keep_notice(table.source.warnings.pop(0), "01000", "WARNING")
-    return _answer(wire)
+def first_answer(wire: Wire, stream: int, tables: Sequence[Given], sent: Callable[[], None]) -> ServerMessage:
+    """Send the tables, and return the first message of the answer.  sent: called once the statement may take effect."""
+    message = give(wire, stream, tables) if tables else None
+    if message is None:
+        for table in tables:
+            while table.source.warnings:
+                wire.keep_notice(table.source.warnings.pop(0), "01000", "WARNING")
+        sent()
+        return _answer(wire)
+    return message
 
 
 def _answer(wire: Wire) -> ServerMessage:
