@@ -3,11 +3,12 @@
     prepare(text) ─▶ ParsedStatement … ─▶ run(session, statement, parameters)
                        ├ no transaction is open    the statement gets its own:
                        │     plan (cached) ▸ attempt: new transaction ▸ plan.run ▸ commit before the end of the catalogue's lease
-                       │       ├ (a point read or a one-row INSERT with a cached plan first tries a short path: `direct_runs`)
                        │       ├ TransactionRetryError     try again, a limited number of times, then 40001
                        │       ├ DeadlineExceededError     renew the lease, try again
                        │       └ KeyExistsError, …         23505, 40003, … (`port_failures`)
                        └ one is open, or begins    `transactions.session_transaction`
+
+The first attempt at a point read or a one-row INSERT with a cached plan takes a short path (`direct_runs`).
 
 Invariants:
 - A statement outside a transaction block is a transaction of its own, which `run` commits before it returns.
