@@ -92,12 +92,11 @@ class Pending(Generic[T]):
             await trio.lowlevel.wait_task_rescheduled(self._abort)
         return self.result()
 
-    async def peek_shielded(self) -> T | None:
-        """Wait for the result in spite of a cancellation.  Return the value, or None for an error, which stays for `wait`."""
+    async def wait_settled(self, *, is_shielded: bool = False) -> None:
+        """Wait for the result, and leave it for `peek` or `wait`.  is_shielded: wait in spite of a cancellation."""
         if not self.is_settled:
             self._task = trio.lowlevel.current_task()
-            await trio.lowlevel.wait_task_rescheduled(_refuse_abort)
-        return self.peek()
+            await trio.lowlevel.wait_task_rescheduled(_refuse_abort if is_shielded else self._abort)
 
     def _abort(self, _: object) -> trio.lowlevel.Abort:
         # A task whose park was cancelled must never be rescheduled.

@@ -17,8 +17,9 @@ import outcome
 import trio
 
 from dsdb.env import Clock
+from dsdb.env.pending import Pending
 from dsdb.kv.errors import KvError, KvErrorDetail, NotLeaseholder, RangeNotFound, Unavailable
-from dsdb.kv.ids import SYSTEM_RANGE, NodeId
+from dsdb.kv.ids import SYSTEM_RANGE, NodeId, StoreId
 from dsdb.oracle.issuer import Issuer
 from dsdb.ranges import RangeCache
 from dsdb.ranges.quorum_loss import why_unavailable
@@ -53,6 +54,7 @@ class IssueReply(msgspec.Struct, frozen=True, array_like=True):
 ISSUE: Method[IssueRequest, IssueReply] = Method(
     20, "issue", MethodKind.CALL, IssueRequest, IssueReply, error_type=KvErrorDetail, error_exception=KvError
 )
+_ONE = IssueRequest(1)
 
 
 class OracleClient:
@@ -107,6 +109,25 @@ class OracleClient:
     def newest_nowait(self) -> Timestamp | None:
         """Return a timestamp at which a read sees everything acknowledged before this call, if this node is the oracle, else None."""
         return self._issuer.newest_nowait()
+
+    @property
+    def store_id(self) -> StoreId | None:
+        """Return the store that is probably the oracle; None if that is unknown."""
+        entry = self._cache.by_id(SYSTEM_RANGE)
+        return None if entry is None else entry.leaseholder
+
+    def begin_fresh(self) -> Pending[Timestamp] | None:
+        """Ask the oracle on another node once, without waiting.  Return None if there is no connection; after a failure call `fresh`."""
+        target = None if self.store_id is None else self._target()
+        if target is None or target == self._node_id:
+            return None
+        call = self._peers.begin_call(target, ISSUE, _ONE, deadline=self._clock.now() + CALL_TIMEOUT_S)
+        return None if call is None else call.then(self._take_one)
+
+    def _take_one(self, reply: IssueReply) -> Timestamp:
+        self._line = reply.line
+        self.observe(reply.first)
+        return reply.first
 
     async def fresh(self, *, timeout_s: float = TIMEOUT_S) -> Timestamp:
         """Return a fresh timestamp.  Raises KvError Unavailable."""

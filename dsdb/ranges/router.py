@@ -173,14 +173,18 @@ class Router:
     def begin(self, key: bytes, make: Callable[[RangeDescriptor], Request], deadline_s: float) -> FirstTry | None:
         """Make the first try of `send` without waiting; pass the result to `send`.  Return None, without an effect, if it must wait."""
         entry = self.cache.lookup(key)
-        target = None if entry is None or entry.leaseholder is None else entry.desc.replica_on(entry.leaseholder)
-        if entry is None or target is None:
+        if entry is None or entry.leaseholder is None:
             return None
         try:
             request = make(entry.desc)
         except KvError:
             return None
-        if request.range_id != entry.desc.range_id or isinstance(request, LaterRequest) or _is_for_any_replica(request):
+        return self.begin_at(entry, request, deadline_s) if request.range_id == entry.desc.range_id else None
+
+    def begin_at(self, entry: CachedRange, request: Request, deadline_s: float) -> FirstTry | None:
+        """Do the same as `begin`, for a request to a range that was just found in the cache."""
+        target = None if entry.leaseholder is None else entry.desc.replica_on(entry.leaseholder)
+        if target is None or isinstance(request, LaterRequest) or (isinstance(request, _Read) and request.any_replica):
             return None
         now = self.clock.now()
         answer: Reply | Pending[Reply] | None
@@ -316,6 +320,19 @@ class Router:
         at = 0
         while at < len(keys):
             entry = self.cache.lookup(keys[at]) or await self.lookup(keys[at])
+            end = bisect_left(keys, entry.end_key, at)
+            groups.append((entry, tuple(keys[at:end])))
+            at = end
+        return groups
+
+    def cached_groups(self, keys: Sequence[bytes]) -> list[tuple[CachedRange, tuple[bytes, ...]]] | None:
+        """Do the same as `group_keys_by_range` without waiting.  Return None if the cache lacks a range."""
+        groups = []
+        at = 0
+        while at < len(keys):
+            entry = self.cache.lookup(keys[at])
+            if entry is None:
+                return None
             end = bisect_left(keys, entry.end_key, at)
             groups.append((entry, tuple(keys[at:end])))
             at = end

@@ -126,13 +126,22 @@ class TxnCleaner:
 
     async def clean_up(self, job: CleanupJob) -> None:
         """Clean up in the background, or now if too many jobs run.  Does nothing unless `run` is active."""
-        if self._nursery is None:
-            return
-        if job.spans:
+        if self._nursery is not None and job.spans:
             self._large[job.meta.attempt] = job.spans, trio.Event()
-        if self._running >= CLEANUPS_MAX:
+        if self.is_full:
             self._counters.finishes_waited += 1
             await self._run([job])
+        else:
+            self.clean_up_later(job)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether so many jobs run that a commit must wait for its own."""
+        return self._nursery is not None and self._running >= CLEANUPS_MAX
+
+    def clean_up_later(self, job: CleanupJob) -> None:
+        """Clean up in the background.  Check `is_full` first."""
+        if self._nursery is None:
             return
         may_wait = job.commit_ts is not None and not job.holds_locks and not job.spans and len(job.keys) <= FEW_ITEMS
         if not (may_wait and self._batches.offer(job.meta.attempt, job, self._router.clock.now())):

@@ -11,7 +11,6 @@ Invariants:
   first recorded in the log (rule 10).
 """
 
-from dsdb.env.pending import Pending
 from dsdb.kv.errors import AmbiguousResult, Conflict, DeadlinePassed, Gone, KvError, RangeKeyMismatch, Refused
 from dsdb.kv.requests import BumpReply, CommitReply, CommitRequest, OutcomeReply, RefuseRequest
 from dsdb.ranges import CachedRange, FirstTry, SentCopies
@@ -71,20 +70,6 @@ class OneRangeCommit:
         request = self._request(entry, ts, plan.reads, has_other_reads=False)
         self._first = sender.router.begin(self._least, lambda _: request, sender.patience_s)
         return self._first
-
-    async def wait_first(self) -> Timestamp | None:
-        """Return the commit timestamp if the try of `begin` succeeds, or None if `run` must go on.
-
-        Cancellation: waits for the answer, and so spares the caller a shielded cancel scope.
-        """
-        first = self._first
-        if first is None:
-            return None
-        reply = await first.answer.peek_shielded() if isinstance(first.answer, Pending) else first.answer
-        if type(reply) is not CommitReply:
-            return None
-        self._counters.one_range_commits += 1
-        return reply.ts
 
     async def run(self) -> Timestamp | None:
         """Commit, and return the timestamp.  None: the writes lie in several ranges, and no copy of this commit can take effect.

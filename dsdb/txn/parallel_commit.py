@@ -14,7 +14,9 @@ Invariants:
 Not here: clean-up after the answer (`after_commit`).
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
 
 import msgspec
 
@@ -32,7 +34,7 @@ from dsdb.kv.intent_requests import (
     TxnMeta,
     TxnStatus,
 )
-from dsdb.kv.requests import BumpReply, ReadReply, ReadRequest
+from dsdb.kv.requests import BumpReply, ReadReply, ReadRequest, Reply
 from dsdb.ranges import FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import AmbiguousCommitError, KeyExistsError, PortError, TransactionRetryError
@@ -43,7 +45,7 @@ from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.port_errors import deadline_exceeded, error_without_effect, lost_error, port_error, unknown_outcome
 from dsdb.txn.read_spans import merge, spans_of_keys
-from dsdb.txn.sender import Sender
+from dsdb.txn.sender import Groups, Sender
 
 STAGES_MAX = 8
 """Timestamps at which a commit is tried before the transaction must run again."""
@@ -68,16 +70,24 @@ class _Staging:
         *,
         is_final: bool = False,
     ) -> None:
-        self._meta, self._ts, self._beside, self._values, self._is_final = meta, ts, beside, values, is_final
+        self._meta, self._ts, self.beside, self._values, self._is_final = meta, ts, beside, values, is_final
         self._promised = () if is_final else (meta.anchor, *[key for key in keys if key != meta.anchor])
         self._spans = spans_of_keys(keys, RECORD_SPANS_MAX) if is_final else ()
         self.laid: tuple[bytes, ...] = ()
         """The keys whose intents the last request lays."""
 
     def request(self, desc: RangeDescriptor) -> StageRequest:
-        self.laid = tuple([key for key in self._beside if desc.start_key <= key < desc.end_key])
+        self.laid = tuple([key for key in self.beside if desc.start_key <= key < desc.end_key])
         values = tuple([self._values[key] for key in self.laid])
         return StageRequest(desc.range_id, self._meta, self._ts, self._promised, self._is_final, self.laid, values, self._spans)
+
+
+class _Try(NamedTuple):
+    """The requests at one timestamp, as far as they have begun."""
+
+    staging: _Staging
+    stage: FirstTry | None
+    prewrites: tuple[Groups[bytes], Sequence[FirstTry | None]] | None
 
 
 class ParallelCommit:
@@ -100,9 +110,42 @@ class ParallelCommit:
         """A StageRequest was sent."""
         self._may_be_staged = False
         """A StageRequest was acknowledged, or got no answer."""
+        self._begun: _Try | None = None
+        """The try of `begin`, until `run` continues it."""
+
+    def begin(self) -> list[FirstTry | None]:
+        """Make the first try of a small commit at its read timestamp, without waiting; that of the stage comes last in the list.
+
+        Return an empty list, and send nothing, if the commit needs a wait first or its writes lie in one range.
+        """
+        plan, sender, ts = self._plan, self._sender, self._plan.read_ts
+        if ts is None or plan.read_age_s > READ_AGE_MAX_S or (plan.deadline is not None and ts >= plan.deadline):
+            return []
+        groups = None if self._is_two_round or len(self._keys) > STAGED_VALUES_MAX else sender.router.cached_groups(self._keys)
+        if groups is None or len(groups) < 2 or any(write.must_be_absent for write in plan.writes):
+            return []
+        meta = self._meta = msgspec.structs.replace(self._meta, first_ts=ts)
+        entry, beside = groups.pop(sum([entry.end_key <= meta.anchor for entry, _ in groups]))
+        staging = _Staging(meta, ts, self._keys, beside, self._values)
+        self._has_sent = self._has_staged = True
+        first = sender.router.begin_at(entry, staging.request(entry.desc), sender.patience_s)
+        firsts = sender.begin_by_range(groups, partial(self._prewrite_request, ts))
+        self._begun = _Try(staging, first, (groups, firsts))
+        return [*firsts, first]
+
+    def conclude(self, replies: Sequence[Reply]) -> Timestamp | None:
+        """Return the commit timestamp if the replies to `begin` show that the transaction is committed (rule 14).  Else call `run`."""
+        *laid, staged = replies
+        ts = self._meta.first_ts
+        is_staged = type(staged) is RecordReply and staged.status is TxnStatus.STAGING and staged.ts == ts
+        if not is_staged or _bound(ts, laid) or self._cleaner.is_full:
+            return None
+        self._counters.parallel_commits += 1
+        self._cleaner.clean_up_later(CleanupJob(self._meta, self._keys, ts, holds_locks=self._plan.holds_locks))
+        return ts
 
     async def run(self) -> Timestamp:
-        """Commit, and return the timestamp.
+        """Commit, or continue after `begin`, and return the timestamp.
 
         Raises PortError, SqlError: nothing was written, except for AmbiguousCommitError.
         """
@@ -166,12 +209,9 @@ class ParallelCommit:
 
     async def _try_parallel(self, ts: Timestamp) -> RecordReply | BumpReply:
         """Stage and prewrite concurrently.  Return COMMITTED, ABORTED or GONE, or a lower bound for c.  Raises KvError."""
-        beside = await self._missing_in_record_range()
-        others = tuple(sorted(self._missing.difference(beside)))
-        staging = _Staging(self._meta, ts, self._keys, beside, self._values)
-        self._has_staged = True
-        first = self._sender.begin(self._meta.anchor, staging.request)
-        asks: list[Callable[[], Awaitable[RecordReply | BumpReply]]] = [lambda: self._prewrite(ts, others)] if others else []
+        (staging, first, prewrites), self._begun = self._begun or await self._begin_stage(ts), None
+        others = tuple(sorted(self._missing.difference(staging.beside)))
+        asks: list[Callable[[], Awaitable[RecordReply | BumpReply]]] = [lambda: self._prewrite(ts, others, prewrites)] if others else []
         asks.append(lambda: self._stage(staging, first))
         *laid, staged = await self._sender.round(asks, are_begun=first is not None)
         if isinstance(staged, KvError):
@@ -194,6 +234,11 @@ class ParallelCommit:
         assert staged.ts == ts, (staged, ts)
         self._counters.parallel_commits += 1
         return RecordReply(TxnStatus.COMMITTED, ts)
+
+    async def _begin_stage(self, ts: Timestamp) -> _Try:
+        staging = _Staging(self._meta, ts, self._keys, await self._missing_in_record_range(), self._values)
+        self._has_staged = True
+        return _Try(staging, self._sender.begin(self._meta.anchor, staging.request), None)
 
     async def _try_two_rounds(self, ts: Timestamp) -> RecordReply | BumpReply:
         """Lay all intents, then create the record as COMMITTED.  Raises KvError."""
@@ -226,21 +271,17 @@ class ParallelCommit:
             self._missing.difference_update(staging.laid)
         return reply
 
-    async def _prewrite(self, ts: Timestamp, keys: tuple[bytes, ...]) -> BumpReply:
+    async def _prewrite(
+        self, ts: Timestamp, keys: tuple[bytes, ...], begun: tuple[Groups[bytes], Sequence[FirstTry | None]] | None = None
+    ) -> BumpReply:
         """Lay intents; return a lower bound for c, or 0 if `ts` is high enough.  Raises KvError."""
-        meta, values = self._meta, self._values
-        replies = await self._sender.send_by_range(
-            keys,
-            self._sender.router.group_keys_by_range,
-            lambda desc, group: PrewriteRequest(desc.range_id, meta, ts, group, tuple([values[key] for key in group])),
-            items_max=PREWRITE_KEYS_MAX,
-        )
-        highest = ts
-        for _, reply in replies:
-            assert isinstance(reply, PrewriteReply)
-            highest = max(highest, reply.ts)
+        cut, ask = self._sender.router.group_keys_by_range, partial(self._prewrite_request, ts)
+        replies = await self._sender.send_by_range(keys, cut, ask, items_max=PREWRITE_KEYS_MAX, begun=begun)
         self._missing.difference_update(keys)
-        return BumpReply(highest if highest > ts else MIN_TIMESTAMP)
+        return BumpReply(_bound(ts, [reply for _, reply in replies]))
+
+    def _prewrite_request(self, ts: Timestamp, desc: RangeDescriptor, group: tuple[bytes, ...]) -> PrewriteRequest:
+        return PrewriteRequest(desc.range_id, self._meta, ts, group, tuple(map(self._values.__getitem__, group)))
 
     # ---- After ----
 
@@ -271,3 +312,12 @@ class ParallelCommit:
                 raise unknown_outcome(status) from why
         await self._cleaner.clean_up(CleanupJob(meta, self._keys, None, has_record=self._may_be_staged))
         raise why
+
+
+def _bound(ts: Timestamp, replies: Sequence[Reply]) -> Timestamp:
+    """Return the highest timestamp above `ts` at which prewrites have laid intents, or 0 if there is none."""
+    highest = ts
+    for reply in replies:
+        assert isinstance(reply, PrewriteReply)
+        highest = max(highest, reply.ts)
+    return highest if highest > ts else MIN_TIMESTAMP

@@ -8,7 +8,7 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
 import trio
 
@@ -22,6 +22,8 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 T = TypeVar("T")
 P = TypeVar("P", bytes, Span)
+Groups: TypeAlias = Sequence[tuple[CachedRange, tuple[P, ...]]]
+"""Keys or spans, by range."""
 PATIENCE_S = 10.0
 """Total time that a transaction waits for ranges and the oracle that do not answer."""
 PATIENCE_LEAST_S = 1.0
@@ -54,6 +56,14 @@ class Sender:
     def begin(self, key: bytes, make: Callable[[RangeDescriptor], Request]) -> FirstTry | None:
         """Begin a `send` of a round without waiting; see `Router.begin`."""
         return self.router.begin(key, make, self._patience_s)
+
+    def begin_by_range(self, groups: Groups[P], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]) -> list[FirstTry | None]:
+        """Begin the requests of `send_by_range` for a few items without waiting."""
+        return [self.router.begin_at(entry, ask(entry.desc, group), self._patience_s) for entry, group in groups]
+
+    def count_wait(self, began: float) -> None:
+        """Count a wait that has just ended as a call."""
+        self._lose_patience(self._begin(began))
 
     async def send(
         self, key: bytes, make: Callable[[RangeDescriptor], Request], copies: SentCopies | None = None, first: FirstTry | None = None
@@ -111,24 +121,27 @@ class Sender:
         *,
         items_max: int,
         is_reading: bool = False,
+        begun: tuple[Groups[P], Sequence[FirstTry | None]] | None = None,
     ) -> list[tuple[tuple[P, ...], Reply]]:
         """Divide items (keys or spans, ascending) by range, send one request for each group, and return the groups with their replies.
 
         A range gets several requests, one after the other, if it has more than `items_max` items.  If a range was split, its items are
         divided again.  is_reading: ranges that this node leads are read one after the other, too, so that its event loop can do other work
-        in between.
+        in between.  begun: the groups of all items, and what `begin_by_range` has returned for them.
 
         Raises KvError after all have answered: a Conflict if there is one, else the first error.
         """
         found: list[tuple[tuple[P, ...], Reply]] = []
         rest = list(items)
         for _ in range(CUTS_MAX):
-            groups = await cut(rest)
-            if len(rest) <= min(FEW_ITEMS, items_max):
-                results = await self._send_few(groups, ask)
+            if begun is not None:
+                results = await self._send_few(*begun, ask)
+            elif len(rest) <= min(FEW_ITEMS, items_max):
+                groups = await cut(rest)
+                results = await self._send_few(groups, [self.begin(*_request_of(*each, ask)) for each in groups], ask)
             else:
-                results = await self._send_in_lanes(groups, ask, items_max, is_reading)
-            rest, failed = [], []
+                results = await self._send_in_lanes(await cut(rest), ask, items_max, is_reading)
+            rest, failed, begun = [], [], None
             for group, result in results:
                 if not isinstance(result, KvError):
                     found.append((group, result))
@@ -144,21 +157,15 @@ class Sender:
         raise KvError(Unavailable("ranges were split too often"))
 
     async def _send_few(
-        self, groups: Sequence[tuple[CachedRange, tuple[P, ...]]], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]
+        self, groups: Groups[P], firsts: Sequence[FirstTry | None], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]
     ) -> Iterable[tuple[tuple[P, ...], Reply | KvError]]:
-        """Send one request for each group.  Only those that cannot begin at once need tasks."""
-        asks: list[Callable[[], Awaitable[Reply]]] = []
-        are_begun = True
-        for entry, group in groups:
-            key, make = _request_of(entry, group, ask)
-            first = self.begin(key, make)
-            are_begun = are_begun and (first is not None or not asks)
-            asks.append(partial(self.send, key, make, None, first))
-        return zip([group for _, group in groups], await self.round(asks, are_begun=are_begun))
+        """Finish one request for each group.  They need tasks only if some could not begin at once."""
+        asks = [partial(self.send, *_request_of(*each, ask), None, first) for each, first in zip(groups, firsts)]
+        return zip([group for _, group in groups], await self.round(asks, are_begun=all(firsts[1:])))
 
     async def _send_in_lanes(
         self,
-        groups: Sequence[tuple[CachedRange, tuple[P, ...]]],
+        groups: Groups[P],
         ask: Callable[[RangeDescriptor, tuple[P, ...]], Request],
         items_max: int,
         is_reading: bool,

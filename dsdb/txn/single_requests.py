@@ -1,55 +1,26 @@
 """Transactions that usually need one request: the read of one key, and a commit without reads.
 
-    begin ─▶ first try, sent or served without waiting ─┬─ it succeeds: `peek` has the result, and no task is needed
-                                                        └─ it fails, or cannot be made: `finish` goes on as a `KvTransaction` would
-
 They send the same requests as a `KvTransaction`, but have no write buffer, read spans, locks or savepoints.
-
-Invariants:
-- `finish` continues the first try.  It never begins a second attempt, so a commit takes effect at most once.
 """
 
-from collections.abc import Callable
-
-from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.requests import CommitReply, ReadReply, ReadRequest, Reply, Write
+from dsdb.kv.requests import ReadReply, ReadRequest, Reply, Write
 from dsdb.oracle import OracleClient
-from dsdb.ranges import FirstTry, Router
+from dsdb.ranges import Router
 from dsdb.sql.ports import TransactionState
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.after_commit import TxnCleaner
+from dsdb.txn.buffered_commit import BufferedCommit
 from dsdb.txn.commit_plan import CommitPlan
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.finishing import commit_buffered, finish_commit
-from dsdb.txn.one_range_commit import OneRangeCommit
+from dsdb.txn.first_tries import FirstTries
 from dsdb.txn.port_errors import port_error
 from dsdb.txn.sender import PATIENCE_S, Sender
 
 
-class _SingleRequest:
-    """What a read and a commit have in common."""
-
-    __slots__ = ("_first",)
-
-    _first: FirstTry | None
-
-    def when_answered(self, callback: Callable[[object], None]) -> bool:
-        """Call a function when the first try ends.  Return False, and never call it, if no try is under way."""
-        answer = None if self._first is None else self._first.answer
-        if not isinstance(answer, Pending) or answer.is_settled:
-            return False
-        answer.when_settled(callback)
-        return True
-
-    def _reply(self) -> Reply | None:
-        answer = None if self._first is None else self._first.answer
-        return answer.peek() if isinstance(answer, Pending) else answer
-
-
-class SingleRead(_SingleRequest):
+class SingleRead(FirstTries):
     """Reads one key at a fresh timestamp; implements `dsdb.sql.ports.SingleRequest`."""
 
     __slots__ = ("_key", "_oracle", "_router", "_ts")
@@ -58,7 +29,7 @@ class SingleRead(_SingleRequest):
         self._router, self._oracle, self._key = router, oracle, key
         self._ts = oracle.fresh_nowait()
         """None leaves the choice of the timestamp to the leaseholder."""
-        self._first = router.begin(key, self._request, PATIENCE_S)
+        self._firsts = (router.begin(key, self._request, PATIENCE_S),)
 
     def _request(self, desc: RangeDescriptor) -> ReadRequest:
         # No write follows this read, so it needs no owner in the timestamp cache.
@@ -66,13 +37,13 @@ class SingleRead(_SingleRequest):
 
     def peek(self) -> tuple[Timestamp, bytes | None] | None:
         """Return the read timestamp and the value, if the first try has succeeded."""
-        reply = self._reply()
-        return None if reply is None else self._found(reply)
+        replies = self._replies()
+        return None if replies is None else self._found(replies[0])
 
     async def finish(self) -> tuple[Timestamp, bytes | None]:
         """Return the read timestamp and the value.  Raises PortError, SqlError."""
         try:
-            return self._found(await Sender(self._router, self._oracle).send(self._key, self._request, None, self._first))
+            return self._found(await Sender(self._router, self._oracle).send(self._key, self._request, None, self._firsts[0]))
         except KvError as error:
             raise port_error(error) from error
 
@@ -85,13 +56,14 @@ class SingleRead(_SingleRequest):
         """Return None, because the read has no attempt."""
 
 
-class SingleCommit(_SingleRequest):
+class SingleCommit(BufferedCommit):
     """Commits a few writes of different keys; implements `dsdb.sql.ports.SingleRequest` and `BlindWrites`."""
 
-    __slots__ = ("_attempt", "_cleaner", "_commit", "_counters", "_sender", "_writes", "size_bytes")
+    __slots__ = ("_attempt", "_writes", "size_bytes")
 
     def __init__(self, sender: Sender, attempt: AttemptId, counters: TxnCounters, cleaner: TxnCleaner) -> None:
-        self._sender, self._attempt, self._counters, self._cleaner = sender, attempt, counters, cleaner
+        BufferedCommit.__init__(self, sender, counters, cleaner)
+        self._attempt = attempt
         self._writes: list[Write] = []
         self.size_bytes = 0
         """Of all keys and values."""
@@ -109,26 +81,8 @@ class SingleCommit(_SingleRequest):
     def begin_commit(self, deadline: Timestamp) -> "SingleCommit":
         """Make the first try, if it needs no wait."""
         plan = CommitPlan(attempt=self._attempt, writes=tuple(self._writes), read_ts=None, read_age_s=0.0, reads=(), deadline=deadline)
-        self._commit = OneRangeCommit(self._sender, self._counters, plan)
-        self._first = self._commit.begin()
+        self.begin(plan)
         return self
-
-    def peek(self) -> Timestamp | None:
-        """Return the commit timestamp, if the first try has succeeded.  Do not call `finish` after that."""
-        reply = self._reply()
-        if type(reply) is not CommitReply:
-            return None
-        self._counters.one_range_commits += 1
-        self._sender.oracle.observe(reply.ts)
-        return reply.ts
-
-    async def finish(self) -> Timestamp:
-        """Return the commit timestamp.  Raises and handles a cancellation as `KvTransaction.commit` does."""
-        ts = await self._commit.wait_first()
-        if ts is None:
-            ts = await finish_commit(commit_buffered(self._commit, self._sender, self._counters, self._cleaner), self._counters)
-        self._sender.oracle.observe(ts)
-        return ts
 
     def describe(self) -> TransactionState:
         """Return the state of the transaction, for system tables and logs."""

@@ -19,15 +19,12 @@ Invariants:
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 
-import trio
-
 from dsdb.env.disk import Offload
-from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import BelowThreshold, KvError, RangeKeyMismatch
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockWait, NewerReply
-from dsdb.kv.requests import ReadReply, ReadRequest, ScanReply, ScanRequest
+from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import CachedRange
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.memory_budget import Holding
@@ -38,14 +35,14 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.after_commit import TxnCleaner
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
 from dsdb.txn.buffer import Overlay, WriteBuffer
+from dsdb.txn.buffered_commit import BufferedCommit, finish_commit
 from dsdb.txn.change_reads import ChangesAsked, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.finishing import commit_buffered, finish_commit
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
+from dsdb.txn.key_reads import KeyReads
 from dsdb.txn.limits import TxnLimits
-from dsdb.txn.one_range_commit import OneRangeCommit
 from dsdb.txn.port_errors import (
     below_threshold_error,
     changes_collected_error,
@@ -62,16 +59,12 @@ SCAN_BYTES_MAX = 4 * 1024 * 1024
 """Bytes of values in one reply of a scan."""
 MOVES_MAX = 20
 """Times that one locking read may move the read timestamp before the transaction must run again."""
-READ_KEYS_MAX = 512
-"""Keys of one read request: 3 to 5 ms of work for its leaseholder."""
 FIRST_TS_AGE_MAX_S = 1.0
 """If the last read is older, the record gets a fresh first_ts.  An old one restarts the transaction if the lease has moved since."""
 WRITE_BYTES = 400
 """Memory that a buffered write takes beside its key and value."""
 MANY_WRITES = 1_024
 """With at least so many writes, a commit first waits until this node has resolved its own large transactions."""
-READS_AT_ONCE = 8
-"""Concurrent requests of one `get`."""
 SCAN_ROWS_MAX = 10_000
 """Rows in one reply of a scan."""
 
@@ -182,6 +175,24 @@ class KvTransaction:
         own = {key: write for key in keys if (write := self._buffer.get(key)) is not None}
         below = iter(await self._get_stored([key for key in keys if key not in own]))
         return [own[key].value if key in own else next(below) for key in keys]
+
+    def begin_get(self, keys: Sequence[bytes]) -> KeyReads | None:
+        """Begin to read a few keys without waiting.  Return None if the transaction has written one of them, or reads the past."""
+        if self._past is not None or self._flushed is not None or len(keys) > FEW_ITEMS or any(map(self._buffer.get, keys)):
+            return None
+        return KeyReads(self._sender, self.attempt, keys, self._read_ts, self._note_read)
+
+    def get_nowait(self, keys: Sequence[bytes]) -> list[bytes | None] | None:
+        """Return what `get` would, if the transaction has read all keys before and has not flushed; else None."""
+        if self._flushed is not None:
+            return None
+        values = []
+        for key in keys:
+            if key not in self._value_cache:
+                return None
+            write = self._buffer.get(key)
+            values.append(self._value_cache[key] if write is None else write.value)
+        return values
 
     async def get_locked(
         self, keys: Sequence[bytes], *, wait: RowWait = RowWait.WAIT, timeout_s: float | None = None
@@ -451,25 +462,33 @@ class KvTransaction:
                 raise deadline_exceeded()
             return ts
         await self.wait_for_large()
+        if self._flushed is None:
+            return await self._begin_commit(deadline).finish()
         self._is_committing = True
         try:
-            if self._flushed is not None:
-                committed_at = await finish_commit(self._commit_flushed(deadline), self._counters)
-            else:
-                one_range = OneRangeCommit(self._sender, self._counters, self._plan(deadline))
-                first = await one_range.wait_first() if one_range.begin() else None
-                committed_at = first or await finish_commit(
-                    commit_buffered(one_range, self._sender, self._counters, self._cleaner), self._counters
-                )
+            committed_at = await finish_commit(self._commit_flushed(deadline), self._counters)
         except BaseException:
-            self._locks.end()
+            self._end_commit(False)
             raise
+        self._sender.oracle.observe(committed_at)
+        self._end_commit(True)
+        return committed_at
+
+    def begin_commit(self, deadline: Timestamp) -> BufferedCommit | None:
+        """Begin to commit a few writes without waiting.  Return None, without an effect, if there are none or many."""
+        return self._begin_commit(deadline) if self._flushed is None and 0 < len(self._buffer) <= FEW_ITEMS else None
+
+    def _begin_commit(self, deadline: Timestamp | None) -> BufferedCommit:
+        self._is_committing = True
+        commit = BufferedCommit(self._sender, self._counters, self._cleaner, self._end_commit)
+        commit.begin(self._plan(deadline))
+        return commit
+
+    def _end_commit(self, is_committed: bool) -> None:
+        self._is_committing = not is_committed
         if self._locks.keys:
             # The outcome itself releases the locks in the ranges that were written.
-            self._locks.end([write.key for write in self._buffer.writes()])
-        self._sender.oracle.observe(committed_at)
-        self._is_committing = False
-        return committed_at
+            self._locks.end([write.key for write in self._buffer.writes()] if is_committed else ())
 
     def _plan(self, deadline: Timestamp | None, *, has_writes: bool = True) -> CommitPlan:
         return CommitPlan(
@@ -500,55 +519,22 @@ class KvTransaction:
             return []
         if self._value_cache and self.has_read(keys):
             return [self._value_cache[key] for key in keys]
-        if len(keys) == 1 and self._past is None:
-            return [await self._get_one(keys[0])]
-        ts = await self.read_timestamp()
-        found: dict[bytes, bytes | None] = {}
-        wanted = sorted(set(keys))
-        for at in range(0, len(wanted), READ_KEYS_MAX * READS_AT_ONCE):
-            try:
-                replies = await self._sender.send_by_range(
-                    wanted[at : at + READ_KEYS_MAX * READS_AT_ONCE],
-                    self._sender.router.group_keys_by_range,
-                    lambda desc, group: ReadRequest(desc.range_id, group, ts, self.owner, any_replica=self._past is not None),
-                    items_max=READ_KEYS_MAX,
-                    is_reading=True,
-                )
-            except KvError as error:
-                raise self.port_error(error) from error
-            for group, reply in replies:
-                assert isinstance(reply, ReadReply)
-                found.update(zip(group, reply.values))
-            if len(wanted) > FEW_ITEMS:
-                await trio.lowlevel.checkpoint()
+        ts = self._read_ts if self._past is None else await self.read_timestamp()
+        reads = KeyReads(self._sender, self.owner, keys, ts, self._note_read)
+        try:
+            _, values = reads.peek() or await reads.finish()
+        except KvError as error:
+            raise self.port_error(error) from error
+        reads.keep()
+        return values
+
+    def _note_read(self, ts: Timestamp, found: dict[bytes, bytes | None]) -> None:
+        if self._read_ts is None:
+            self._set_read_ts(ts)
         self._reads.add_keys(found)
         if len(found) <= CACHED_KEYS_MAX:
             for key, value in found.items():
                 self._value_cache.keep(key, value)
-        return [found[key] for key in keys]
-
-    async def _get_one(self, key: bytes) -> bytes | None:
-        """Read one key at read_ts.  A first read leaves the choice of the timestamp to the leaseholder."""
-        ts = self._read_ts
-        if ts is None:
-            ts = self._sender.oracle.fresh_nowait()
-        keys = (key,)
-
-        def make(desc: RangeDescriptor) -> ReadRequest:
-            return ReadRequest(desc.range_id, keys, ts, self.attempt)
-
-        try:
-            reply = None if ts is None else self._sender.router.try_send(key, make)
-            if reply is None:
-                reply = await self._sender.send(key, make)
-        except KvError as error:
-            raise self.port_error(error) from error
-        assert isinstance(reply, ReadReply)
-        if self._read_ts is None:
-            self._set_read_ts(reply.ts)
-        self._reads.add_keys(keys)
-        self._value_cache.keep(key, reply.values[0])
-        return reply.values[0]
 
     async def _scan_piece(self, rest: Span, ts: Timestamp, rows_max: int, reverse: bool) -> tuple[ScanReply, Span]:
         """Scan the part of `rest` in its first range, or the last if `reverse`; return the reply and the span that it covers."""

@@ -49,7 +49,8 @@ def test_a_shielded_wait_outlasts_a_cancellation_and_leaves_the_error() -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(reject_later)
             with trio.move_on_after(0) as scope:
-                assert await pending.peek_shielded() is None
+                await pending.wait_settled(is_shielded=True)
+                assert pending.peek() is None
                 with pytest.raises(ValueError, match="no"):
                     await pending.wait()
             assert not scope.cancelled_caught

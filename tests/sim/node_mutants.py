@@ -24,7 +24,6 @@ from msgspec.structs import replace
 
 from dsdb.kv.errors import Gone
 from dsdb.kv.intent_requests import QueryIntentsReply, QueryIntentsRequest, ResolveItem, StageRequest
-from dsdb.kv.requests import BumpReply
 from dsdb.node import parts
 from dsdb.node.timestamps import SystemRange
 from dsdb.oracle import OracleClient
@@ -215,13 +214,7 @@ def nothing_is_refreshed_before_staging(patch: pytest.MonkeyPatch) -> None:
 
 def commits_with_an_intent_above(patch: pytest.MonkeyPatch) -> None:
     """The gateway commits although some intents lie above the commit timestamp (rule 14)."""
-    prewrite = ParallelCommit._prewrite
-
-    async def uncounted(self: ParallelCommit, *args: Any) -> BumpReply:
-        await prewrite(self, *args)
-        return BumpReply(MIN_TIMESTAMP)
-
-    patch.setattr(ParallelCommit, "_prewrite", uncounted)
+    patch.setattr(parallel_commit, "_bound", lambda *_: MIN_TIMESTAMP)
 
 
 def low_water_is_forgotten(patch: pytest.MonkeyPatch) -> None:

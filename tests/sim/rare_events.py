@@ -452,8 +452,18 @@ class Hooks:
 
         def tried(original: Any) -> Any:
             async def wrapped(commit: Any, ts: Any) -> Any:
-                self.on_commit(commit)
+                if commit._begun is None:
+                    self.on_commit(commit)
                 return await original(commit, ts)
+
+            return wrapped
+
+        def begin(original: Any) -> Any:
+            def wrapped(commit: Any) -> Any:
+                firsts = original(commit)
+                if firsts:
+                    self.on_commit(commit)
+                return firsts
 
             return wrapped
 
@@ -472,6 +482,7 @@ class Hooks:
         self.wrap(StateMachine, "_resolve", resolve_intents)
         self.wrap(Replica, "start_lease", start_lease)
         self.wrap(ParallelCommit, "run", run)
+        self.wrap(ParallelCommit, "begin", begin)
         self.wrap(ParallelCommit, "_try_parallel", tried)
         self.wrap(ParallelCommit, "_try_two_rounds", tried)
 

@@ -81,6 +81,7 @@ class Oracle:
     """Issues timestamps with a delay, like an OracleClient."""
 
     silence_s = 0.0
+    store_id = None
 
     def __init__(self, chance: random.Random) -> None:
         self.latest = 1 << 30
@@ -97,6 +98,9 @@ class Oracle:
 
     def fresh_nowait(self) -> Any:
         return self.issue() if self._chance.random() < 0.3 else None
+
+    def begin_fresh(self) -> None:
+        return None
 
     async def fresh(self, *, timeout_s: float = 1) -> Any:
         await trio.sleep(self._chance.choice((0, 0.001, 0.003)))

@@ -1,0 +1,154 @@
+"""Reads keys of a transaction at one timestamp, with one request for each range.
+
+    the timestamp is known, or the oracle is on this node ───────────────────────────────────────────────▶ read all ranges
+    there is one key, or the oracle's node leads one of the ranges ─▶ read there; the reply has a timestamp ─▶ read the others
+    otherwise ──────────────────────────────────────────────────────▶ ask the oracle ────────────────────▶ read all ranges
+
+Invariants:
+- All keys are read at the same timestamp.  If none was given, the oracle issued it after the read began (rule 5).
+- The transaction learns of the timestamp and the values only by `keep`.  So a caller may abandon a read at any time.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any, TypeAlias
+
+import trio
+
+from dsdb.env.pending import Pending
+from dsdb.kv.descriptor import RangeDescriptor
+from dsdb.kv.errors import KvError, RangeKeyMismatch
+from dsdb.kv.ids import AttemptId
+from dsdb.kv.requests import ReadReply, ReadRequest, Reply
+from dsdb.ranges import CachedRange
+from dsdb.storage.timestamp import Timestamp
+from dsdb.txn.first_tries import FirstTries
+from dsdb.txn.sender import FEW_ITEMS, Sender
+
+READ_KEYS_MAX = 512
+"""Keys of one read request: 3 to 5 ms of work for its leaseholder."""
+READS_AT_ONCE = 8
+"""Concurrent requests of one read."""
+
+Values: TypeAlias = dict[bytes, bytes | None]
+
+
+class KeyReads(FirstTries):
+    """One read of some keys; implements `dsdb.sql.ports.BegunReads`."""
+
+    __slots__ = ("_began", "_found", "_groups", "_issued", "_keys", "_lead", "_owner", "_sender", "_take", "_ts")
+
+    def __init__(
+        self,
+        sender: Sender,
+        owner: AttemptId | None,
+        keys: Sequence[bytes],
+        ts: Timestamp | None,
+        take: Callable[[Timestamp, Values], None],
+    ) -> None:
+        """Make the first tries if there are few keys.  owner: None for a read of the past.  take: is called by `keep`."""
+        self._sender, self._owner, self._keys, self._take = sender, owner, keys, take
+        self._ts = sender.oracle.fresh_nowait() if ts is None else ts
+        self._found: Values = {}
+        self._began = sender.now()
+        self._firsts = ()
+        self._issued: Pending[Timestamp] | None = None
+        """The oracle's answer, if it was asked."""
+        self._lead: tuple[bytes, ...] = (keys[0],) if self._ts is None and len(keys) == 1 else ()
+        """The keys whose read brings the timestamp."""
+        groups = sender.router.cached_groups(sorted(set(keys))) if len(keys) <= FEW_ITEMS else None
+        self._groups: list[tuple[CachedRange, tuple[bytes, ...]]] = groups or []
+        """The keys beside `_lead`, by range.  Empty if they cannot be read without waiting."""
+        if groups is not None:
+            (self._begin_timestamp if self._ts is None else self._begin_reads)()
+
+    def _begin_timestamp(self) -> None:
+        sender, groups = self._sender, self._groups
+        store = sender.oracle.store_id
+        for at, (entry, group) in enumerate(groups):
+            if self._lead or (store is not None and entry.leaseholder == store):
+                self._firsts = sender.begin_by_range([(entry, group)], self._request)
+                if self._firsts[0] is not None:
+                    self._lead = groups.pop(at)[1]
+                    return
+                break
+        self._lead, self._firsts, self._issued = (), (), sender.oracle.begin_fresh()
+
+    def _begin_reads(self) -> None:
+        self._firsts = self._sender.begin_by_range(self._groups, self._request)
+
+    def _request(self, desc: RangeDescriptor, group: tuple[bytes, ...]) -> ReadRequest:
+        return ReadRequest(desc.range_id, group, self._ts, self._owner, self._owner is None)
+
+    def _note(self, group: tuple[bytes, ...], reply: Reply) -> None:
+        assert isinstance(reply, ReadReply)
+        self._ts = reply.ts
+        self._found.update(zip(group, reply.values))
+
+    def _awaited(self) -> Pending[Any] | None:
+        """Also begin the reads that have waited for the timestamp."""
+        if self._ts is None:
+            if self._issued is not None:
+                if not self._issued.is_settled:
+                    return self._issued
+                self._ts = self._issued.peek()
+            elif (replies := self._replies()) is not None:
+                self._note(self._lead, replies[0])
+            if self._ts is not None:
+                self._begin_reads()
+        return FirstTries._awaited(self)
+
+    def peek(self) -> tuple[Timestamp, list[bytes | None]] | None:
+        """Return the timestamp and the values, if the first tries have read all keys."""
+        if self._awaited() is not None or self._ts is None:
+            return None
+        for (_, group), reply in zip(self._groups, self._replies() or ()):
+            self._note(group, reply)
+        return self._result() if all(map(self._found.__contains__, self._keys)) else None
+
+    async def wait(self) -> None:
+        """Wait until the first tries have succeeded, or one has not."""
+        while (answer := self._awaited()) is not None:
+            await answer.wait_settled()
+        self._sender.count_wait(self._began)
+
+    async def finish(self) -> tuple[Timestamp, list[bytes | None]]:
+        """Return the timestamp and the values.  Raises KvError."""
+        sender = self._sender
+        if self._ts is None:
+            await self._finish_timestamp()
+        begun = (self._groups, self._firsts) if self._groups else None
+        rest = sorted(set(self._keys).difference(self._found))
+        for at in range(0, len(rest), READ_KEYS_MAX * READS_AT_ONCE):
+            keys, cut = rest[at : at + READ_KEYS_MAX * READS_AT_ONCE], sender.router.group_keys_by_range
+            for group, reply in await sender.send_by_range(keys, cut, self._request, items_max=READ_KEYS_MAX, is_reading=True, begun=begun):
+                self._note(group, reply)
+            if len(rest) > FEW_ITEMS:
+                await trio.lowlevel.checkpoint()
+        return self._result()
+
+    async def _finish_timestamp(self) -> None:
+        sender, lead = self._sender, self._lead
+        if lead:
+            first = self._firsts[0] if self._firsts else None
+            try:
+                self._note(lead, await sender.send(lead[0], lambda desc: self._request(desc, lead), None, first))
+            except KvError as error:
+                if not isinstance(error.detail, RangeKeyMismatch):
+                    raise
+                self._groups = []
+        elif self._issued is not None:
+            await self._issued.wait_settled()
+            sender.count_wait(self._began)
+            self._ts = self._issued.peek()
+        if self._ts is None:
+            self._ts = await sender.fresh()
+        self._begin_reads()
+
+    def _result(self) -> tuple[Timestamp, list[bytes | None]]:
+        assert self._ts is not None
+        return self._ts, list(map(self._found.__getitem__, self._keys))
+
+    def keep(self) -> None:
+        """Record the read in its transaction, after it has succeeded."""
+        assert self._ts is not None
+        self._take(self._ts, self._found)
