@@ -29,11 +29,13 @@ class StatementPort(Protocol):
     ) -> Result:
         """Run a statement.  `begin` selects the kind of transaction to begin if none is open."""
 
-    def direct_statement(self, text: str) -> ParsedStatement | None:
+    def direct_statement(self, text: str, is_in_block: bool) -> ParsedStatement | None:
         """Return the only statement of a known text, if it may have a direct run."""
 
-    def begin_directly(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> DirectRun | None:
-        """Begin a statement in autocommit without waiting.  Return None, without an effect, if it needs `run`."""
+    def begin_directly(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin
+    ) -> DirectRun | None:
+        """Begin such a statement without waiting.  Return None, without an effect, if it needs `run`."""
 
     async def finish_directly(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begun: DirectRun

@@ -85,13 +85,15 @@ class StatementSlots:
             if self._line:
                 self._admit_next()
 
-    def direct_statement(self, text: str) -> ParsedStatement | None:
+    def direct_statement(self, text: str, is_in_block: bool) -> ParsedStatement | None:
         """Return the only statement of a text that may have a direct run.  In an overload there is none, because it would take no slot."""
-        return self._executor.direct_statement(text) if self.limit >= self._limit_max else None
+        return self._executor.direct_statement(text, is_in_block) if self.limit >= self._limit_max else None
 
-    def begin_directly(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> DirectRun | None:
+    def begin_directly(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin
+    ) -> DirectRun | None:
         """Begin a statement without waiting."""
-        return self._executor.begin_directly(session, statement, parameters)
+        return self._executor.begin_directly(session, statement, parameters, begin)
 
     async def finish_directly(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begun: DirectRun

@@ -175,9 +175,14 @@ class CatalogLeases:
         except RangeUnavailableError:
             return False  # unknown: the statement's own error is reported
 
+    @property
+    def is_old(self) -> bool:
+        """Whether the lease may expire soon, after a quiet time."""
+        return trio.current_time() - self._renewed_at > self._duration / from_milliseconds(1000) / 2
+
     async def renew_if_old(self) -> None:
-        """Renew the lease if it may expire soon after a quiet time.  Raises what `renew` raises."""
-        if trio.current_time() - self._renewed_at > self._duration / from_milliseconds(1000) / 2:
+        """Renew the lease if it `is_old`.  Raises what `renew` raises."""
+        if self.is_old:
             await self.renew()
 
     async def renew(self) -> None:

@@ -7,7 +7,7 @@
                                                      └─ `finish`: wait for it, and handle failures as any attempt does
 
 A direct run is the first attempt at its statement.  It needs no `Execution`, no `Transaction` and no coroutine, which together cost more
-than the request itself (docs/decisions/queries.md).
+than the request itself (docs/decisions/queries.md).  `transactions.direct_block_runs` has those in transaction blocks.
 
 Invariants:
 - A direct run has the result and the effect of an ordinary attempt (`attempt`).  It holds the catalogue, whose lease covers its timestamp.
@@ -24,6 +24,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml.insert import InsertPlan
+from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import to_sql_error
 from dsdb.sql.execute.query.point_lookup import PointSelectPlan
@@ -38,33 +39,46 @@ from dsdb.storage.timestamp import Timestamp
 
 ROW_BYTES_MAX = BYTES_MAX // 4
 """Larger rows need a task, which counts their memory."""
+ROWS_MAX = 16
+"""Rows that a direct run reads or writes."""
 
 
 class DirectRun(abc.ABC):
-    """A statement whose request has been begun."""
+    """A statement that has been begun without a task."""
 
-    __slots__ = ("_catalog", "_services", "_session", "when_answered")
+    __slots__ = ()
 
-    def __init__(self, services: Services, session: SessionState, catalog: Catalog, request: SingleRequest[Any]) -> None:
-        self._services, self._session, self._catalog = services, session, catalog
-        self.when_answered: Callable[[Callable[[object], None]], bool] = request.when_answered
-        """See `SingleRequest.when_answered`."""
-        session.statement_txn = request
+    @abc.abstractmethod
+    def when_answered(self, callback: Callable[[object], None]) -> bool:
+        """See `BegunRequests.when_answered`."""
 
     @abc.abstractmethod
     def result_nowait(self) -> Result | None:
-        """End the run and return its result, if its request has succeeded.  Otherwise return None."""
+        """End the run and return its result, if it has succeeded.  Otherwise return None."""
+
+    @abc.abstractmethod
+    async def finish(self) -> Result:
+        """End the run, and return its result.  Raises SqlErrors.  *Cancellation*: a commit waits for its outcome."""
+
+
+class _SingleRun(DirectRun):
+    """A statement in autocommit."""
+
+    __slots__ = ("_catalog", "_request", "_services", "_session")
+
+    def __init__(self, services: Services, session: SessionState, catalog: Catalog, request: SingleRequest[Any]) -> None:
+        self._services, self._session, self._catalog = services, session, catalog
+        self._request = session.statement_txn = request
+
+    def when_answered(self, callback: Callable[[object], None]) -> bool:
+        return self._request.when_answered(callback)
 
     @abc.abstractmethod
     async def _finish(self) -> Result:
         """Wait for the request, and return the result.  Raises PortError, CorruptionError, SqlError."""
 
     async def finish(self) -> Result:
-        """End the run, and return its result.
-
-        Raises TransactionRetryError or DeadlineExceededError if the statement needs another attempt; SqlErrors.
-        *Cancellation*: a commit waits for its outcome.
-        """
+        """Also raises TransactionRetryError or DeadlineExceededError, if the statement needs another attempt."""
         try:
             return await self._finish()
         except (TransactionRetryError, DeadlineExceededError):
@@ -75,7 +89,7 @@ class DirectRun(abc.ABC):
             self._services.catalogs.release(self._catalog)
 
 
-class _DirectRead(DirectRun):
+class _DirectRead(_SingleRun):
     __slots__ = ("plan", "request")
 
     plan: PointSelectPlan
@@ -98,10 +112,10 @@ class _DirectRead(DirectRun):
     def _result(self, ts: Timestamp, value: bytes | None) -> Result:
         if ts > self._catalog.lease_expiration:
             raise DeadlineExceededError("the statement reads after the end of the catalogue's lease")
-        return self.plan.result_of(value)
+        return self.plan.result_of((value,))
 
 
-class _DirectInsert(DirectRun):
+class _DirectInsert(_SingleRun):
     __slots__ = ("request", "table_id")
 
     table_id: int
@@ -151,8 +165,8 @@ class DirectRuns:
     def _begin(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> DirectRun | None:
-        services, cached = self._services, self._planner.cached_plan(session, statement, parameters, catalog)
-        if cached is None or not cached.is_direct or are_heavy(list(map(value_of_parameter, parameters))):
+        services, cached = self._services, direct_plan(self._planner, session, statement, parameters, catalog)
+        if cached is None:
             return None
         plan, singles = cached.plan, services.singles
         assert singles is not None
@@ -165,8 +179,7 @@ class DirectRuns:
             read = _DirectRead(services, session, catalog, request)
             read.plan, read.request = plan, request
             return read
-        assert type(plan) is InsertPlan
-        if session.read_only:
+        if type(plan) is not InsertPlan or session.read_only:
             return None
         writes = singles.blind_writes()
         plan.write_row(values, writes)
@@ -176,3 +189,11 @@ class DirectRuns:
         insert = _DirectInsert(services, session, catalog, commit)
         insert.table_id, insert.request = plan.target.table.table_id, commit
         return insert
+
+
+def direct_plan(
+    planner: StatementPlanner, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
+) -> CachedPlan | None:
+    """Return the cached plan of a statement, if it allows a direct run with these parameters."""
+    cached = planner.cached_plan(session, statement, parameters, catalog)
+    return None if cached is None or not cached.is_direct or are_heavy(list(map(value_of_parameter, parameters))) else cached

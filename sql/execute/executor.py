@@ -8,7 +8,7 @@
                        │       └ KeyExistsError, …         23505, 40003, … (`port_failures`)
                        └ one is open, or begins    `transactions.session_transaction`
 
-The first attempt at a point read or a one-row INSERT with a cached plan takes a short path (`direct_runs`).
+The first attempt at the most frequent small statements takes a short path (`direct_runs`).
 
 Invariants:
 - A statement outside a transaction block is a transaction of its own, which `run` commits before it returns.
@@ -38,6 +38,7 @@ from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
 from dsdb.sql.execute.statement_kinds import check_reads_only, runs_in_block, writes_rows
 from dsdb.sql.execute.transactions.as_of import past_timestamp
+from dsdb.sql.execute.transactions.direct_block_runs import BlockRun, DirectBlockRuns
 from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX, SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.settings import ShowStatement
@@ -65,6 +66,7 @@ class StatementExecutor:
         self._planner = StatementPlanner()
         self._transactions = SessionTransactions(services, self._planner)
         self._direct = DirectRuns(services, self._planner)
+        self._direct_in_blocks = DirectBlockRuns(services, self._planner, self._transactions)
         self.direct_statement = self._planner.direct_statement
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread
@@ -79,8 +81,8 @@ class StatementExecutor:
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
-        if not begin and not session.next_runs and self._planner.had_direct_plan(statement.text):
-            begun = self.begin_directly(session, statement, parameters)
+        if not session.next_runs and self._planner.may_run_directly(statement, bool(begin) or session.transaction is not None):
+            begun = self.begin_directly(session, statement, parameters, begin)
             if begun is not None:
                 return begun.result_nowait() or await self.finish_directly(session, statement, parameters, begun)
         try:
@@ -89,16 +91,20 @@ class StatementExecutor:
             self._name_full_disks(error)
             raise
 
-    def begin_directly(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> DirectRun | None:
-        """Begin a statement in autocommit without waiting.  Return None, without an effect, if it has no direct run."""
-        return self._direct.begin(session, statement, parameters) if session.transaction is None else None
+    def begin_directly(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin = Begin.NO
+    ) -> DirectRun | None:
+        """Begin a statement that may run directly, without waiting.  Return None, without an effect, if it has no direct run."""
+        if session.transaction is None and not begin:
+            return self._direct.begin(session, statement, parameters)
+        return self._direct_in_blocks.begin(session, statement, parameters, begin)
 
     async def finish_directly(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begun: DirectRun
     ) -> Result:
         """Continue a statement that `begin_directly` has begun.  Raises and handles a cancellation as `run` does."""
         try:
-            return await self._attempts(session, statement, parameters, begun)
+            return await (begun.finish() if isinstance(begun, BlockRun) else self._attempts(session, statement, parameters, begun))
         except _OF_DISKS as error:
             self._name_full_disks(error)
             raise

@@ -87,7 +87,7 @@ from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement, ExecuteStatement
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.transaction_statements import TransactionStatement
+from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
 from dsdb.sql.parse.transfer.backup_statements import BackupCommand
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
@@ -119,9 +119,8 @@ class StatementPlanner:
         self._plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX, entries_max=PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
-        self._direct_texts = SizedCache[bool](bytes_max=TEXTS_BYTES_MAX, entries_max=PLANS_MAX)
-        self.had_direct_plan = self._direct_texts.get
-        """Tells whether a statement's text has had a plan for direct runs.  It spares other statements a second look-up of their plan."""
+        self._direct_texts = SizedCache[tuple[bool, bool]](bytes_max=TEXTS_BYTES_MAX, entries_max=PLANS_MAX)
+        """Texts that may have direct runs: whether in autocommit, and whether in a transaction block."""
 
     def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
@@ -163,10 +162,17 @@ class StatementPlanner:
         """Return the plan of a statement if it is in the cache."""
         return self._cached_plan(_key_of(session, statement, parameters), catalog)
 
-    def direct_statement(self, text: str) -> ParsedStatement | None:
-        """Return the only statement of a known text, if it has had a plan for direct runs."""
+    def may_run_directly(self, statement: ParsedStatement, is_in_block: bool) -> bool:
+        """Tell whether a statement may have a direct run.  This spares all others a second look-up of their plan."""
+        places = self._direct_texts.get(statement.text)
+        if places is not None:
+            return places[is_in_block]
+        return is_in_block and type(statement.tree) is TransactionStatement and statement.tree.verb is Verb.COMMIT
+
+    def direct_statement(self, text: str, is_in_block: bool) -> ParsedStatement | None:
+        """Return the only statement of a known text, if it may have a direct run."""
         found = self._texts.get(text)
-        return found[0] if found is not None and len(found) == 1 and self.had_direct_plan(found[0].text) else None
+        return found[0] if found is not None and len(found) == 1 and self.may_run_directly(found[0], is_in_block) else None
 
     def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> PreparedStatement:
         """Return the types of a statement's parameters, and the columns of its result.  Raises SqlErrors about the statement.
@@ -196,7 +202,8 @@ class StatementPlanner:
             # Other sessions cannot use plans for the draft of an open transaction (version < 0).
             (self._plans if made.version >= 0 else self._draft_plans).keep(key, made, made.size)
             if made.is_direct:
-                self._direct_texts.keep(statement.text, True, len(statement.text))
+                places = type(made.plan) is not UpdatePlan, type(made.plan) is not InsertPlan
+                self._direct_texts.keep(statement.text, places, len(statement.text))
         return made
 
 
@@ -217,7 +224,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     converters = parameter_converters(types, binder)
     recording.release_others()
     tables, is_long = recording.named_tables, len(statement.text) > SYNCHRONOUS_CHARS_MAX
-    is_direct = isinstance(plan, PointSelectPlan | InsertPlan) and plan.is_direct and statement.as_of is None and not is_long
+    is_direct = isinstance(plan, PointSelectPlan | InsertPlan | UpdatePlan) and plan.is_direct and statement.as_of is None and not is_long
     return CachedPlan(
         version=catalog.version,
         plan=plan,

@@ -62,6 +62,10 @@ class CatalogSource(Protocol):
     async def has_expired(self, catalog: Catalog) -> bool:
         """Tell whether the lease of a version has expired."""
 
+    @property
+    def is_old(self) -> bool:
+        """Whether the lease expires soon."""
+
     async def renew_if_old(self) -> None:
         """Renew the lease if it expires soon."""
 

@@ -225,18 +225,26 @@ class TableWriter:
         if self.references is not None:
             self.references.note_updated(changes, statement.changed_keys)
         txn = statement.txn
-        moving = [index for index in self.secondary if index.reads(positions)]
+        moving = self.indexes_of(positions)
         if not self.moves_keys(positions):
             for part in slices(changes, self._width):
                 for old, new in part:
-                    txn.put(self.rows.key(old), self.rows.value(new))
-                    for index in moving:
-                        _replace(index, old, new, txn)
+                    self.update_one(old, new, moving, txn)
                     if txn.is_full:
                         await statement.flush()
                 await pause(part)
             return
         await self._update_keys(changes, [self.primary, *moving], statement)
+
+    def indexes_of(self, positions: Collection[int]) -> list[IndexEntries]:
+        """Return the secondary indexes whose entries can change with the columns at some positions."""
+        return [index for index in self.secondary if index.reads(positions)]
+
+    def update_one(self, old: Row, new: Row, indexes: Sequence[IndexEntries], txn: Transaction) -> None:
+        """Replace a row whose unique keys stay, and its entries in some indexes.  Foreign keys are not checked."""
+        txn.put(self.rows.key(old), self.rows.value(new))
+        for index in indexes:
+            _replace(index, old, new, txn)
 
     async def _update_keys(self, changes: Sequence[tuple[Row, Row]], indexes: Sequence[IndexEntries], statement: WritingStatement) -> None:
         """Update rows whose unique keys may change: check all new keys against the rows that remain, remove old keys, then add new ones."""

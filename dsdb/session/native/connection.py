@@ -354,7 +354,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._take(await self._link.receive())
 
     def _receive_when_idle(self) -> Awaitable[None]:
-        return self._receive() if self._direct is None or self._state.transaction is not None else self._receive_directly(self._direct)
+        return self._receive() if self._direct is None else self._receive_directly(self._direct)
 
     async def _receive_directly(self, direct: DirectAnswers) -> None:
         self.is_reading_input = True

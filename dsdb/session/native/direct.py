@@ -22,13 +22,11 @@ from dsdb.protocol.messages import ClientMessage, Execute, encode_message
 from dsdb.session.native.answer import error_message, rows_message
 from dsdb.session.session import Session
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.direct_runs import ROW_BYTES_MAX, DirectRun
+from dsdb.sql.execute.direct_runs import ROW_BYTES_MAX, ROWS_MAX, DirectRun
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.transaction_status import TransactionStatus
 
 Begun: TypeAlias = tuple[ParsedStatement, DirectRun]
-_NO_TRANSACTION = TransactionStatus.NONE
 
 
 def parameters_of(message: Execute) -> list[Parameter]:
@@ -74,16 +72,16 @@ class DirectAnswers:
 
     def _begin(self) -> bool:
         message, session = self._inbox[0], self._session
-        if type(message) is not Execute or message.begin or message.chained or message.tables or message.runs != 1:
+        if type(message) is not Execute or message.chained or message.tables or message.runs != 1:
             return False
-        statement = session.executor.direct_statement(message.sql)
-        if statement is None or session.ending is not None or message.inline_rows_max < 1:
+        statement = session.executor.direct_statement(message.sql, bool(message.begin) or session.state.transaction is not None)
+        if statement is None or session.ending is not None or message.inline_rows_max < ROWS_MAX:
             return False
         try:
             parameters = parameters_of(message)
         except (ProtocolError, SqlError):
             return False
-        run = session.executor.begin_directly(session.state, statement, parameters)
+        run = session.executor.begin_directly(session.state, statement, parameters, message.begin)
         if run is None:
             return False
         self.begun = statement, run
@@ -93,10 +91,10 @@ class DirectAnswers:
         return run.when_answered(self._on_answer) or self._answer()
 
     def _on_answer(self, _: object) -> None:
-        if not self._is_reading:
+        if not self._is_reading or self.begun is None:
             return
         try:
-            self._is_reading = self._session.ending is None and self._answer()
+            self._is_reading = self._session.ending is None and (self.begun[1].when_answered(self._on_answer) or self._answer())
         except Exception:
             # The root of a callback: after a bug the task finishes the statement, and reports the error.
             self._is_reading = False
@@ -122,8 +120,11 @@ class DirectAnswers:
     def _encoded(self, result: Result) -> bytes:
         stream, columns, rows, count = self._session.running_id, result.columns, result.rows or [], result.row_count
         try:
-            message = rows_message(stream, columns, rows, tag=result.tag, row_count=count, more=False, transaction=_NO_TRANSACTION)
+            message = rows_message(
+                stream, columns, rows, tag=result.tag, row_count=count, more=False, transaction=self._session.state.status
+            )
             return encode_message(message)
         except Exception as error:
             # The root of a statement: the run has ended, so the client must get its answer here, even after a bug.
-            return encode_message(error_message(stream, self._session.fail_statement(error)))
+            failure = self._session.fail_statement(error)
+            return encode_message(error_message(stream, failure, self._session.state.status))

@@ -44,6 +44,7 @@ from dsdb.sql.execute.sequences.row_calls import NumberedColumn
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import Compiled, NotEvaluableError, StatementBinder
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.ports import Transaction
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT
@@ -118,6 +119,9 @@ class UpdatePlan:
         self._rules = RowRules(target, binder, *commands)
         self._positions = self._rules.with_generated(changed)
         """Positions of the columns that may change."""
+        self._indexes = self._writer.indexes_of(self._positions)
+        self.is_direct = False
+        """Whether `write_rows` does all that the statement needs, once it has the rows at `keys`."""
         others = _sources(node.args["from_"].this) if node.args.get("from_") else []
         self._finder: RowFinder | None = None
         self._queried: _QueriedRows | None = None
@@ -128,6 +132,9 @@ class UpdatePlan:
                     (position, assigned_value(value, position, target, target.scope, target.columns, binder)) for position, value in pairs
                 )
                 self._finder = RowFinder(condition, target, binder, partial(plan_rows_where, binder, target, node.this, where, commands))
+                self.keys = self._finder.keys
+                """Returns the keys of a plan that `is_direct`, for some parameters."""
+                self.is_direct = self.point_runs() is not None and returning is None and self._writer.references is None
                 return
             except NotEvaluableError:
                 # The evaluator cannot compute an expression, but the engine can.
@@ -195,6 +202,16 @@ class UpdatePlan:
         if self._finder is None or not self._finder.is_point or self._numbered or self._writer.moves_keys(self._positions):
             return None
         return PointRuns("UPDATE", self.target, self._finder, self._changed, self._write)
+
+    def write_rows(self, stored: Sequence[bytes | None], parameters: Sequence[Datum], txn: Transaction) -> int:
+        """Update the rows of a plan that `is_direct`, given the values at its keys.  Return their number.  Raises SqlErrors."""
+        assert self._finder is not None
+        rows = [self.target.rows.decode(value) for value in stored if value is not None]
+        for holds in self._finder.filters:
+            rows = [row for row in rows if holds(row, parameters) is True]
+        for old in rows:
+            self._writer.update_one(old, self._changed(old, parameters), self._indexes, txn)
+        return len(rows)
 
     def _changed(self, old: Row, parameters: Sequence[Datum]) -> Row:
         row = list(old)

@@ -89,12 +89,12 @@ class PointSelectPlan:
         self.is_direct = self._path is None and wait is None and not self._filters and self._positions is not None
         """Whether the result is only some columns of the rows at `keys`."""
 
-    def result_of(self, value: bytes | None) -> Result:
-        """Return the result of a plan that `is_direct`, for the value at its only key."""
-        if value is None:
-            return Result("SELECT 0", columns=self.columns, rows=[], row_count=0)
-        row = self._decode(value)
-        return Result("SELECT 1", columns=self.columns, rows=[row if self._project is None else self._project(row)], row_count=1)
+    def result_of(self, stored: Sequence[bytes | None]) -> Result:
+        """Return the result of a plan that `is_direct`, for the values at its keys."""
+        rows = [self._decode(value) for value in stored if value is not None]
+        if self._project is not None:
+            rows = list(map(self._project, rows))
+        return Result(f"SELECT {len(rows)}", columns=self.columns, rows=rows, row_count=len(rows))
 
     async def run(self, execution: Execution) -> Result:
         """Read the rows."""

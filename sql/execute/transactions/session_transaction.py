@@ -59,9 +59,17 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.settings import SetStatement, ShowStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
-from dsdb.sql.ports import AmbiguousCommitError, DeadlineExceededError, PortError, TransactionLateError, TransactionRetryError
+from dsdb.sql.ports import (
+    AmbiguousCommitError,
+    BegunRequests,
+    DeadlineExceededError,
+    PortError,
+    TransactionLateError,
+    TransactionRetryError,
+)
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.storage.errors import CorruptionError
+from dsdb.storage.timestamp import Timestamp
 
 FIRST_ATTEMPTS_MAX = 20
 """Attempts at the first statement of a transaction; then the client gets 40001."""
@@ -95,14 +103,21 @@ class SessionTransactions:
                 # Some schema changes commit by themselves, and a statement AS OF SYSTEM TIME is a transaction of its own.
                 if begin is Begin.IMPLICIT and (statement.as_of is not None or _is_alone(statement)):
                     return None
-                self._begin(session, is_implicit=begin is Begin.IMPLICIT)
+                self.begin(session, is_implicit=begin is Begin.IMPLICIT)
             return await self._run_within(session, statement, parameters)
         except BaseException as error:
-            transaction = transaction or session.transaction
-            if isinstance(error, SerializationError) and transaction is not None:
-                session.retry_start_ts = transaction.txn.start_ts
-            session.fail_transaction()
+            _note_failure(session, transaction or session.transaction, error)
             raise
+
+    async def finish_commit(self, session: SessionState, begun: BegunRequests[Timestamp]) -> Result:
+        """Continue a COMMIT that a direct run has begun.  Raises as `run` does."""
+        transaction = session.transaction
+        try:
+            await self._commit(session, begun)
+        except BaseException as error:
+            _note_failure(session, transaction, error)
+            raise
+        return Result("COMMIT")
 
     async def run_alone(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
         """Run a statement that both changes the catalogue and writes rows in a transaction of its own.  Raises SqlErrors.
@@ -111,7 +126,7 @@ class SessionTransactions:
         """
         closed: Sequence[TableDescriptor] = ()
         for attempt in range(1, FIRST_ATTEMPTS_MAX + 1):
-            transaction = self._begin(session, is_implicit=False)
+            transaction = self.begin(session, is_implicit=False)
             transaction.is_alone = True
             # The fence belongs to this transaction, so the statement must not be repeated in another one.
             transaction.has_run = bool(closed)
@@ -136,7 +151,7 @@ class SessionTransactions:
         Return None, without an effect, if the outcome could differ from that of single commits: after an error or a conflict, at a row
         that another transaction has locked, and with deferred constraints.  Raises UnknownOutcomeError, CannotConnectNowError.
         """
-        transaction = self._begin(session, is_implicit=False)
+        transaction = self.begin(session, is_implicit=False)
         transaction.may_wait = False
         try:
             result = await self._run_within(session, statement, parameters)
@@ -311,7 +326,7 @@ class SessionTransactions:
             case Verb.BEGIN:
                 notices = () if transaction is None else (_IN_PROGRESS,)
                 if transaction is None:
-                    self._begin(session, is_implicit=False)
+                    self.begin(session, is_implicit=False)
                 await self._set_modes(session, statement)
                 return Result(statement.tag, notices=notices)
             case Verb.COMMIT:
@@ -330,13 +345,13 @@ class SessionTransactions:
                 if transaction is None and not begin:
                     return Result("SET", notices=(_NOT_IN_BLOCK,))
                 if transaction is None:
-                    self._begin(session, is_implicit=begin is Begin.IMPLICIT)
+                    self.begin(session, is_implicit=begin is Begin.IMPLICIT)
                 await self._set_modes(session, statement)
                 return Result("SET")
         if transaction is None:
             if not begin or statement.verb is not Verb.SAVEPOINT:
                 raise NoActiveTransactionError(f"{statement.verb.value.upper()} can only be used in transaction blocks")
-            transaction = self._begin(session, is_implicit=begin is Begin.IMPLICIT)
+            transaction = self.begin(session, is_implicit=begin is Begin.IMPLICIT)
         match statement.verb:
             case Verb.SAVEPOINT:
                 transaction.set_savepoint(statement.name, session.settings, cursors=session.cursors.opened)
@@ -349,7 +364,8 @@ class SessionTransactions:
                 await session.cursors.close_after(savepoint.cursors)
         return Result(statement.tag)
 
-    def _begin(self, session: SessionState, *, is_implicit: bool) -> OpenTransaction:
+    def begin(self, session: SessionState, *, is_implicit: bool) -> OpenTransaction:
+        """Open a transaction.  is_implicit: for a client without autocommit."""
         services = self._services
         start_ts, session.retry_start_ts = session.retry_start_ts, None
         txn, settings = services.begin(start_ts=start_ts), session.settings
@@ -387,12 +403,12 @@ class SessionTransactions:
         catalogs.release(catalog)
         return catalog
 
-    async def _commit(self, session: SessionState) -> None:
+    async def _commit(self, session: SessionState, begun: BegunRequests[Timestamp] | None = None) -> None:
         is_committed = False
         try:
             if session.cursors:
                 await self._persist_cursors(session)
-            await self._commit_transaction(session)
+            await self._commit_transaction(session, begun)
             is_committed = True
         finally:
             await session.cursors.end_transaction(is_committed=is_committed)
@@ -405,7 +421,7 @@ class SessionTransactions:
             await self.end(session)
             raise
 
-    async def _commit_transaction(self, session: SessionState) -> None:
+    async def _commit_transaction(self, session: SessionState, begun: BegunRequests[Timestamp] | None) -> None:
         transaction = session.transaction
         assert transaction is not None
         if transaction.deferred_keys:
@@ -425,7 +441,7 @@ class SessionTransactions:
             if draft is not None:
                 await self._commit_draft(session, transaction, draft, own)
                 return
-            await self._commit_writes(transaction)
+            await (self._commit_writes(transaction) if begun is None else begun.finish())
         except (SqlError, PortError) as error:
             if session.transaction is None:
                 raise  # it was committed
@@ -490,6 +506,12 @@ class SessionTransactions:
                 services.sequences.forget(sequence)
 
         await services.catalogs.commit_draft(txn, draft, check, is_alone=not transaction.has_rows, committed=committed)
+
+
+def _note_failure(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:
+    if isinstance(error, SerializationError) and transaction is not None:
+        session.retry_start_ts = transaction.txn.start_ts
+    session.fail_transaction()
 
 
 def _being_changed(table_id: int, catalog: Catalog) -> SerializationError:
