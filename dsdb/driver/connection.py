@@ -37,7 +37,7 @@ from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Io
 from dsdb.driver.kept_settings import KeptSettings
 from dsdb.driver.named_tables import with_files
-from dsdb.driver.outcomes import LOST, UNDONE, encode_execute, error_of_message, lost_alone, lost_in_pipeline, lost_in_transaction
+from dsdb.driver.outcomes import UNDONE, encode_execute, error_of_message, lost_alone, lost_in_pipeline, lost_in_transaction, lost_reading
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.parameters.pipelines import Runs, encode_pipeline, packed
 from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Streamed
@@ -211,7 +211,8 @@ class Connection(ConnectionExtensions):
                 wire.send(encode_message(Ping()))
                 answer = wire.receive()
             except WireClosedError as error:
-                raise OperationalError(str(error), sqlstate="08006") from None
+                hint = "Roll back an open transaction, then try again: the connection reconnects when it is used next."
+                raise OperationalError(str(error), sqlstate="08006", hint=hint) from None
             assert type(answer) is Pong, answer
 
     def run(self, work: Callable[["Connection"], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
@@ -335,11 +336,7 @@ class Connection(ConnectionExtensions):
             try:
                 return self._receive(stream)
             except WireClosedError as error:
-                raise OperationalError(
-                    f"the connection broke while the result was read: {error}",
-                    sqlstate="08006",
-                    hint=LOST if self.in_transaction else None,
-                ) from None
+                raise lost_reading(error, in_transaction=self.in_transaction) from None
 
     def give_credit(self, stream: int, credit_bytes: int) -> None:
         """Allow the node to send more bytes of batches."""

@@ -8,6 +8,8 @@ from typing import Protocol
 
 from dsdb.driver.errors import OperationalError
 
+_CHECK_DIRECTORY = "Check that the directory is writable and that no other process uses it.  To share it, serve it with `dsdb start`."
+
 
 class EmbeddedNode(Protocol):
     """A reference to the node in this process.  The node stops when the last reference is closed."""
@@ -31,6 +33,7 @@ def open_node(directory: str | None) -> tuple[EmbeddedNode, tuple[str, int]]:
     try:
         node: EmbeddedNode = embedded.open_embedded(directory)
     except start_error as error:
-        raise OperationalError(f"the embedded node did not start: {error}", sqlstate="08001") from error
+        hint = _CHECK_DIRECTORY if directory is not None else "Check that the machine has free memory, and allows listening at 127.0.0.1."
+        raise OperationalError(f"the embedded node did not start: {error}", sqlstate="08001", hint=hint) from error
     host, port = node.address
     return node, (host, port)

@@ -50,7 +50,10 @@ def open_wire(target: Target, io: Io) -> Wire:
     if len(failures) == 1:
         raise failures[0]
     raise OperationalError(
-        f"none of the {len(failures)} hosts takes a session", sqlstate="08001", detail="; ".join(error.message for error in failures)
+        f"none of the {len(failures)} hosts takes a session",
+        sqlstate="08001",
+        detail="; ".join(error.message for error in failures),
+        hint="  ".join(dict.fromkeys(error.hint for error in failures if error.hint)) or "Try again later, or add other nodes to the URL.",
     )
 
 

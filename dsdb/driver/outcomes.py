@@ -8,7 +8,8 @@ from dsdb.driver.wire import Wire, WireClosedError
 from dsdb.protocol.messages import ErrorMessage, Execute, encode_request
 
 UNDONE = "Nothing of the statement took effect; its rows are to be given anew."
-LOST = "The transaction is lost: nothing of it took effect."
+LOST = "The transaction is lost: nothing of it took effect.  Roll back, then run it again."
+CUT_OFF = "Run a query again.  A statement that writes may have taken effect: look at the rows first."
 OUT_OF_MEMORY = "53200"
 LOOK = "Look before you run it again: at the rows, or for a schema change at SHOW JOBS."
 
@@ -65,6 +66,11 @@ def lost_alone(sql: str, error: WireClosedError) -> DatabaseError:
         detail="Whether the statement took effect is not known.",
         hint=LOOK,
     )
+
+
+def lost_reading(error: WireClosedError, *, in_transaction: bool) -> DatabaseError:
+    """Return the error for a result whose connection broke after its first part."""
+    return error_of("08006", f"the connection broke while the result was read: {error}", hint=LOST if in_transaction else CUT_OFF)
 
 
 def lost_in_pipeline(lost: DatabaseError, error: WireClosedError, failure: DatabaseError | None) -> DatabaseError:

@@ -159,7 +159,8 @@ class Wire:
         try:
             sock = io.connect(host, port, target.connect_timeout)
         except OSError as error:
-            raise OperationalError(f"cannot connect to {host}:{port}: {error}", sqlstate="08001") from None
+            hint = "Check the host and port, and that a node runs there: `dsdb start` prints its address."
+            raise OperationalError(f"cannot connect to {host}:{port}: {error}", sqlstate="08001", hint=hint) from None
         wire = cls(sock)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -173,7 +174,7 @@ class Wire:
             said = getattr(error, "last_word", None)
             if said is not None:
                 raise error_of(said.sqlstate, said.message, detail=said.detail, hint=said.hint) from None
-            raise OperationalError(f"cannot open a session at {host}:{port}: {error}", sqlstate="08001") from None
+            raise OperationalError(f"cannot open a session at {host}:{port}: {error}", sqlstate="08001", hint=_hint_for(error)) from None
         except BaseException:
             wire.close()
             raise
@@ -323,3 +324,10 @@ class Wire:
             except OSError:
                 pass
         self._socket.close()
+
+
+def _hint_for(error: Exception) -> str:
+    """Return the next step after a host accepted the connection, but opened no session."""
+    if isinstance(error, TimeoutError) or "timed out" in str(error):
+        return "Check that a node listens at this port.  If it is busy, try again, or raise connect_timeout in the URL."
+    return "Check that this is the node's --listen port and that the URL's TLS options fit the node, or look into the node's log."

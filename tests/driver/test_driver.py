@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
@@ -20,7 +21,7 @@ from dsdb.driver import results
 from dsdb.driver.connection import Connection
 from dsdb.driver.hosts import ordered
 from dsdb.driver.target import Target
-from dsdb.protocol.messages import Execute, encode_message
+from dsdb.protocol.messages import Execute, Ping, encode_message
 from dsdb.session import SessionLimits
 from tests.driver.breaking_proxy import BreakingProxy
 
@@ -451,7 +452,7 @@ def test_a_server_that_is_no_node_is_reported() -> None:
 
         thread = threading.Thread(target=answer)
         thread.start()
-        with pytest.raises(dsdb.OperationalError, match="does not speak"):
+        with pytest.raises(dsdb.OperationalError, match=r"(?s)does not speak.*HINT: .*--listen port"):
             dsdb.connect(f"dsdb://127.0.0.1:{listener.getsockname()[1]}/d", autocommit=True)
         thread.join()
 
@@ -459,7 +460,7 @@ def test_a_server_that_is_no_node_is_reported() -> None:
 def test_connect_stops_at_its_timeout() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         began = time.monotonic()
-        with pytest.raises(dsdb.OperationalError, match="timed out"):
+        with pytest.raises(dsdb.OperationalError, match=r"(?s)timed out.*HINT: .*raise connect_timeout"):
             dsdb.connect(f"dsdb://127.0.0.1:{listener.getsockname()[1]}/d?connect_timeout=0.1", autocommit=True)
         assert time.monotonic() - began < 15
 
@@ -474,7 +475,36 @@ def test_a_reset_during_a_stream_is_reported(node: Node) -> None:
     with pytest.raises(dsdb.OperationalError) as caught:
         cursor.fetchall()
     assert caught.value.sqlstate == "08006"
+    assert "Run a query again" in caught.value.hint
     connection.close()
+
+
+@pytest.mark.parametrize("hosts", [1, 2])
+def test_a_refused_connection_has_a_hint(hosts: int) -> None:
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        with pytest.raises(dsdb.OperationalError) as caught:
+            dsdb.connect(f"dsdb://{','.join([f'127.0.0.1:{unused.getsockname()[1]}'] * hosts)}/d")
+    assert caught.value.sqlstate == "08001"
+    assert caught.value.hint.count("that a node runs there") == 1
+
+
+def test_an_embedded_node_that_does_not_start_has_a_hint(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    with pytest.raises(dsdb.OperationalError, match="HINT: Check that the directory is writable"):
+        dsdb.connect(tmp_path / "file" / "store")
+
+
+def test_a_failed_ping_has_a_hint_that_works(node: Node) -> None:
+    proxy = BreakingProxy(node.port)
+    with dsdb.connect(f"dsdb://127.0.0.1:{proxy.port}/d", autocommit=True) as connection:
+        proxy.breaks_after = encode_message(Ping())
+        with pytest.raises(dsdb.OperationalError, match=r"HINT: .*try again") as caught:
+            connection.ping()
+        assert caught.value.sqlstate == "08006"
+        proxy.heal()
+        connection.ping()
+    proxy.close()
 
 
 def test_ping_works_before_a_result_is_read(connection: Connection) -> None:
