@@ -20,7 +20,7 @@ def encode_execute(wire: Wire, message: Execute) -> bytes:
     try:
         data = encode_request(message, bytes_max=bytes_max)
     except UnicodeEncodeError as error:
-        raise DataError(f"text with lone surrogates has no UTF-8: {error.object[:40]!r}", sqlstate="22021") from None
+        raise not_encodable(error) from None
     if data is None:
         # The node would close the connection.
         raise error_of(
@@ -29,6 +29,11 @@ def encode_execute(wire: Wire, message: Execute) -> bytes:
             hint="Send the rows in several statements, or a large value in parts.",
         )
     return data
+
+
+def not_encodable(error: UnicodeEncodeError) -> DataError:
+    """Return the error for a text that cannot be sent."""
+    return DataError(f"text with lone surrogates has no UTF-8: {error.object[:40]!r}", sqlstate="22021")
 
 
 _FOREIGN_PARAMETER = re.compile(r"%s|%\(\w+\)s|(?<![:\w]):[A-Za-z_]\w*")

@@ -1,6 +1,7 @@
 """`executemany`: its runs share commits in autocommit, and errors and cancellations leave a known part of them."""
 
 import itertools
+import re
 import threading
 import time
 from collections.abc import Iterator
@@ -305,3 +306,33 @@ def test_commit_names_the_row_that_failed_and_not_those_after_it(connection: Con
     with pytest.raises(dsdb.ProgrammingError, match="violates check constraint"):
         connection.commit()
     connection.autocommit = True
+
+
+@pytest.mark.parametrize(("count", "failing"), [(1, 0), (10, 9), (200, 150), (3000, 2500)])
+@pytest.mark.parametrize("wrong", [("1",), (object(), 1), ("\0", 1), ("\ud800", 1)], ids=["short", "object", "nul", "surrogate"])
+@pytest.mark.parametrize("sql", ["INSERT INTO named (body, id) VALUES (?, ?)", "UPDATE named SET body = ? WHERE id = ?"])
+def test_a_row_that_cannot_be_sent_is_named(directory: str, sql: str, count: int, failing: int, wrong: tuple) -> None:
+    rows = [wrong if number == failing else ("text", number) for number in range(count)]
+    with dsdb.connect(directory) as own:
+        own.execute("CREATE TEMPORARY TABLE named (id INT PRIMARY KEY, body TEXT)")
+        with pytest.raises(dsdb.Error) as caught:
+            own.cursor().executemany(sql, iter(rows))
+        own.rollback()
+    assert re.findall(r"[Rr]ow (\d+)", str(caught.value)) == [str(failing + 1)]
+
+
+@pytest.mark.parametrize(
+    ("sql", "good", "wrong"),
+    [
+        ("UPDATE t SET n = 1 WHERE id = :id", {"id": 1}, {"di": 1}),
+        ("UPDATE t SET n = 1 WHERE id = :id", {"id": 1}, (1,)),
+        ("UPDATE t SET n = 1 WHERE id = ?", (1,), {"id": 1}),
+        ("UPDATE t SET n = 1 WHERE id = ?", (1,), 1),
+        ("WITH w AS (SELECT 1) UPDATE t SET n = 1 WHERE id = ?", (1,), (object(),)),
+        ("WITH w AS (SELECT 1) UPDATE t SET n = 1 WHERE id = ?", (1,), ()),
+    ],
+)
+def test_a_row_of_the_wrong_shape_is_named(connection: Connection, sql: str, good: object, wrong: object) -> None:
+    with pytest.raises(dsdb.ProgrammingError) as caught:
+        connection.cursor().executemany(sql, [good, good, wrong, good])
+    assert caught.value.detail == "Row 3 of executemany."

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.errors import DatabaseError, Error, ProgrammingError
 from dsdb.driver.parameters import bulk_rows
+from dsdb.driver.parameters.bad_rows import name_bad_row, of_row
 from dsdb.driver.parameters.pipelines import CHUNK_ROWS, Runs, pipelines
 from dsdb.driver.statement_text import InsertText, insert_of_rows, insert_text, is_pipelined
 from dsdb.sql.types.sql_type import SqlType
@@ -30,6 +31,8 @@ PARAMETERS_MAX = 16_384
 """Parameters of one statement."""
 _REFUSED_AS_ONE = ("0A000", "54000")
 """SQLSTATEs after which the rows are tried one by one.  The refused statement had no effect."""
+_WRONG_WIDTH = "42P02"
+"""SQLSTATE for a wrong number of parameters.  The driver knows the right number only for a plain INSERT; otherwise the node checks it."""
 
 
 class Runner(Protocol):
@@ -64,20 +67,53 @@ class _Progress:
         self.affected = 0
         self.rows_done = 0
 
-    def run(self, sql: str, parameters: Sequence[Any], rows: int) -> None:
-        """Run one statement that stands for so many rows of parameters."""
-        self.affected += self.runner.run_rows(sql, parameters)
-        self.rows_done += rows
+    def run(self, sql: str, parameters: Sequence[Any], count: int, rows: Sequence[Sequence[Any]] = ()) -> None:
+        """Run one statement that stands for `count` rows of parameters.  rows: these, unless they are converted already."""
+        try:
+            self.affected += self.runner.run_rows(sql, parameters)
+        except Error as error:
+            if error.sqlstate == _WRONG_WIDTH and len(rows) == 1:
+                of_row(error, self.rows_done + 1)
+            name_bad_row(error, rows, self.rows_done)
+            raise
+        self.rows_done += count
 
     def run_each(self, sql: str, rows: Iterable[Sequence[Any]]) -> None:
         """Run a statement for each row, in pipelines."""
-        for pipeline in pipelines(_chunks(rows, CHUNK_ROWS), self.runner.runs_max):
-            try:
-                self.affected += self.runner.run_packed(sql, pipeline)
-            except Error as error:
-                self.rows_done += error.rows_done or 0
-                raise
-            self.rows_done += sum([runs.count for runs in pipeline])
+        # The rows that were taken from the iterator after the first `rows_before`, to find a bad one among them.
+        taken: list[Sequence[Any]] = []
+        rows_before = self.rows_done
+
+        def chunks() -> Iterator[list[Sequence[Any]]]:
+            for chunk in _chunks(rows, CHUNK_ROWS):
+                taken.extend(chunk)
+                yield chunk
+
+        try:
+            for pipeline in pipelines(chunks(), self.runner.runs_max):
+                self._run_pipeline(sql, pipeline)
+                del taken[: self.rows_done - rows_before]
+                rows_before = self.rows_done
+        except Error as error:
+            name_bad_row(error, taken[self.rows_done - rows_before :], self.rows_done)
+            raise
+
+    def check_width(self, rows: Sequence[Sequence[Any]], width: int) -> None:
+        """Raise ProgrammingError unless each of the next rows has `width` values."""
+        if set(map(len, rows)) - {width}:
+            at = next(at for at, row in enumerate(rows) if len(row) != width)
+            error = ProgrammingError(f"a row has {len(rows[at])} values, the statement {width} parameters", sqlstate=_WRONG_WIDTH)
+            raise of_row(error, self.rows_done + at + 1)
+
+    def _run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> None:
+        try:
+            self.affected += self.runner.run_packed(sql, pipeline)
+        except Error as error:
+            self.rows_done += error.rows_done or 0
+            if error.sqlstate == _WRONG_WIDTH:
+                of_row(error, self.rows_done + 1)
+            raise
+        self.rows_done += sum([runs.count for runs in pipeline])
 
 
 def run_many(runner: Runner, sql: str, rows: Iterable[Sequence[Any]]) -> int:
@@ -93,7 +129,7 @@ def run_many(runner: Runner, sql: str, rows: Iterable[Sequence[Any]]) -> int:
             progress.run_each(sql, rows)
         else:
             for parameters in rows:
-                progress.run(sql, parameters, 1)
+                progress.run(sql, parameters, 1, [parameters])
     except BaseException as error:
         # Also an error of the iterator, or Ctrl-C, leaves rows done.
         vars(error)["rows_done"] = progress.rows_done
@@ -116,7 +152,7 @@ def with_table(runner: Runner, sql: str, parameters: Sequence[Any]) -> tuple[str
 
 def _as_table(progress: _Progress, insert: InsertText, rows: list[Sequence[Any]]) -> bool:
     """Insert the rows as a table.  Returns False, without an effect, if this is not possible."""
-    _check_width(rows, insert.width)
+    progress.check_width(rows, insert.width)
     table = bulk_rows.table_of(rows)
     text = None if table is None else _insert_select(progress.runner, insert, table)
     if table is None or text is None:
@@ -133,16 +169,15 @@ def _insert_select(runner: Runner, insert: InsertText, table: "pa.Table") -> str
 
 def _as_values(progress: _Progress, sql: str, insert: InsertText, rows: list[Sequence[Any]]) -> None:
     for chunk in _chunks(rows, min(ROWS_MAX, max(1, PARAMETERS_MAX // insert.width))):
-        flat = _flattened(chunk, insert.width)
-        if flat is None or len(chunk) == 1 or not _as_one(progress, insert, flat):
+        progress.check_width(chunk, insert.width)
+        if len(chunk) == 1 or _has_mixed_column(chunk) or not _as_one(progress, insert, chunk):
             progress.run_each(sql, chunk)
 
 
-def _as_one(progress: _Progress, insert: InsertText, flat: list[Any]) -> bool:
+def _as_one(progress: _Progress, insert: InsertText, rows: list[Sequence[Any]]) -> bool:
     """Insert rows with one statement.  Returns False if the node refuses that without an effect."""
-    rows = len(flat) // insert.width
     try:
-        progress.run(insert.of_rows(rows), flat, rows)
+        progress.run(insert.of_rows(len(rows)), [value for row in rows for value in row], len(rows), rows)
     except DatabaseError as error:
         if error.sqlstate not in _REFUSED_AS_ONE or progress.runner.has_failed:
             raise
@@ -162,15 +197,6 @@ def _chunks(rows: Iterable[Sequence[Any]], size: int) -> Iterator[list[Sequence[
             yield chunk
 
 
-def _flattened(chunk: list[Sequence[Any]], width: int) -> list[Any] | None:
-    """Return all values in one list; None if a column has values of different types."""
-    _check_width(chunk, width)
-    for column in zip(*chunk):
-        if len(set(map(type, column)) - {type(None)}) > 1:
-            return None
-    return [value for row in chunk for value in row]
-
-
-def _check_width(rows: Sequence[Sequence[Any]], width: int) -> None:
-    for found in sorted(set(map(len, rows)) - {width}):
-        raise ProgrammingError(f"a row has {found} values, the statement {width} parameters", sqlstate="42P02")
+def _has_mixed_column(chunk: list[Sequence[Any]]) -> bool:
+    """Return whether a column has values of different types."""
+    return any(len(set(map(type, column)) - {type(None)}) > 1 for column in zip(*chunk))

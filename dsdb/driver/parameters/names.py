@@ -17,6 +17,7 @@ from decimal import Decimal
 from typing import Any, TypeAlias
 
 from dsdb.driver.errors import ProgrammingError
+from dsdb.driver.parameters.bad_rows import of_row
 
 _PLACEHOLDER = re.compile(
     r"""[eE]'(?:[^'\\]|''|\\.)*'|'(?:[^']|'')*'|"(?:[^"]|"")*"|--[^\n]*|/\*.*?\*/|\$(?P<tag>\w*)\$.*?\$(?P=tag)\$
@@ -45,9 +46,9 @@ def with_numbered_rows(sql: str, rows: Iterable[Parameters]) -> tuple[str, Itera
         return sql, ()
     all_rows = itertools.chain([first], iterator)
     if not isinstance(first, Mapping):
-        return sql, map(_listed, all_rows)
+        return sql, map(_listed, all_rows, itertools.count(1))
     text, names = _numbered(sql)
-    return text, (_in_order(names, row) for row in all_rows)
+    return text, (_row_in_order(names, row, number) for number, row in enumerate(all_rows, 1))
 
 
 def _copied(row: Any) -> Any:
@@ -91,8 +92,15 @@ def _in_order(names: Sequence[str], values: Parameters) -> list[Any]:
     return [values[name] for name in names]
 
 
-def _listed(values: Parameters) -> Sequence[Any]:
+def _row_in_order(names: Sequence[str], values: Parameters, number: int) -> list[Any]:
+    try:
+        return _in_order(names, values)
+    except ProgrammingError as error:
+        raise of_row(error, number) from None
+
+
+def _listed(values: Parameters, number: int) -> Sequence[Any]:
     # Asking for the type first saves half a second for a million rows.
     if type(values) is not tuple and type(values) is not list and isinstance(values, Mapping):
-        raise ProgrammingError("some rows of parameters are dictionaries, and others are not")
+        raise of_row(ProgrammingError("some rows of parameters are dictionaries, and others are not"), number)
     return values
