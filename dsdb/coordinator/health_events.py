@@ -2,12 +2,13 @@
 
 Invariants:
 - A new coordinator records again which nodes are silent.  A return is missing if no coordinator saw the silence.
+- The health of a decommissioned node is not recorded: it holds no replica, and is meant to stop.
 """
 
 from collections.abc import Callable, Iterable
 
 from dsdb.coordinator.events import EventSink
-from dsdb.coordinator.view import StoreState, StoreView
+from dsdb.coordinator.view import NodeState, StoreState, StoreView
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 
 SILENT_S = 5.0
@@ -34,6 +35,8 @@ class HealthEvents:
                 self._known.add(node_id)
                 if not is_first:
                     self._record(node_id, "has joined")
+            if store.node_state is NodeState.DECOMMISSIONED:
+                continue
             if quiet_s >= SILENT_S:
                 if node_id not in self._silent_s:
                     self._record(node_id, "does not answer")

@@ -232,7 +232,7 @@ class ReportCollector:
                     break
                 await trio.lowlevel.checkpoint()  # the own store answers without waiting, so yield here
         except RpcError as error:
-            if not tracker.is_silent:
+            if not tracker.is_silent and node_state is not NodeState.DECOMMISSIONED:
                 log.info("store %d does not answer: %s", member.store_id, error)
             tracker.is_silent = tracker.is_complete = True
             return
@@ -246,7 +246,8 @@ class ReportCollector:
             state = StoreState.DEAD if now - tracker.healthy_at >= self.dead_after_s else StoreState.SUSPECT
         healthy_s = tracker.healthy_s(now)
         known = self.view.stores.get(member.store_id)
-        if known is not None and known.state is not state:
+        # A decommissioned node is meant to stop, so its silence is no news.
+        if known is not None and known.state is not state and node_state is not NodeState.DECOMMISSIONED:
             log.info("store %d is %s", member.store_id, state.value)
         self.view.put_store(
             StoreView(

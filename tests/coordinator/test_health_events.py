@@ -1,7 +1,7 @@
 """The event log tells when nodes fall silent, return, join, or take no writes."""
 
 from dsdb.coordinator.health_events import HealthEvents
-from dsdb.coordinator.view import StoreState, StoreView
+from dsdb.coordinator.view import NodeState, StoreState, StoreView
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 
 
@@ -35,3 +35,13 @@ def test_changes_of_health_are_recorded_once() -> None:
     assert note({1: 311.0}, dead=1) == []
     assert note({}, full=2) == ["node 1 answers again, after 311 s", "node 2 takes no writes: its disk is full, or fails"]
     assert note({}, nodes=3) == ["node 2 takes writes again", "node 3 has joined"]
+
+
+def test_a_decommissioned_node_stops_without_an_event() -> None:
+    sink = Sink()
+    stores = [
+        StoreView(store_id=StoreId(1), node_id=NodeId(1), state=StoreState.DEAD, node_state=NodeState.DECOMMISSIONED),
+        StoreView(store_id=StoreId(2), node_id=NodeId(2), state=StoreState.DEAD, node_state=NodeState.DECOMMISSIONING),
+    ]
+    HealthEvents(sink).note(stores, lambda _: 300.0)
+    assert sink == ["node 2 does not answer", "node 2 is taken for lost: its replicas are replaced"]

@@ -3,10 +3,11 @@
 from collections.abc import Awaitable, Callable
 
 import msgspec
+import pytest
 import trio
 
 from dsdb.coordinator.store_reports import Member, ReportCollector, ReportReply, ReportRequest
-from dsdb.coordinator.view import StoreState
+from dsdb.coordinator.view import NodeState, StoreState
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId
@@ -271,3 +272,19 @@ def test_a_small_disk_differs_from_one_of_unknown_size() -> None:
         assert [store.capacity_bytes for store in found.view.stores.values()] == [0, 1, 100 << 30]
 
     run(body)
+
+
+def test_the_silence_of_a_decommissioned_node_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
+    async def body(stores: Stores, collector: ReportCollector) -> None:
+        states = {NodeId(2): NodeState.DECOMMISSIONING, NodeId(3): NodeState.DECOMMISSIONED}
+        for number in (1, 2, 3):
+            stores.say(number)
+        await collector.collect(MEMBERS, states)
+        del stores.reports[2], stores.reports[3]
+        for _ in range(4):
+            await trio.sleep(4)
+            await collector.collect(MEMBERS, states)
+
+    with caplog.at_level("INFO", logger="dsdb.coordinator"):
+        run(body)
+    assert [line.partition(":")[0] for line in caplog.messages] == ["store 2 does not answer", "store 2 is suspect", "store 2 is dead"]
