@@ -226,6 +226,7 @@ class Election(Leading):
         if self._appends_due:
             self._send_appends()
         self._messages += (TimeoutNow(to=target, sender=self.replica, term=self.term),)
+        self.handed_over_term = self.term
         self._become_follower(self.term, NO_REPLICA)
 
     def _depart_when_due(self) -> None:

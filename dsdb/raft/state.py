@@ -38,6 +38,7 @@ class RaftState:
         self.leader = NO_REPLICA  # of this term, while known
         self.followed = NO_REPLICA  # the last acknowledged leader, which a promise of this replica's store may protect
         self.followed_term = 0  # term in which `followed` was last acknowledged
+        self.handed_over_term = 0  # the last term in which this replica led and then told a successor to campaign
         self.log = RaftLog(storage, commit=hard.commit, applied=applied)
         self._chance = chance
 

@@ -153,6 +153,8 @@ class Store(LoopEvents):
         """The error with which the store must stop."""
         self._descriptor_callbacks: list[Callable[[RangeDescriptor, bool], None]] = []
         self._lease_callbacks: list[Callable[[RangeId, bool], None]] = []
+        self.leases_lost = 0
+        """Leases that ended here other than by a transfer, a merge or the removal of the replica."""
         self._load()
 
     def _make_inbox(self) -> Inbox:
@@ -321,6 +323,8 @@ class Store(LoopEvents):
                 self._repairing.hand_over_leadership(replica)
         elif replica.lease_term:
             log.info("range %d: replica %d no longer leads; term %d", replica.range_id, replica.replica_id, change.term)
+            if replica.raft.handed_over_term != replica.lease_term:
+                self.leases_lost += 1
             replica.lease_term = 0
             replica.end_lease()
             self._notify_lease(replica, held=False)

@@ -124,6 +124,7 @@ def test_health_and_metrics(cluster: ProcessCluster) -> None:
             text = response.read().decode()
         assert "dsdb_loop_lag_p99_seconds" in text
         assert "dsdb_store_leases" in text
+        assert "dsdb_store_leases_lost_total" in text
 
 
 def test_a_client_fails_over_to_another_host_of_its_url(cluster: ProcessCluster) -> None:

@@ -56,6 +56,7 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         expires = parts.credentials.expires
         found["certificate_expires_seconds"] = ("When the node's certificate expires, since the epoch", expires, False)
     found["store_lease_changes"] = ("Leases begun or ended on this store", float(parts.lease_changes), True)
+    found["store_leases_lost"] = ("Leases that this store lost without handing them over", float(parts.store.leases_lost), True)
     for name, description, count in parts.txn_counters.entries():
         found[f"txn_{name}"] = (description, float(count), True)
     for name, value in parts.store.statistics().items():
