@@ -4,7 +4,8 @@ Clients read and update random rows of a table whose ranges three nodes lead, ea
 find the best rate.  Then ten times as many run for minutes.  A client that is refused (SQLSTATE 53xxx) tries again at once.
 
 Goals, in the overload: RATE_SHARE_MIN of the best rate; refused clients wait REFUSED_S_MAX at most (p99); no statement fails otherwise; no
-lease begins or ends.  The exit code is 1 if one is missed.
+lease is lost.  The exit code is 1 if one is missed.  Other lease changes are only reported: the load makes nodes split ranges, which begins
+a lease, and the coordinator balance them, which ends one and begins another.
 """
 
 import multiprocessing
@@ -40,7 +41,7 @@ WRITE_PART = 0.25
 SETTLE_S = 10.0
 """Time for the leases to spread, and for clients to connect."""
 KEPT_SECONDS_MIN = 60
-LEASE_CHANGES = "dsdb_store_lease_changes_total"
+LEASE_CHANGES, LEASES_LOST = "dsdb_store_lease_changes_total", "dsdb_store_leases_lost_total"
 
 _CONTEXT = multiprocessing.get_context("forkserver")
 _CONTEXT.set_forkserver_preload(["dsdb.driver.connection"])
@@ -111,14 +112,14 @@ def run_clients(nodes: Sequence[NodeProcess], count: int, seconds: float) -> Tal
     return whole
 
 
-def lease_changes(nodes: Sequence[NodeProcess]) -> int:
-    """Return how many leases have begun or ended on the nodes."""
-    found = 0.0
+def lease_counts(nodes: Sequence[NodeProcess]) -> Counter[str]:
+    """Return the metrics LEASE_CHANGES and LEASES_LOST, each summed over the nodes."""
+    found: Counter[str] = Counter()
     for node in nodes:
         with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=30) as answer:
             lines = [line.split() for line in answer.read().decode().splitlines()]
-        found += sum(float(words[1]) for words in lines if words[0] == LEASE_CHANGES)
-    return round(found)
+        found.update({words[0]: round(float(words[1])) for words in lines if words[0] in (LEASE_CHANGES, LEASES_LOST)})
+    return found
 
 
 def _p99(seconds: Sequence[float]) -> float:
@@ -142,20 +143,20 @@ def main(seconds: float) -> None:
         rates = {count: len(run_clients(cluster.nodes, count, slice_s).answered) / slice_s for count in COUNTS}
         click.echo("  ".join(f"{count} clients: {rate:,.0f}/s" for count, rate in rates.items()))
         clients = max(rates, key=lambda count: rates[count])
-        before, begun, leases = read_machine(), time.monotonic(), lease_changes(cluster.nodes)
+        before, begun, leases = read_machine(), time.monotonic(), lease_counts(cluster.nodes)
         tally = run_clients(cluster.nodes, clients * TIMES, seconds)
-        changes = lease_changes(cluster.nodes) - leases
+        leases = lease_counts(cluster.nodes) - leases
         click.echo(f"  {other_load(before, read_machine(), time.monotonic() - begun)}")
     rate = len(tally.answered) / seconds
     refused = [wait for sqlstate, waits in tally.failed.items() if sqlstate.startswith("53") for wait in waits]
     failed = Counter({sqlstate: len(waits) for sqlstate, waits in tally.failed.items() if not sqlstate.startswith("53")})
     share = rate / rates[clients]
-    beside = f"{len(refused):,} refused, {changes} lease changes"
+    beside = f"{len(refused):,} refused, {leases[LEASES_LOST]} leases lost, {leases[LEASE_CHANGES]} lease changes in all"
     click.echo(f"{clients * TIMES} clients: {rate:,.0f}/s, {share:.2f} of the best rate; answers within {_p99(tally.answered):.2f} s (p99)")
     click.echo(f"  {beside}; refused within {_p99(refused):.2f} s (p99); other failures: {dict(failed) or 'none'}")
     if seconds >= KEPT_SECONDS_MIN:
         keep(f"{TIMES} times the clients, rate left", f"{share:.2f}", f"goal {RATE_SHARE_MIN}; {beside}")
-    sys.exit(1 if share < RATE_SHARE_MIN or _p99(refused) > REFUSED_S_MAX or failed or changes else 0)
+    sys.exit(1 if share < RATE_SHARE_MIN or _p99(refused) > REFUSED_S_MAX or failed or leases[LEASES_LOST] else 0)
 
 
 if __name__ == "__main__":
