@@ -48,6 +48,7 @@ from dsdb.sql.execute.show.create_database import CreateStatement, of_tables
 from dsdb.sql.execute.transactions.as_of import moment_of
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.transfer.backup_statements import RestoreStatement
+from dsdb.sql.plurals import counted
 
 MARK = " (restoring)"
 """Ends the name of a database until it is complete."""
@@ -236,9 +237,9 @@ class Restore:
             count += loaded
             self.rows += loaded
             if loaded != stream.rows:
-                raise DataCorruptedError(f'{loaded} rows were loaded into "{saved.name}" of {stream.rows}')
+                raise DataCorruptedError(f'loaded {loaded} of {counted(stream.rows, "row")} into "{saved.name}"')
         if rows.row_count not in (None, count):
-            raise DataCorruptedError(f'the backup has {count} rows of "{saved.name}", and {rows.row_count} were written')
+            raise DataCorruptedError(f'the backup has {counted(count, "row")} of "{saved.name}", but the restore wrote {rows.row_count}')
 
     async def _made(self, session: SessionState, saved: SavedTable) -> TableDescriptor:
         """Return the descriptor of a restored table."""

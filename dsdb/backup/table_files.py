@@ -21,6 +21,7 @@ from dsdb.driver.files.client_columns import for_clients
 from dsdb.driver.files.writing import ParquetFileWriter
 from dsdb.protocol.messages import Column
 from dsdb.sql.errors import DataCorruptedError
+from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 
 READ_ROWS = 65_536
@@ -73,7 +74,7 @@ def read_rows(folder: BackupFolder, file: TableFile, columns: Sequence[str] | No
         rows += batch.num_rows
         yield batch
     if rows != file.rows:
-        raise DataCorruptedError(f"{file.name} in {folder.name} has {rows} rows, not {file.rows}")
+        raise DataCorruptedError(f"{file.name} in {folder.name} has {counted(rows, 'row')}, not {file.rows}")
 
 
 def check_file(folder: BackupFolder, file: TableFile) -> None:

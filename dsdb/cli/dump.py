@@ -29,6 +29,7 @@ from dsdb.driver.files.folders import Folder
 from dsdb.driver.files.locations import Location
 from dsdb.driver.files.options import FileOptions, options_of
 from dsdb.driver.ingest import quoted
+from dsdb.sql import plurals
 from dsdb.storage import formats
 
 if TYPE_CHECKING:
@@ -228,7 +229,8 @@ def _load_rows(connection: "Connection", table: DumpedTable, file: Location, opt
     with counted(f"Loading {table.name}") as progress:
         rows, _ = copy_in(connection, table.sql_name, table.columns, [file], options, progress=progress)
     if rows != table.rows:
-        raise DataError(f"{table.file} of the dump has {rows} rows, and the manifest says {table.rows}", sqlstate="22000")
+        found = plurals.counted(rows, "row")
+        raise DataError(f"{table.file} of the dump has {found}, and the manifest says {table.rows}", sqlstate="22000")
 
 
 def _advance(connection: "Connection", table: DumpedTable) -> None:

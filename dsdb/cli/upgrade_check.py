@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from dsdb.cli.operator_session import EXIT_REFUSED, Asking, check_url, print_table, url_options
+from dsdb.sql.plurals import counted
 
 FREE_BYTES_MIN = 512 << 20
 """Free space that a node needs to receive writes that it missed."""
@@ -71,7 +72,7 @@ def node_problems(nodes: Sequence[Row]) -> Iterator[str]:
         elif node.get("behind") is None and is_counted:
             yield f"it is not known yet whether {name} has all data: wait"
         elif node.get("behind"):
-            yield f"{name} still lacks data of {_counted(node['behind'], 'replica')}: wait"
+            yield f"{name} still lacks data of {counted(node['behind'], 'replica')}: wait"
 
 
 def range_problems(ranges: Iterable[Row], live: set[int]) -> Iterator[str]:
@@ -85,9 +86,9 @@ def range_problems(ranges: Iterable[Row], live: set[int]) -> Iterator[str]:
         elif 2 * (len(serving) - 1) <= len(replicas):
             weak.append(row["range_id"])
     if single:
-        yield f"{_counted(len(single), 'range')} with one replica ({_named(single)}) would pause with its node: use three nodes"
+        yield f"{counted(len(single), 'range')} with one replica ({_named(single)}) would pause with its node: use three nodes"
     if weak:
-        yield f"{_counted(len(weak), 'range')} ({_named(weak)}) would lose the quorum with one more node: wait, or add a node"
+        yield f"{counted(len(weak), 'range')} ({_named(weak)}) would lose the quorum with one more node: wait, or add a node"
 
 
 def disk_problems(stores: Iterable[Row]) -> Iterator[str]:
@@ -109,10 +110,6 @@ def job_problems(jobs: Iterable[Row]) -> Iterator[str]:
 
 def _node_ids(text: str | None) -> set[int]:
     return {int(part) for part in (text or "").strip("{}").split(",") if part}
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
 def _named(numbers: Sequence[int]) -> str:

@@ -148,9 +148,11 @@ def placement_warnings(placement: Placement, places: Sequence[Place]) -> list[st
     if not allowed:
         found.append(f"no node meets {constraints_text(placement.constraints)}: replicas stay where they are until there is one")
     elif hosts < placement.replicas:
-        which = f"that meet {constraints_text(placement.constraints)}" if placement.constraints else "in the cluster"
+        meet = "meets" if hosts == 1 else "meet"
+        which = f"that {meet} {constraints_text(placement.constraints)}" if placement.constraints else "in the cluster"
         rest = "; what is elsewhere stays there until there are more" if placement.constraints else ""
-        found.append(f"{placement.replicas} replicas are wanted, on as many nodes, or machines, and there are {hosts} {which}{rest}")
+        there = "there is 1" if hosts == 1 else f"there are {hosts}"
+        found.append(f"{placement.replicas} replicas are wanted, on as many nodes, or machines, and {there} {which}{rest}")
     if allowed and placement.lease_preference and not any(placement.prefers(place.locality) for place in allowed):
         found.append(
             f"no node that may have replicas meets {constraints_text(placement.lease_preference)}: leases go where they would without it"

@@ -12,6 +12,7 @@ from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView, voters_of
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.sql.catalog.placement_constraints import constraints_text
+from dsdb.sql.plurals import counted
 
 EXAMINED_MAX = 100
 """Ranges of a store that are examined for the reason why no move begins.  Usually all have the same."""
@@ -213,7 +214,7 @@ def too_few_machines(view: ClusterView) -> str | None:
         return None
     if machines == len(members):
         return "a cluster of two nodes keeps one replica of each range: add a third node, then all have three"
-    return f"{len(members)} nodes on {machines} machines keep one replica of each range: add a node on another machine"
+    return f"{len(members)} nodes on {counted(machines, 'machine')} keep one replica of each range: add a node on another machine"
 
 
 def refusal_of(view: ClusterView, node_id: NodeId, state: NodeState) -> str | None:
@@ -240,12 +241,12 @@ def refusal_of(view: ClusterView, node_id: NodeId, state: NodeState) -> str | No
         before = {store.host for store in [*others, *stores] if store.keeps_replicas}
         if len(hosts) < REPLICAS <= len(before):
             return (
-                f"without node {node_id} the cluster has {len(hosts)} nodes, too few for {REPLICAS} replicas of each range: "
+                f"without node {node_id} the cluster has {counted(len(hosts), 'node')}, too few for {REPLICAS} replicas of each range: "
                 "add a node first"
             )
         needed = max((len(range_view.desc.voters) for range_view in view.ranges.values()), default=1)
         if len(hosts) < needed and len(hosts) < REPLICAS:
-            return f"without node {node_id} there are {len(hosts)} nodes for ranges of {needed} replicas: add a node first"
+            return f"without node {node_id} the cluster has {counted(len(hosts), 'node')} for ranges of {needed} replicas: add a node first"
         return _refusal_by_placements(view, node_id, hosts)
     return None
 
@@ -260,7 +261,8 @@ def _refusal_by_placements(view: ClusterView, node_id: NodeId, hosts: set[Locali
         factor = replication_factor(placement, len(hosts))
         if after < min(before, factor):
             return (
-                f"without node {node_id} {after} nodes meet {constraints_text(placement.constraints)}, too few for {factor} replicas: "
+                f"without node {node_id} {counted(after, 'node')} would meet {constraints_text(placement.constraints)}, "
+                f"too few for {counted(factor, 'replica')}: "
                 "add a node there, or change the placement, first"
             )
     return None

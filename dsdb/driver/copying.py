@@ -35,6 +35,7 @@ from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
 from dsdb.driver.resumable_import import ResumableImport, committing
 from dsdb.driver.statement_text import skip_comments
 from dsdb.driver.tables import TableSource, check_zone, time_zones
+from dsdb.sql.plurals import counted
 from dsdb.sql.types.sql_type import TEXT
 
 if TYPE_CHECKING:
@@ -360,7 +361,7 @@ class TypedSource(TableSource):
         names = [name for name, _ in self.columns]
         wanted = check_names(columns or names, known, self.what, table)
         if len(wanted) != len(names):
-            raise ProgrammingError(f"{self.what} has {len(names)} columns, and {len(wanted)} are named", sqlstate="42601")
+            raise ProgrammingError(f"{self.what} has {counted(len(names), 'column')}, and COPY names {len(wanted)}", sqlstate="42601")
         zones = time_zones(self.arrow_schema)
         for name, column in zip(names, wanted):
             check_zone(column.name, zones.get(name), str(column.type))
@@ -397,7 +398,7 @@ def copy_out(
                 progress(rows)
         writer.finish()
         if result.row_count is not None and rows != result.row_count:
-            raise OperationalError(f"{rows} rows came of the {result.row_count} that were sent", sqlstate="58030")
+            raise OperationalError(f"{counted(rows, 'row')} came, but the node sent {result.row_count}", sqlstate="58030")
     return rows
 
 

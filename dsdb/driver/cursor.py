@@ -150,7 +150,8 @@ class Cursor:
             if (rows_done := getattr(error, "rows_done", None)) is not None and not is_autocommit:
                 vars(error)["rows_done"] = None
             elif rows_done:
-                error.add_note(f"The first {rows_done} rows of executemany are committed.")
+                first = "row of executemany is" if rows_done == 1 else f"{rows_done} rows of executemany are"
+                error.add_note(f"The first {first} committed.")
             raise
         finally:
             self._cancels = None

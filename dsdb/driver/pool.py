@@ -113,8 +113,9 @@ class Pool:
                     self._open += 1
                     break
                 if not self._changed.wait(deadline - time.monotonic()):
+                    which = "the pool's connection was" if self._size_max == 1 else f"all {self._size_max} connections of the pool were"
                     raise OperationalError(
-                        f"all {self._size_max} connections of the pool were in use for {self._wait_s:g} seconds",
+                        f"{which} in use for {self._wait_s:g} second{'' if self._wait_s == 1 else 's'}",
                         sqlstate="53300",
                         hint="Leave the blocks of pool.connection() sooner, or raise size_max.",
                     )

@@ -23,6 +23,7 @@ from dsdb.driver.files.locations import Location, unreachable
 from dsdb.driver.files.options import FileOptions
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.results import Answer, Inline
+from dsdb.sql.plurals import counted
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -113,7 +114,8 @@ class ResumableImport:
                     self._send_part(part, text, progress)
             self._retry(lambda _: self._ran(f"IMPORT INTO {self._table} FINISH {self.job_id}"))
         except DatabaseError as error:
-            hint = f"{self.rows} rows have come: the same again goes on behind them. CANCEL JOB {self.job_id} gives them up."
+            come = "1 row has come" if self.rows == 1 else f"{self.rows} rows have come"
+            hint = f"{come}: the same again goes on behind them. CANCEL JOB {self.job_id} gives them up."
             error.hint = hint if error.hint is None else f"{error.hint} {hint}"
             raise
         return self.end()
@@ -180,7 +182,8 @@ def _parts(source: Source, position: int, received: int) -> Iterator[Part]:
     if waiting:
         yield Part(source, waiting)
     if position < received:
-        raise DataError(f"{source.what} gave {position} rows, and {received} have come: was it changed meanwhile?", sqlstate="22000")
+        message = f"{source.what} gave {counted(position, 'row')}, and the import has {received}: was it changed meanwhile?"
+        raise DataError(message, sqlstate="22000")
 
 
 def _read_ahead(parts: Iterator[Part]) -> Generator[Part]:

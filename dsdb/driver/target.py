@@ -21,6 +21,7 @@ import msgspec
 from dsdb.driver.errors import InterfaceError
 from dsdb.driver.passwords import Password
 from dsdb.sql.hidden_passwords import without_passwords
+from dsdb.sql.plurals import counted
 from dsdb.tls.host import split_host_port
 
 DEFAULT_PORT = 7432
@@ -179,7 +180,7 @@ def _weights(text: str | None, hosts: int, *, is_weighted: bool) -> tuple[float,
         found = ()
     if len(found) != hosts or not all(0 <= weight <= WEIGHT_MAX for weight in found) or not any(found):
         raise InterfaceError(
-            f"weights is {text!r}, expected {hosts} numbers from 0, one for each host, not all 0",
+            f"weights is {text!r}, expected {counted(hosts, 'number')} from 0, one for each host, not all 0",
             hint="A host of weight 0 is tried when no other takes the session.",
         )
     return found

@@ -122,5 +122,6 @@ def _checked_replicas(count: int) -> int:
     if count % 2 and count <= REPLICAS_MAX:
         return count
     allowed = ", ".join(map(str, range(1, REPLICAS_MAX - 1, 2)))
-    hint = "" if count % 2 or not count else f"{count} replicas survive the loss of no more nodes than {count - 1} do."
+    fewer = "1 does" if count == 2 else f"{count - 1} do"
+    hint = "" if count % 2 or not count else f"{count} replicas survive the loss of no more nodes than {fewer}."
     raise InvalidParameterError(f"replicas must be {allowed} or {REPLICAS_MAX}, not {count}", hint=hint or None)

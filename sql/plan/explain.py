@@ -29,6 +29,7 @@ from dsdb.sql.plan.partial import Partitioning
 from dsdb.sql.plan.select import LeafPlan
 from dsdb.sql.plan.stages import INPUT, gateway_sql, view_sql
 from dsdb.sql.plan.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf
+from dsdb.sql.plurals import counted
 from dsdb.sql.ports import FragmentCounts, LeafStage, StageReport, StageRunner
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.text_format import format_text
@@ -214,8 +215,8 @@ def stage_counts(stage: StageLines, report: StageReport) -> None:
     for node_id, counts in stage.counts.items():
         engine = f", {_milliseconds(counts.engine_s)} of them in the engine" if counts.engine_s else ""
         blocks = f"; blocks: {counts.blocks_read} read, {counts.blocks_pruned} pruned" if counts.blocks_read or counts.blocks_pruned else ""
-        done = f"read {_counted(counts.rows_read, 'row')}, gave {counts.rows_given}, in {_milliseconds(counts.seconds)}{engine}"
-        stage.actual.append(f"node {node_id}: {done}{blocks}; moved {_counted(counts.moved_bytes, 'byte')}")
+        done = f"read {counted(counts.rows_read, 'row')}, gave {counts.rows_given}, in {_milliseconds(counts.seconds)}{engine}"
+        stage.actual.append(f"node {node_id}: {done}{blocks}; moved {counted(counts.moved_bytes, 'byte')}")
     if report.is_late_materialised:
         stage.actual.append("the keys of its rows were looked for first, by the columns of the conditions")
     elif report.fragments > len(report.nodes):
@@ -227,9 +228,9 @@ def gateway_counts(
 ) -> None:
     """Add what the gateway did."""
     engine = f", {_milliseconds(engine_s)} of them in the engine" if engine_s else ""
-    gathered = f"; {_counted(gathered_rows, 'row')}, {_counted(gathered_bytes, 'byte')} gathered" if stage.kind == "query" else ""
+    gathered = f"; {counted(gathered_rows, 'row')}, {counted(gathered_bytes, 'byte')} gathered" if stage.kind == "query" else ""
     in_files = f", {bytes_in_files} of them in files as they did not fit into memory" if bytes_in_files else ""
-    stage.actual.append(f"actual: {_counted(rows, 'row')} in {_milliseconds(seconds)}{engine}{gathered}{in_files}")
+    stage.actual.append(f"actual: {counted(rows, 'row')} in {_milliseconds(seconds)}{engine}{gathered}{in_files}")
 
 
 def text_lines(stages: Sequence[StageLines]) -> list[str]:
@@ -242,7 +243,7 @@ def text_lines(stages: Sequence[StageLines]) -> list[str]:
             case "query":
                 lines += ["gateway", f"  {stage.sql}"]
             case "leaf":
-                places = ", ".join(f"node {node_id} ({_counted(ranges, 'range')})" for node_id, ranges in stage.nodes or ())
+                places = ", ".join(f"node {node_id} ({counted(ranges, 'range')})" for node_id, ranges in stage.nodes or ())
                 lines.append(f"{stage.name}: leaf over {stage.table} on {places or 'no node: no key can match'}")
                 lines += [f"  keys: {stage.keys}", f"  {stage.sql}{stage.cut}"]
                 lines += [f"  perhaps only: {', '.join(stage.waits)}"] if stage.waits else []
@@ -250,7 +251,7 @@ def text_lines(stages: Sequence[StageLines]) -> list[str]:
                 lines += [f"  meets {stage.meets}"] if stage.meets else []
                 lines += [f"  over parts, cut {stage.partitioning}"] if stage.partitioning else []
             case "scan":
-                places = ", ".join(f"node {node_id} ({_counted(ranges, 'range')})" for node_id, ranges in stage.nodes or () if ranges)
+                places = ", ".join(f"node {node_id} ({counted(ranges, 'range')})" for node_id, ranges in stage.nodes or () if ranges)
                 lines.append(f"{stage.name}: scan of {stage.table} here, {places or 'of nothing: no key can match'}")
                 lines += [f"  keys: {stage.keys}", f"  {stage.sql}"]
             case "virtual":
@@ -267,9 +268,9 @@ def text_lines(stages: Sequence[StageLines]) -> list[str]:
             lines.append(f"  by index: {stage.index}")
         lines += [f"  not by index {name}: {reason}" for name, reason in stage.unused]
         if stage.estimated_read is not None:
-            lines.append(f"  estimated: {_counted(stage.estimated_read, 'row')} read, {stage.estimated_given} given")
+            lines.append(f"  estimated: {counted(stage.estimated_read, 'row')} read, {stage.estimated_given} given")
         elif stage.estimated_given is not None:
-            lines.append(f"  estimated: at most {_counted(stage.estimated_given, 'row')} gathered")
+            lines.append(f"  estimated: at most {counted(stage.estimated_given, 'row')} gathered")
         lines += [f"  {line}" for line in stage.actual]
     return lines
 
@@ -315,10 +316,6 @@ def _milliseconds(seconds: float) -> str:
     return f"{seconds * 1e3:.1f} ms"
 
 
-def _counted(count: int, noun: str) -> str:
-    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
-
-
 def _spelled_spans(leaf: LeafPlan, spans: Sequence[Span]) -> str:
     if not spans:
         return "none"
@@ -326,7 +323,7 @@ def _spelled_spans(leaf: LeafPlan, spans: Sequence[Span]) -> str:
         return "all"
     shown = "; ".join(_spelled_span(leaf, span) for span in spans[:SPANS_SHOWN])
     more = len(spans) - SPANS_SHOWN
-    return shown if more <= 0 else f"{shown}; and {_counted(more, 'span')} more"
+    return shown if more <= 0 else f"{shown}; and {counted(more, 'span')} more"
 
 
 def _spelled_span(leaf: LeafPlan, span: Span) -> str:

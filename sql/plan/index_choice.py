@@ -17,6 +17,7 @@ import msgspec
 
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
 from dsdb.sql.plan.select import LeafPath, LeafPlan
+from dsdb.sql.plurals import counted
 from dsdb.storage.datum import Datum
 
 LOOKUP_ROWS = 5_000
@@ -67,7 +68,7 @@ def choose_index(
         elif best is not None:
             unused[path.name] = f"{best.name} is expected to read fewer rows"
         else:
-            unused[path.name] = f"reading {round(table_rows)} rows of the table costs less than looking up {round(entries)}"
+            unused[path.name] = f"reading {counted(round(table_rows), 'row')} of the table costs less than looking up {round(entries)}"
     return IndexChoice(path=best, entries_max=entries_max, unused=tuple(unused.items()))
 
 

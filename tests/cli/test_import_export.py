@@ -93,7 +93,7 @@ def test_a_dump_with_missing_rows_is_refused(database: tuple[Connection, str], t
     connection.execute("DROP TABLE t")
     result = run("import", "--dump", tmp_path / "dump", "--url", url)
     assert result.exit_code == 1
-    assert "has 1 rows, and the manifest says 2" in result.stderr
+    assert "has 1 row, and the manifest says 2" in result.stderr
     with pytest.raises(dsdb.ProgrammingError, match="does not exist"):
         connection.execute("SELECT * FROM t")
     (tmp_path / "dump" / "manifest.json").unlink()

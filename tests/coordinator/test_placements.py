@@ -131,7 +131,7 @@ def test_a_node_that_a_constraint_needs_cannot_be_decommissioned() -> None:
     assert refused(3) is None
     reason = refused(3, "placement 5 constraints=region=eu")
     assert reason is not None
-    assert reason.startswith("without node 3 2 nodes meet region=eu, too few for 3 replicas: add a node there")
+    assert reason.startswith("without node 3 2 nodes would meet region=eu, too few for 3 replicas: add a node there")
     assert refused(7, "placement 5 constraints=region=eu") is None
     assert refused(7, "placement 5 constraints=region=us") is None, "three other nodes meet the constraint"
     assert refused(7, "placement 5 replicas=5 constraints=region=us") is not None

@@ -106,7 +106,7 @@ def test_header_names_choose_the_columns(connection: Connection, target: str, tm
 BAD_CSV = [
     ("id,word\n1,one\nx,two\n", 'line 3, column "id": invalid input syntax for type integer: "x"'),
     ('id,word\n1,"a\nb"\n2,two\n3,too long\n', 'line 5, column "word"'),
-    ("id,word\n1,one\n2\n", "line 3: 1 fields where 2 are expected"),
+    ("id,word\n1,one\n2\n", "line 3: 1 field where 2 are expected"),
     ("id,word\n\n1,one\n2,a,b\n", "line 4: 3 fields where 2 are expected"),
     ("id,word\n1,one\n2,\n", 'line 3, column "word": NULL in a column that is NOT NULL'),
     ("id,word\n1,one\n0x10,two\n", 'line 3, column "id"'),
@@ -181,7 +181,7 @@ def test_bad_rows_go_to_the_reject_file_and_others_are_loaded(connection: Connec
         ("7", "word", "5,"),
         ("8", "", "6,six,6"),
     ]
-    with pytest.raises(dsdb.DataError, match="more than 1 rows are bad"):
+    with pytest.raises(dsdb.DataError, match="more than 1 row is bad"):
         connection.cursor().copy(f"COPY target FROM '{tmp_path}/some.csv' (HEADER, REJECT '{tmp_path}/r.csv', REJECT_MAX 1)")
 
 

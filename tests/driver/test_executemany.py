@@ -336,3 +336,11 @@ def test_a_row_of_the_wrong_shape_is_named(connection: Connection, sql: str, goo
     with pytest.raises(dsdb.ProgrammingError) as caught:
         connection.cursor().executemany(sql, [good, good, wrong, good])
     assert caught.value.detail == "Row 3 of executemany."
+
+
+def test_messages_about_one_value_or_row_use_the_singular(connection: Connection) -> None:
+    with pytest.raises(dsdb.ProgrammingError, match="a row has 1 value, the statement 2 parameters"):
+        connection.cursor().executemany("INSERT INTO t (id, n) VALUES (?, ?)", [(-1,)])
+    with pytest.raises(dsdb.IntegrityError) as caught:
+        connection.cursor().executemany("UPDATE t SET n = ? WHERE id = 1", [(1,), (-1,)])
+    assert caught.value.__notes__ == ["The first row of executemany is committed."]

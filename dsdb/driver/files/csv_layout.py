@@ -17,6 +17,7 @@ from dsdb.driver.errors import DataError, ProgrammingError
 from dsdb.driver.files.csv_grammar import CsvForm, Field, QuoteError, fields, records
 from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.text_pieces import quote_fault
+from dsdb.sql.plurals import counted
 
 _CANDIDATES = (b",", b";", b"\t", b"|")
 _SAMPLE_ROWS = 50
@@ -176,7 +177,7 @@ def _check_header(name: str, rows: Sequence[Row], known: Sequence[str]) -> None:
     is_narrow = width > len(names)
     named = _without_end(names)
     if is_narrow or "" in named[1:] or any(field.text.strip() for row in rows for field in row.fields[len(named) : len(names)]):
-        what = f"{len(names)} fields, and {width} below" if is_narrow else "some columns have no name"
+        what = f"{counted(len(names), 'field')}, and {width} below" if is_narrow else "some columns have no name"
         error = _no_header(where, f"{shown!r} is no header: {what}", None if below is None else below.line - 1)
         error.hint = f"{error.hint} DELIMITER ',' if there is one column." if len(names) == 1 else error.hint
         raise error

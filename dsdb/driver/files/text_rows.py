@@ -23,6 +23,7 @@ from dsdb.driver.files.row_warnings import last_row_doubt, text_doubt
 from dsdb.driver.files.text_files import TextFile
 from dsdb.driver.files.text_pieces import Fault, Piece
 from dsdb.driver.files.type_inference import ColumnType
+from dsdb.sql.plurals import counted
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 if TYPE_CHECKING:
@@ -71,7 +72,8 @@ class Rejects:
     def put(self, bad: BadRow) -> None:
         """Write a bad row.  Raises DataError if there are too many."""
         if self.count == self._rows_max:
-            raise DataError(f"more than {self._rows_max} rows are bad; the last is: {bad.error().args[0]}", sqlstate="22P04")
+            limit = "1 row is" if self._rows_max == 1 else f"{self._rows_max} rows are"
+            raise DataError(f"more than {limit} bad; the last is: {bad.error().args[0]}", sqlstate="22P04")
         self.count += 1
         self._writer.writerow(bad)
 
@@ -214,7 +216,8 @@ class TextSource:
         for record in piece.records():
             fault = bad.get(record.number)
             if record.number < 0:
-                fault = Fault(None, f"{record.width} fields where {piece.width} are expected: {record.text[:80]}")
+                expected = "1 is expected" if piece.width == 1 else f"{piece.width} are expected"
+                fault = Fault(None, f"{counted(record.width, 'field')} where {expected}: {record.text[:80]}")
             if fault is not None:
                 row = BadRow(file.name, record.line, fault.column, fault.reason, record.text)
                 if self._rejects is None:

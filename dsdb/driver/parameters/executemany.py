@@ -20,6 +20,7 @@ from dsdb.driver.parameters import bulk_rows
 from dsdb.driver.parameters.bad_rows import name_bad_row, of_row
 from dsdb.driver.parameters.pipelines import CHUNK_ROWS, Runs, pipelines
 from dsdb.driver.statement_text import InsertText, insert_of_rows, insert_text, is_pipelined
+from dsdb.sql.plurals import counted
 from dsdb.sql.types.sql_type import SqlType
 
 if TYPE_CHECKING:
@@ -102,8 +103,8 @@ class _Progress:
         """Raise ProgrammingError unless each of the next rows has `width` values."""
         if set(map(len, rows)) - {width}:
             at = next(at for at, row in enumerate(rows) if len(row) != width)
-            error = ProgrammingError(f"a row has {len(rows[at])} values, the statement {width} parameters", sqlstate=_WRONG_WIDTH)
-            raise of_row(error, self.rows_done + at + 1)
+            message = f"a row has {counted(len(rows[at]), 'value')}, the statement {counted(width, 'parameter')}"
+            raise of_row(ProgrammingError(message, sqlstate=_WRONG_WIDTH), self.rows_done + at + 1)
 
     def _run_pipeline(self, sql: str, pipeline: Sequence[Runs]) -> None:
         try:

@@ -16,6 +16,7 @@ import pyarrow.csv
 
 from dsdb.protocol.postgres.errors import BadCopyFormatError
 from dsdb.sql.parse.copy_command import CopyFormat
+from dsdb.sql.plurals import counted
 
 PART_BYTES = 1 << 20
 """Rows are parsed in parts of at least this size, because each costs some calls of Arrow."""
@@ -186,7 +187,7 @@ class RowReader:
         if width == wanted:
             return
         what = "extra data after last expected column" if width > wanted else f'missing data for column "{self._columns[width]}"'
-        raise BadCopyFormatError(what, detail=f"Line {line} has {width} columns, and {wanted} are expected.")
+        raise BadCopyFormatError(what, detail=f"Line {line} has {counted(width, 'column')} instead of {wanted}.")
 
 
 def _with_doubled_quotes(data: bytes, quote: bytes, escape: bytes) -> bytes:

@@ -31,6 +31,7 @@ from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.copy_statement import CopyStatement
+from dsdb.sql.plurals import counted
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.rows.staged_import import NUMBER, staged_table
@@ -132,7 +133,7 @@ def _positions(target: Target, names: Sequence[str], given: Columns) -> list[int
     if len(positions) != len(given):
         what = "named" if names else f'that table "{target.table.name}" has'
         raise SqlSyntaxError(
-            f"{len(given)} columns were given for the {len(positions)} {what}", hint="Name those that come: COPY t (a, b) …"
+            f"got {counted(len(given), 'column')} for the {len(positions)} {what}", hint="Name those that come: COPY t (a, b) …"
         )
     if len(set(positions)) < len(positions):
         raise DuplicateColumnError("a column is named twice")

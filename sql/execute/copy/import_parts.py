@@ -25,6 +25,7 @@ from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.transfer.import_statement import ImportStatement, ImportVerb
+from dsdb.sql.plurals import counted
 from dsdb.sql.ports import LeafStage, PortError, Transaction, TransactionRetryError
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.rows.staged_import import BYTES_MAX, StagedImport, discard_rows, put_import, staged_import, staged_imports, staged_table
@@ -71,7 +72,7 @@ async def begin_part(txn: Transaction, table: TableDescriptor, job_id: int, afte
     """Return the import of a part, if this is its next part.  Raises UndefinedObjectError, ObjectNotInStateError."""
     found = await _get_import(txn, table, job_id)
     if found.rows != after or found.is_done:
-        where = "it is done" if found.is_done else f"{found.rows} rows of it have come, not {after}"
+        where = "it is done" if found.is_done else f"it has {counted(found.rows, 'row')}, not {after}"
         raise ObjectNotInStateError(f"import {job_id} does not go on there: {where}", hint="Does another client go on with it?")
     return found
 
@@ -157,7 +158,7 @@ class ImportPlan:
             count = await ingest.finish()
         if count != found.rows:
             # Another part was written after this transaction's read timestamp.
-            raise TransactionRetryError(f"import {found.job_id} has {found.rows} rows, and {count} were found")
+            raise TransactionRetryError(f"import {found.job_id} has {counted(found.rows, 'row')}, but a count found {count}")
         put_import(execution.txn, msgspec.structs.replace(found, is_done=True, touched=await execution.txn.read_timestamp()))
         discard_rows(execution.txn, found)
         execution.note_changed(self._table, count)

@@ -22,6 +22,7 @@ from dsdb.sql.errors import DependentObjectsError
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.object_statements import RelationKind
+from dsdb.sql.plurals import counted
 
 SHOWN_MAX = 100
 """Dependent objects that an error or notice names, as in PostgreSQL."""
@@ -210,7 +211,7 @@ def _table_of(dependent: Dependent) -> int | None:
 
 
 def _shown(lines: Sequence[str]) -> str:
-    more = [f"and {len(lines) - SHOWN_MAX} other objects"] if len(lines) > SHOWN_MAX else []
+    more = [f"and {counted(len(lines) - SHOWN_MAX, 'other object')}"] if len(lines) > SHOWN_MAX else []
     return "\n".join([*lines[:SHOWN_MAX], *more])
 
 

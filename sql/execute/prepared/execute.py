@@ -34,6 +34,7 @@ from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement, position_of
 from dsdb.sql.parse.session.prepared import ExecuteStatement
+from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType, TypeName
@@ -109,7 +110,7 @@ async def _arguments(
 ) -> tuple[Parameter, ...]:
     """Evaluate the arguments.  parameters: of the EXECUTE itself, which its arguments may name."""
     if len(parameters) != statement.parameters:
-        raise UndefinedParameterError(f"the statement takes {statement.parameters} parameters, and {len(parameters)} were given")
+        raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
     transaction = session.transaction
     catalog = None if transaction is None else transaction.shown_catalog
     held = None

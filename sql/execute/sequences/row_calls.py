@@ -24,11 +24,13 @@ from dsdb.sql.execute.roles.policy_queries import run_policy_queries
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.plurals import counted
 
 
 def wrong_arguments(call: exp.Anonymous) -> UndefinedFunctionError:
     """Return the error for a wrong number of arguments."""
-    return UndefinedFunctionError(f"function {call.name} does not take {len(call.expressions)} arguments", position=position_of(call))
+    arguments = counted(len(call.expressions), "argument")
+    return UndefinedFunctionError(f"function {call.name} does not take {arguments}", position=position_of(call))
 
 
 async def take_values(sequence: SequenceDescriptor, count: int, execution: Execution) -> list[int]:

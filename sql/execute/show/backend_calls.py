@@ -27,6 +27,7 @@ from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import ParsedStatement, position_of
+from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT
@@ -107,7 +108,8 @@ def _arguments(call: exp.Anonymous, binder: StatementBinder, execution: Executio
     _, least, types = _CALLS[call.name.lower()]
     given = call.expressions
     if not least <= len(given) <= len(types):
-        raise UndefinedFunctionError(f"function {call.name.lower()} does not take {len(given)} arguments", position=position_of(call))
+        arguments = counted(len(given), "argument")
+        raise UndefinedFunctionError(f"function {call.name.lower()} does not take {arguments}", position=position_of(call))
     if any(node.find(exp.Column) for node in given):
         raise FeatureNotSupportedError(f"{call.name.lower()}() takes no columns", position=position_of(call))
     context = binder.context.within("an argument of such a function")

@@ -27,6 +27,7 @@ from dsdb.sql.execute.show.system_rows import node_rows, replicas_text
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.parse.parser import SplitAtStatement
 from dsdb.sql.parse.session.settings import SetStatement, ShowStatement
+from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.index_table import index_tables
 from dsdb.sql.table.table_rows import Row, rows_of
@@ -312,7 +313,7 @@ class SplitPlan:
         self._points: list[list[Compiled]] = []
         for row in statement.rows:
             if len(row) > len(columns):
-                raise SqlSyntaxError(f"SPLIT AT takes at most {len(columns)} values a row: the columns of the primary key")
+                raise SqlSyntaxError(f"SPLIT AT takes at most {counted(len(columns), 'value')} a row: the columns of the primary key")
             bound = [binder.bind_assignment(value, QueryScope((), ()), column, "SPLIT AT") for value, column in zip(row, columns)]
             self._points.append([binder.compile(value, {}) for value in bound])
 

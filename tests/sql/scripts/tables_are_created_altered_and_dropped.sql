@@ -240,7 +240,7 @@ SHOW
 
 ALTER TABLE t SPLIT AT VALUES (1, 2);
 ---
-42601 SPLIT AT takes at most 1 values a row: the columns of the primary key
+42601 SPLIT AT takes at most 1 value a row: the columns of the primary key
 
 SET statement_timeout = '5s';
 ---
