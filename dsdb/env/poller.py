@@ -62,7 +62,9 @@ class Poller:
         """tasks: trio's queue of tasks that can run.  next_deadline: returns the earliest deadline of its cancel scopes."""
         self._epoll, self._tasks, self._next_deadline = epoll, tasks, next_deadline
         self._now = trio.lowlevel.current_clock().current_time
+        # These are all other methods of an epoll object.  A `__getattr__` would slow down every attribute of this class.
         self.register, self.modify, self.unregister = epoll.register, epoll.modify, epoll.unregister
+        self.close, self.fileno = epoll.close, epoll.fileno
         self.watches: dict[int, Watch] = {}
         """By file number."""
         self._soon: list[Callable[[], None]] = []
@@ -72,10 +74,6 @@ class Poller:
         self._timer_numbers = itertools.count()
         self._has_skipped = False
         """The last `poll` returned without asking the kernel."""
-
-    def __getattr__(self, name: str) -> Any:
-        """Pass trio's other calls to the epoll object."""
-        return getattr(self._epoll, name)
 
     def call_soon(self, call: Callable[[], None]) -> None:
         """Call a function after the tasks or readers that run now, without their context variables.  It must not raise."""

@@ -129,7 +129,8 @@ class Session:
         """The parameters of the running statement."""
         # The shortened text of the running or last statement, for lists of sessions.
         self._statement = ""
-        self._opened = trio.current_time()
+        self._now = trio.lowlevel.current_clock().current_time
+        self._opened = self._now()
         # Start of the wait for the next statement.
         self._idle_since = self._opened
         # Why `scope` was cancelled; None if the client has disconnected.
@@ -158,7 +159,7 @@ class Session:
     def limit_last_send(self) -> None:
         """If the session was interrupted to end, wait only briefly for a client that does not take the rest of a message."""
         if self.ending is not None and self.scope.cancel_called:
-            self.send_scope.deadline = min(self.send_scope.deadline, trio.current_time() + self._limits.linger_seconds)
+            self.send_scope.deadline = min(self.send_scope.deadline, self._now() + self._limits.linger_seconds)
 
     def shut_down(self, *, at_once: bool) -> None:
         """End the session with 57P01, at once or after its statement."""
@@ -201,7 +202,7 @@ class Session:
 
     def info(self, node_id: int, now_us: int) -> SessionInfo:
         """Return a description of the session.  now_us: the wall clock."""
-        now, is_running = trio.current_time(), bool(self.running_id)
+        now, is_running = self._now(), bool(self.running_id)
         since = self._began if is_running else self._idle_since
         return SessionInfo(
             node_id=node_id,
@@ -226,7 +227,7 @@ class Session:
             state = "committing" if done is not None and done.is_committing else "running"
         else:
             state = "failed" if self.state.status is TransactionStatus.FAILED else "idle"
-        running_us = int((trio.current_time() - self._began) * 1_000_000)
+        running_us = int((self._now() - self._began) * 1_000_000)
         return OpenTransactionInfo(
             node_id=node_id,
             session_id=self.session_id,
@@ -249,7 +250,7 @@ class Session:
         self.running_id = running_id
         self._text, self.parameters, self._has_failed, self._runs = text, (), False, 1
         self._statement = text[: self._limits.shown_statement_chars_max]
-        self._began = trio.current_time()
+        self._began = self._now()
         timeout_ms = timeout_ms or self.state.statement_timeout_ms
         self._deadline = self._began + timeout_ms / 1000 if timeout_ms else NEVER
         self._running_statements.statement_began(self)
@@ -263,7 +264,7 @@ class Session:
         self.running_id = 0
         self.state.statement_txn = None
         self.state.inputs = NO_INPUTS
-        self._idle_since = trio.current_time()
+        self._idle_since = self._now()
         if is_recorded:
             self._running_statements.statement_statistics.record(
                 user=self.state.user,

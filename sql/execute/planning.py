@@ -93,6 +93,7 @@ from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
 from dsdb.sql.plan.select import SelectPlan
+from dsdb.sql.plurals import counted
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
 from dsdb.sql.worker_thread import run_in_thread
 from dsdb.storage.datum import Datum
@@ -215,7 +216,7 @@ def _key_of(session: SessionState, statement: ParsedStatement, parameters: Seque
 
 def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
     if len(parameters) != statement.parameters:
-        raise UndefinedParameterError(f"the statement takes {statement.parameters} parameters, and {len(parameters)} were given")
+        raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
     types = tuple([parameter.type for parameter in parameters])
     recording = RecordingCatalog(catalog)
     acting_role(recording, session.user)  # the role may have been dropped since the log-in
