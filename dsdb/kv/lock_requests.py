@@ -52,6 +52,8 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The attempt holds other locks, so it could deadlock if it waited for a younger transaction."""
     wait_s: float = 1.0
     """Longest wait for all locks."""
+    may_cut: bool = False
+    """If the values are large, the reply may have only the first ones.  Nodes of the first release ignore this."""
 
 
 class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

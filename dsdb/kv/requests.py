@@ -41,6 +41,8 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     attempt: AttemptId | None = None
     any_replica: bool = False
     """Read the past at `ts`.  A replica without the lease may answer, too, if the timestamp is resolved there (rule 23)."""
+    may_cut: bool = False
+    """If the values are large, the reply may have only the first ones.  Nodes of the first release ignore this."""
 
 
 class ReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -77,12 +77,14 @@ class KeyReads(FirstTries):
         self._firsts = self._sender.begin_by_range(self._groups, self._request)
 
     def _request(self, desc: RangeDescriptor, group: tuple[bytes, ...]) -> ReadRequest:
-        return ReadRequest(desc.range_id, group, self._ts, self._owner, self._owner is None)
+        return ReadRequest(desc.range_id, group, self._ts, self._owner, any_replica=self._owner is None, may_cut=True)
 
-    def _note(self, group: tuple[bytes, ...], reply: Reply) -> None:
+    def _note(self, group: tuple[bytes, ...], reply: Reply) -> int:
+        """Keep the values of a reply, and return their number."""
         assert isinstance(reply, ReadReply)
         self._ts = reply.ts
         self._found.update(zip(group, reply.values))
+        return len(reply.values)
 
     def _awaited(self) -> Pending[Any] | None:
         """Also begin the reads that have waited for the timestamp."""
@@ -117,12 +119,15 @@ class KeyReads(FirstTries):
         if self._ts is None:
             await self._finish_timestamp()
         begun = (self._groups, self._firsts) if self._groups else None
-        rest = sorted(set(self._keys).difference(self._found))
-        for at in range(0, len(rest), READ_KEYS_MAX * READS_AT_ONCE):
-            keys, cut = rest[at : at + READ_KEYS_MAX * READS_AT_ONCE], sender.router.group_keys_by_range
-            for group, reply in await sender.send_by_range(keys, cut, self._request, items_max=READ_KEYS_MAX, is_reading=True, begun=begun):
-                self._note(group, reply)
-            if len(rest) > FEW_ITEMS:
+        rest, items_max = sorted(set(self._keys).difference(self._found)), READ_KEYS_MAX
+        cut = sender.router.group_keys_by_range
+        while rest:
+            keys, rest = rest[: items_max * READS_AT_ONCE], rest[items_max * READS_AT_ONCE :]
+            for group, reply in await sender.send_by_range(keys, cut, self._request, items_max=items_max, is_reading=True, begun=begun):
+                if (count := self._note(group, reply)) < len(group):
+                    items_max = min(items_max, count)  # the values are large, so ask for fewer
+            rest[:0], begun = [key for key in keys if key not in self._found], None
+            if len(self._keys) > FEW_ITEMS:
                 await trio.lowlevel.checkpoint()
         return self._result()
 

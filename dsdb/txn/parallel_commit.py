@@ -189,7 +189,8 @@ class ParallelCommit:
         replies = await self._sender.send_by_range(
             keys,
             self._sender.router.group_keys_by_range,
-            lambda desc, group: ReadRequest(desc.range_id, group, ts, self._plan.attempt),
+            # A reply that is cut has a value, which is all that matters here.
+            lambda desc, group: ReadRequest(desc.range_id, group, ts, self._plan.attempt, may_cut=True),
             items_max=READ_KEYS_MAX,
             is_reading=True,
         )

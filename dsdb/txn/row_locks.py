@@ -173,7 +173,7 @@ class TxnLocks:
                     continue
                 raise
             assert isinstance(reply, LockedReadReply | NewerReply)
-            return len(group), reply
+            return len(reply.values if isinstance(reply, LockedReadReply) else group), reply
         raise RowLockedError("the range was split too often", keys[0], is_late=True)
 
     async def _ask(self, entry: CachedRange, group: tuple[bytes, ...], ts: Timestamp | None, wait: LockWait, until: float | None) -> Reply:
@@ -188,7 +188,7 @@ class TxnLocks:
             left_s = WAIT_S if until is None else min(WAIT_S, max(until - self._sender.now(), 0.0))
 
             def make(desc: RangeDescriptor, left_s: float = left_s) -> LockedReadRequest:
-                return LockedReadRequest(desc.range_id, group, ts, attempt, start_ts, wait, holds_locks, left_s)
+                return LockedReadRequest(desc.range_id, group, ts, attempt, start_ts, wait, holds_locks, left_s, may_cut=True)
 
             try:
                 reply = router.try_send(group[0], make)

@@ -176,6 +176,29 @@ def test_a_wait_for_a_large_transaction_may_outlast_the_lease_of_the_catalogue(m
     on_nodes(body)
 
 
+def test_values_that_exceed_one_frame_together_are_read_and_locked_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
+    values = {key: key.ljust(30_000, b".") for key in ROWS}
+
+    async def body(cluster: Cluster) -> None:
+        for key, value in values.items():
+            txn = cluster.begin()
+            txn.put(key, value)
+            past = await txn.commit()
+        await trio.sleep(1)
+        monkeypatch.setattr("dsdb.rpc.frames.FRAME_BYTES_MAX", 400_000)
+        monkeypatch.setattr("dsdb.store.requests.evaluate.REPLY_BYTES_MAX", 100_000)
+        for number, host in enumerate(cluster.hosts):
+            for keys in (ROWS, ROWS[:20], ROWS[10:50]):
+                expected = [values[key] for key in keys]
+                assert await cluster.begin(number).get(keys) == expected
+                assert await cluster.of(host).transactions.begin(read_ts=past).get(keys) == expected
+                txn = cluster.begin(number)
+                assert await txn.get_locked(keys) == [(True, value) for value in expected]
+                await txn.rollback()
+
+    on_nodes(body)
+
+
 def test_rolled_back_it_leaves_nothing() -> None:
     async def body(cluster: Cluster) -> None:
         txn = cluster.begin()

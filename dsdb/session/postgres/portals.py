@@ -19,6 +19,7 @@ from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.session_state import PreparedStatement
 from dsdb.sql.parse.copy_command import CopyCommand
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
@@ -154,7 +155,7 @@ class Portal(msgspec.Struct, kw_only=True):
 def is_binary(formats: Sequence[bool], at: int, count: int) -> bool:
     """Return the format of a value: there are formats for none, for all, or for each."""
     if len(formats) > 1 and len(formats) != count:
-        raise ProtocolViolationError(f"{len(formats)} formats were given for {count} columns")
+        raise ProtocolViolationError(f"{len(formats)} formats were given for {counted(count, 'column')}")
     return bool(formats) and formats[at if len(formats) > 1 else 0]
 
 

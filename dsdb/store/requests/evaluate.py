@@ -42,6 +42,8 @@ from dsdb.store.concurrency.latches import Latch
 from dsdb.store.replica.commands import CommitCommand
 from dsdb.store.replica.replica import Replica
 
+REPLY_BYTES_MAX = 16 * 1024 * 1024
+"""Bytes of values in the reply to a read by key.  A frame between nodes has at most four times as many."""
 SLICE_WRITES = 512
 """Most writes of a commit that is evaluated without a pause."""
 SLICE_KEYS = 128
@@ -99,7 +101,7 @@ class IntentsMet(EvaluationBlocked):
 def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
     """Read keys at `ts` (rules 3 and 4).  Raises Blocked, IntentsMet, KvError."""
     if request.any_replica and replica.serves_past_read(ts):
-        return _read_past(replica, request.keys, ts)
+        return _read_past(replica, request, ts)
     replica.require_lease()
     keys = request.keys
     state = replica.machine.state
@@ -124,19 +126,32 @@ def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
     note = replica.cache.note_key
     for key in keys:
         note(key, ts, request.attempt)
-    replica.read_bytes += sum([len(value) for value in values if value is not None])
-    return ReadReply(ts, tuple(values))
+    size = sum(map(len, filter(None, values)))
+    replica.read_bytes += size
+    return ReadReply(ts, first_values(values) if size > REPLY_BYTES_MAX and request.may_cut else tuple(values))
 
 
-def _read_past(replica: Replica, keys: Sequence[bytes], ts: Timestamp) -> ReadReply:
+def first_values(values: Sequence[bytes | None]) -> tuple[bytes | None, ...]:
+    """Return as many values as fit into a reply, and at least one."""
+    size = 0
+    for count, value in enumerate(values):
+        size += len(value or b"")
+        if size > REPLY_BYTES_MAX and count:
+            return tuple(values[:count])
+    return tuple(values)
+
+
+def _read_past(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
+    keys = request.keys
     replica.require_keys(min(keys), max(keys))
     threshold = replica.machine.state.threshold
     if ts < threshold:
         raise KvError(BelowThreshold(threshold))
     try:
-        return ReadReply(ts, tuple(replica.rows.get_many(keys, View(ts))))
+        values = replica.rows.get_many(keys, View(ts))
     except IntentsFoundError:
         raise KvError(replica.lease_error()) from None
+    return ReadReply(ts, first_values(values) if request.may_cut else tuple(values))
 
 
 def check_span_read(replica: Replica, span: Span, ts: Timestamp, *, is_past: bool = False) -> None:

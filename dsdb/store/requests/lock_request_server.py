@@ -40,7 +40,7 @@ from dsdb.store.concurrency.lock_table import ClaimState, LockClaim
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import Blocked, IntentsMet
+from dsdb.store.requests.evaluate import Blocked, IntentsMet, first_values
 from dsdb.store.transactions.conflicts import IntentClearer
 
 Serve: TypeAlias = Callable[[Replica, Any], Awaitable[Reply]]
@@ -290,6 +290,6 @@ def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[b
     # The newest version of every key lies at or below `ts`, so it is the one at `ts`.
     for key in keys:
         replica.cache.note_key(key, ts, attempt)
-    return LockedReadReply(
-        ts, tuple([values.get(key) if is_locked else None for key, is_locked in zip(request.keys, locked)]), tuple(locked)
-    )
+    found = [values.get(key) if is_locked else None for key, is_locked in zip(request.keys, locked)]
+    sent = first_values(found) if request.may_cut and len(found) > 1 else tuple(found)
+    return LockedReadReply(ts, sent, tuple(locked[: len(sent)]))
