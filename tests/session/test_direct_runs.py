@@ -43,16 +43,16 @@ class Scene:
         answer = await self.client.hear()
         return answer.sqlstate if isinstance(answer, ErrorMessage) else answer.rows or answer.tag
 
-    async def ask(self, sql, *values):
-        await self.client.say(self.message(sql, *values))
+    async def ask(self, sql, *values, **options):
+        await self.client.say(self.message(sql, *values, **options))
         return await self.hear()
 
-    async def hold(self, message):
+    async def hold(self, message, kind=ReadRequest | CommitRequest):
         """Have the poller begin a statement, and hold its reply back.  Return a function that delivers the reply, or an error."""
         store, held, gate = self.parts.store, Pending(), Pending()
 
         def start(request):
-            if trio.lowlevel.in_trio_task() or not isinstance(request, ReadRequest | CommitRequest):
+            if trio.lowlevel.in_trio_task() or not isinstance(request, kind):
                 return type(store).try_start(store, request)
             del store.try_start
             started = store.try_start(request)
