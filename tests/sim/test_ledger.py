@@ -32,7 +32,7 @@ MOST = {
     "point read": {"leaseholder": (1, 0, 0, 0, 1), "others": (1, 0, 0, 0, 3)},
     "insert": {"leaseholder": (2, 1, 2, 1, 3), "others": (2, 0, 1, 1, 4)},
     "update": {"leaseholder": (3, 1, 2, 1, 4), "others": (3, 0, 1, 1, 6)},
-    "transfer": {"leaseholder": (7, 3, 2, 1, 9.5), "others": (7, 0, 1, 1, 12.5)},
+    "transfer": {"leaseholder": (6, 3, 2, 1, 7), "others": (6, 0, 1, 1, 10)},
 }
 """By statement and host, in the order of NAMES.  One host leads all ranges; the client is at another one, and the third only follows."""
 SHARED = (0.6, 0.2, 0.5, 0.4, 0.9)
