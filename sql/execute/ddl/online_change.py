@@ -61,6 +61,7 @@ _POLL_S = 0.02
 
 def begin_change(editor: CatalogEditor, old: TableDescriptor, new: TableDescriptor, text: str, services: Services) -> SchemaJob | None:
     """Put the first version of a change into the editor.  Return its job; None if that version is also the last."""
+    assert not old.pending, "a table has one change at a time, and this one would replace the other"
     step = next_step(old, new)
     if step is None:
         return None

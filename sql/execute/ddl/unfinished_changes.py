@@ -11,7 +11,7 @@ import trio
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import LockNotAvailableError, SqlError
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.ports import TransactionRetryError
@@ -34,7 +34,7 @@ class BusyTableError(Exception):
 
 
 class _Watched(Catalog):
-    """A catalogue that notes whether someone asks for a table with an unfinished change."""
+    """A catalogue that notes whether someone asks for a table with an unfinished change, or for one of its indexes."""
 
     def __init__(self, catalog: Catalog) -> None:
         self.__dict__.update(catalog.__dict__)
@@ -45,6 +45,13 @@ class _Watched(Catalog):
         found = super().table(database_id, name)
         if found is not None and found.pending:
             self.busy = found
+        return found
+
+    def index(self, schema_id: int, name: str) -> tuple[TableDescriptor, IndexDescriptor] | None:
+        """Return an index by its exact name, with its table."""
+        found = super().index(schema_id, name)
+        if found is not None and found[0].pending:
+            self.busy = found[0]
         return found
 
 
