@@ -249,7 +249,7 @@ class TableWriter:
     async def _update_keys(self, changes: Sequence[tuple[Row, Row]], indexes: Sequence[IndexEntries], statement: WritingStatement) -> None:
         """Update rows whose unique keys may change: check all new keys against the rows that remain, remove old keys, then add new ones."""
         txn = statement.txn
-        removed: set[bytes] = set()
+        removed: dict[bytes, None] = {}
         checked: dict[bytes, _Entry] = {}
         added: list[tuple[bytes, bytes]] = []
         for part in slices(changes, self._width):
@@ -257,7 +257,7 @@ class TableWriter:
                 for index in indexes:
                     old_entry, entry = index.row(old), index.row(new) if index.is_kept else None
                     if old_entry is not None:
-                        removed.add(index.rows.key(old_entry))
+                        removed[index.rows.key(old_entry)] = None
                     if entry is None:
                         continue
                     if index.is_unique and index.rows.is_checked(entry):
@@ -267,7 +267,9 @@ class TableWriter:
                     added.append((key, index.rows.value(entry)))
             await pause(part)
         await _check_free({key: entry for key, entry in checked.items() if key not in removed}, txn)
-        for keys in slices(list(removed.difference([key for key, _ in added])), 1):
+        for key, _ in added:
+            removed.pop(key, None)
+        for keys in slices(list(removed), 1):
             for key in keys:
                 txn.delete(key)
                 if txn.is_full:
