@@ -518,10 +518,12 @@ class Connection(ConnectionExtensions):
             if not self.in_transaction:
                 return
             try:
-                if not commit and not self._wire.is_usable():
-                    self._lose_transaction()
-                    return
                 _, answer = self._exchange("COMMIT" if commit else "ROLLBACK", b"", [])
+            except errors.Error:
+                if commit or self._wire.is_usable():
+                    raise
+                self._lose_transaction()  # the end of the session has rolled it back
+                return
             finally:
                 self._is_lost = False
             assert type(answer) is Rows, answer
@@ -557,7 +559,7 @@ class Connection(ConnectionExtensions):
         """Record that the connection broke.  Returns whether a transaction was open."""
         was_open, self._settings.uncommitted = self.in_transaction, {}
         self._is_lost = was_open or self._is_block_transaction
-        self._wire.transaction = TransactionStatus.NONE
+        self._wire.transaction, self._failure = TransactionStatus.NONE, errors.Error("the connection was lost")
         return was_open
 
     def _lost(self, sql: str, error: WireClosedError, begin: Begin) -> errors.DatabaseError:

@@ -266,7 +266,8 @@ def test_a_lost_connection_rolls_its_transaction_back(node: Node, database: Loca
         # What follows would be committed without its beginning.
         assert connection.transaction_status is TransactionStatus.FAILED
         assert state_of(lambda: connection.execute("UPDATE t SET n = 1")) == "25P02"
-        assert state_of(connection.commit) == "25P02"
+        with pytest.raises(dsdb.ProgrammingError, match="had failed: the connection was lost"):
+            connection.commit()
         assert table(connection) == [(1, 10), (2, 20)]
         assert connection.node_id == 2
         connection.close()
@@ -304,6 +305,16 @@ def test_a_connection_lost_in_a_transaction_is_reported(proxy: BreakingProxy, be
     assert not connection.in_transaction
     connection.execute("SELECT 1")
     connection.close()
+
+
+def test_a_rollback_succeeds_although_its_connection_breaks(proxy: BreakingProxy, other: Connection) -> None:
+    with dsdb.connect(f"dsdb://127.0.0.1:{proxy.port}/defaultdb") as connection:
+        connection.execute("UPDATE t SET n = 4 WHERE id = 1")
+        proxy.breaks_after = b"ROLLBACK"
+        connection.rollback()
+        proxy.heal()
+        assert not connection.in_transaction
+        assert table(connection) == table(other) == [(1, 10), (2, 20)]
 
 
 def test_a_commit_without_an_answer_is_ambiguous(proxy: BreakingProxy, other: Connection) -> None:
