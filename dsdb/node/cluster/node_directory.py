@@ -8,6 +8,7 @@ Invariants:
 """
 
 from collections.abc import Iterable
+from contextlib import suppress
 
 import msgspec
 
@@ -15,6 +16,7 @@ from dsdb.env import Address
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.storage import formats
 from dsdb.storage.engine import Engine, Family
+from dsdb.storage.errors import DiskFullError, WriteStallError
 
 _KEY = b"\xf0node-directory"
 _GIVEN_UP_KEY = b"\xf0nodes-given-up"
@@ -54,6 +56,7 @@ class Directory:
         stored = engine.get(Family.META, _KEY)
         self._nodes = {entry.node_id: entry for entry in (_DECODE(stored) if stored else ())}
         self._by_store = {entry.store_id: entry for entry in self._nodes.values()}
+        self._is_unwritten = False
         stored = engine.get(Family.META, _GIVEN_UP_KEY)
         self.given_up: frozenset[NodeId] = frozenset(_DECODE_IDS(stored) if stored else ())
         """Nodes that `dsdb debug recover` gave up.  They must never come back, because ranges have continued without them."""
@@ -96,20 +99,24 @@ class Directory:
         return news
 
     def merge(self, entries: Iterable[NodeEntry]) -> list[NodeEntry]:
-        """Add new and newer entries, and return them.  They are written now and become durable with the store's next sync."""
+        """Add new and newer entries, and return them.  They become durable with the store's next sync.
+
+        If the disk takes no writes, they are used all the same, and the next call writes them.
+        """
         news = []
-        is_changed = False
         for entry in entries:
             known = self._nodes.get(entry.node_id)
             is_new = known is None or entry.started_ms > known.started_ms
             if is_new or (known is not None and entry.started_ms == known.started_ms and entry.format > known.format):
                 self._nodes[entry.node_id] = entry
                 self._by_store[entry.store_id] = entry
-                is_changed = True
+                self._is_unwritten = True
             if is_new:
                 news.append(entry)
-        if is_changed:
+        if self._is_unwritten:
             batch = self._engine.new_batch()
             batch.put(Family.META, _KEY, _ENCODE(self.entries()))
-            self._engine.write(batch)
+            with suppress(DiskFullError, WriteStallError):
+                self._engine.write(batch)
+                self._is_unwritten = False
         return news
