@@ -180,7 +180,7 @@ def _exchange_delay(
         is_lost = any(
             store.state is not StoreState.LIVE and store.node_state is NodeState.ACTIVE and not store.is_full for store in doubtful
         )
-        step = " (start it, or decommission it if it is gone for good)" if is_lost else ""
+        step = " (start a node that does not answer, or decommission it if it is gone for good)" if is_lost else ""
         return f"range {range_id} stays where it is while {_hindrances(doubtful, reliable_in_s)}{step}"
     newcomers = [store for store in stores if store.is_newcomer]
     if not newcomers:

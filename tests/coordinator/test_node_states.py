@@ -103,7 +103,8 @@ def test_the_warning_of_too_few_machines_counts_dead_nodes_but_not_removed_ones(
         (["", "", "", "new"], "node 4 has just started or recovered, and gets replicas in about 42 s"),
         (
             ["", "", "suspect", "newcomer"],
-            "range 2 stays where it is while node 3 does not answer (start it, or decommission it if it is gone for good)",
+            "range 2 stays where it is while node 3 does not answer "
+            "(start a node that does not answer, or decommission it if it is gone for good)",
         ),
         (
             ["newcomer", "newcomer", "", "newcomer"],
