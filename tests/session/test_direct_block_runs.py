@@ -138,12 +138,15 @@ async def test_all_reads_of_a_transaction_see_one_state(scene):
 
 
 @in_scene
-async def test_an_expired_lease_of_the_catalogue_is_renewed_before_the_first_read(scene):
+async def test_the_lease_of_the_catalogue_covers_the_first_read_and_the_commit(scene):
     await split(scene)
     scene.parts.leases._current.lease_expiration = from_milliseconds(1)
     assert await scene.ask(READ, 1, begin=Begin.IMPLICIT) == [("old",)]
     assert scene.parts.leases._current.lease_expiration > from_milliseconds(1)
-    await scene.ask("ROLLBACK")
+    await write_both(scene, "late")
+    scene.parts.leases._current.lease_expiration = from_milliseconds(1)
+    # The node may renew its lease by itself just now.
+    assert await scene.ask("COMMIT") == "40001" or scene.parts.leases._current.lease_expiration > from_milliseconds(1)
 
 
 @in_scene
@@ -178,7 +181,8 @@ async def test_a_client_that_leaves_during_a_commit_holds_nothing(scene):
 GET, TWO = "SELECT * FROM p WHERE id = ?", "SELECT age, id FROM p WHERE id IN (?, ?)"
 AGE, NOTE = "UPDATE p SET age = ? WHERE id = ?", "UPDATE p SET note = repeat('x', ?) WHERE id = ?"
 OLDER = "UPDATE p SET age = age + 10 / ? WHERE id IN (?, ?) AND age < 100"
-ALL = (("SELECT id, age, next, email, length(note) FROM p ORDER BY id",), *[("SELECT id FROM p WHERE age = ?", age) for age in (40, 41)])
+LARGE = "UPDATE p SET age = age + 1, note = repeat('x', ?) WHERE id = ?"
+ALL = (("SELECT id, age, next, email, length(note) FROM p ORDER BY id",),)
 BLOCKS = (
     ((TWO, 1, 60), (AGE, 41, 1), (AGE, 5, 60), (TWO, 1, 60), (GET, 1)),
     ((TWO, 1, 2), (OLDER, 1, 1, 2), (OLDER, 1, 2, 1), (OLDER, 1, 1, 3), (TWO, 2, 3)),
@@ -188,7 +192,9 @@ BLOCKS = (
     ((TWO, 1, 2), (AGE, 99, 2), ("SAVEPOINT s",), (AGE, 2**31 - 1, 1), ("ROLLBACK TO s",), (AGE, 7, 1), (TWO, 1, 2)),
     ((TWO, 1, 2), ("SAVEPOINT s",), (AGE, 3, 1), ("ROLLBACK TO s",), (GET, 1), (AGE, 4, 2)),
     ((TWO, 1, 2), (AGE, 5, 1), (AGE, 90, 2), ("SAVEPOINT s",), (OLDER.replace("10 /", "10 / (age - 90) /"), 1, 1, 2), ("ROLLBACK TO s",)),
-    ((GET, 3), (NOTE, 20_000, 3), (GET, 3), (NOTE, 9_000_000, 3), (AGE, 40, 3), (NOTE, 1, 3)),
+    ((GET, 3), (NOTE, 20_000, 3), (GET, 3), (AGE, 40, 3), (NOTE, 1, 3)),
+    ((TWO, 1, 2), (LARGE, 9_000_000, 1), (LARGE, 9_000_000, 2), (NOTE, 1, 1), (NOTE, 1, 2)),
+    ((GET, 1), (OLDER, 1, 1, 1), (TWO, 1, 60)),
     ((GET, 2), ("DELETE FROM p WHERE id = ?", 2), (AGE, 1, 2), (GET, 2), ("INSERT INTO p VALUES (2, 'two', 2)",), (AGE, 3, 2), (GET, 2)),
     ((TWO, 1, 2), ("UPDATE p SET email = ? WHERE id = ?", "two", 1)),
     ((GET, 3), ("UPDATE p SET age = ? WHERE id = ? RETURNING next", 8, 3), ("UPDATE p SET id = ? WHERE id = ?", 3, 3)),
@@ -200,7 +206,8 @@ BLOCKS = (
     ((GET, 1), ("DECLARE c CURSOR FOR SELECT age FROM p ORDER BY id",), (AGE, 77, 1), ("FETCH 1 FROM c",)),
     ((GET, 1), ("ALTER TABLE p ADD COLUMN IF NOT EXISTS level INT DEFAULT 7",), (GET, 1), (AGE, 9, 1)),
     (("SET LOCAL ROLE clerk",), (GET, 1), (AGE, 10, 1)),
-    (("CREATE TEMP TABLE IF NOT EXISTS scratch (n INT) ON COMMIT DROP",), (GET, 1), (AGE, 11, 1)),
+    (("CREATE TEMP TABLE IF NOT EXISTS scratch (n INT) ON COMMIT DELETE ROWS",), (GET, 1), (AGE, 11, 1)),
+    (("SELECT count(*) FROM scratch",), ("INSERT INTO scratch VALUES (1)",)),
 )
 
 
@@ -223,6 +230,8 @@ def outcomes():
                     found.append((sql, cursor.statusmessage, cursor.description, cursor.description and cursor.fetchall()))
                 except dsdb.DatabaseError as error:
                     found.append((sql, error.sqlstate, str(error)))
+            for key, age in connection.execute("SELECT id, age FROM p").fetchall():
+                assert (key,) in connection.execute("SELECT id FROM p WHERE age = ? FOR UPDATE", [age]).fetchall(), "the index has it"
     return found
 
 
