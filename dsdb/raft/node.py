@@ -322,6 +322,11 @@ class RaftNode(Election):
             progress.become_probe()
             self.release_appends()
 
+    def report_alive(self, replica: ReplicaId) -> None:
+        """Report that a replica lives although it cannot answer, so that the leader does not step down for its silence."""
+        if (progress := self._progress.get(replica)) is not None:
+            progress.is_recently_active = True
+
     def report_snapshot(self, replica: ReplicaId, ok: bool) -> None:
         """Report the end of the snapshot stream that an InstallSnapshot started.  After a failure, a later tick requests another one."""
         progress = self._progress.get(replica)

@@ -57,6 +57,23 @@ def test_writes_fail_and_name_the_full_disk_while_reads_go_on(gateway: int) -> N
     simulate(body)
 
 
+@pytest.mark.parametrize("pause_s", [0.1 * tenths for tenths in range(5)])
+def test_a_busy_leader_keeps_its_lease_whenever_the_other_node_dies(pause_s: float) -> None:
+    """The leader checks its quorum more often than a promise of support ends, so it must not rely on the promise of the dead node."""
+
+    async def body(hosts: Hosts) -> None:
+        nodes = await _cluster(hosts)
+        _fill_disk(nodes[1])
+        for number in range(round(50 * (2 + pause_s))):
+            await _run(nodes[0], f"INSERT INTO t VALUES ({number})")
+            await trio.sleep(0.02)
+        hosts.kill(nodes[2])
+        await trio.sleep(3)
+        await _run(nodes[0], "SELECT * FROM t")
+
+    simulate(body)
+
+
 def test_moves_that_failed_for_a_full_disk_are_repeated_once_it_has_room() -> None:
     async def body(hosts: Hosts) -> None:
         one, _, three = await _cluster(hosts)

@@ -11,7 +11,7 @@ nothing could be written anywhere until the disk has room.  Stepping down change
 Invariants:
 - A store that refuses writes gives up every range for which a live quorum of other stores accepts writes.
 - It keeps the other ranges, which can still be read here.  So reads go on even if all disks are full.  A leader whose
-  followers are full keeps its lease, too (`Replica.is_held_up_by_disks`).
+  followers are full keeps its lease, too (`ticker`).
 - It steps down before it names a successor (`raft.election`), so that the leases do not overlap.
 - While writes are refused, Raft messages are dropped, because none could be answered, and no replica campaigns.
 """

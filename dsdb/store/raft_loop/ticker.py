@@ -313,7 +313,7 @@ class Ticker:
         if self._loop.is_stalled:
             return  # no core's output can be written, and a leader would believe the others silent
         awake = self._loop.awake
-        promises = self._context.liveness.promises
+        promises, full = self._context.liveness.promises, self._context.disk_health.peers
         for range_id in self._ticked_now():
             replica = self._replicas.get(range_id)
             if replica is None or replica.is_halted:
@@ -326,8 +326,11 @@ class Ticker:
             elif is_quiet(replica, promises) or _can_rest(replica):
                 awake.discard(range_id)
                 continue
-            elif replica.is_held_up_by_disks and replica.holds_lease(now):
-                continue  # stores with full disks answer no heartbeats, and nobody could lead after this replica had stepped down
+            elif full and replica.holds_lease(now):
+                # Stores with full disks answer no heartbeats, and nobody could lead after this replica had stepped down.
+                for replica_id, store in replica.stores.items():
+                    if store in full:
+                        replica.raft.report_alive(replica_id)
             self._inquire_when_orphaned(replica, now)
             replica.raft.tick()
             if replica.raft.has_ready:
