@@ -34,7 +34,13 @@ async def split(scene):
     await scene.ask(INSERT, 100, "hundred")
     await write_both(scene, "old")
     assert await scene.ask("COMMIT") == "COMMIT"
-    await scene.parts.cleaner.drain(10)
+    await resolved(scene)
+
+
+async def resolved(scene):
+    """Wait until the intents of all commits are resolved, so that the next read meets none."""
+    while scene.parts.cleaner._running or scene.parts.cleaner._batches.waiting:  # noqa: ASYNC110 (no event to wait for)
+        await trio.sleep(0.002)
 
 
 async def elsewhere(scene, text):
@@ -58,7 +64,7 @@ async def test_transfers_do_not_wake_the_task_of_their_session(scene):
         await scene.client.say(scene.message("COMMIT"))
         answer = await scene.client.hear()
         assert (answer.tag, answer.transaction) == ("COMMIT", TransactionStatus.NONE)
-        await scene.parts.cleaner.drain(10)
+        await resolved(scene)
     assert steps.count < 30, "only a renewal of a lease, or a pause of the machine, needs the task"
     assert scene.parts.txn_counters.parallel_commits >= commits + 20
     assert await scene.ask(BOTH, 1, 100) == [("round 19",)] * 2
@@ -85,7 +91,7 @@ async def test_a_commit_whose_reply_is_lost_goes_on_as_the_same_attempt(scene):
         deliver(ReplyLost("the connection broke"))
         assert await scene.hear() == "COMMIT"
         assert await scene.ask(BOTH, 1, 100) == [(kind.__name__,)] * 2
-        await scene.parts.cleaner.drain(10)
+        await resolved(scene)
 
 
 @in_scene
@@ -98,7 +104,7 @@ async def test_a_commit_fails_if_a_row_has_changed_and_goes_on_if_it_was_only_re
         assert state_of(scene).transaction is None
         assert state_of(scene).retry_start_ts is not None
         assert ("lost",) not in await scene.ask(BOTH, 1, 100)
-        await scene.parts.cleaner.drain(10)
+        await resolved(scene)
 
         await write_both(scene, "later")
         reader = SessionState()
@@ -108,7 +114,7 @@ async def test_a_commit_fails_if_a_row_has_changed_and_goes_on_if_it_was_only_re
         other = [result.rows async for result in scene.parts.executor.execute(reader, f"SELECT v FROM t WHERE id = {101 - key}")]
         assert ("later",) not in [*seen, *other[0]], "the commit lies above the timestamp of the reader"
         await elsewhere(scene, "UPDATE t SET v = 'old'")
-        await scene.parts.cleaner.drain(10)
+        await resolved(scene)
 
 
 @in_scene
@@ -193,7 +199,7 @@ BLOCKS = (
     ((TWO, 1, 2), ("SAVEPOINT s",), (AGE, 3, 1), ("ROLLBACK TO s",), (GET, 1), (AGE, 4, 2)),
     ((TWO, 1, 2), (AGE, 5, 1), (AGE, 90, 2), ("SAVEPOINT s",), (OLDER.replace("10 /", "10 / (age - 90) /"), 1, 1, 2), ("ROLLBACK TO s",)),
     ((GET, 3), (NOTE, 20_000, 3), (GET, 3), (AGE, 40, 3), (NOTE, 1, 3)),
-    ((TWO, 1, 2), (LARGE, 9_000_000, 1), (LARGE, 9_000_000, 2), (NOTE, 1, 1), (NOTE, 1, 2)),
+    ((TWO, 1, 2), (GET, 3), *[(LARGE, 6_000_000, key) for key in (1, 2, 3)], *[(NOTE, 1, key) for key in (1, 2, 3)]),
     ((GET, 1), (OLDER, 1, 1, 1), (TWO, 1, 60)),
     ((GET, 2), ("DELETE FROM p WHERE id = ?", 2), (AGE, 1, 2), (GET, 2), ("INSERT INTO p VALUES (2, 'two', 2)",), (AGE, 3, 2), (GET, 2)),
     ((TWO, 1, 2), ("UPDATE p SET email = ? WHERE id = ?", "two", 1)),
@@ -207,7 +213,7 @@ BLOCKS = (
     ((GET, 1), ("ALTER TABLE p ADD COLUMN IF NOT EXISTS level INT DEFAULT 7",), (GET, 1), (AGE, 9, 1)),
     (("SET LOCAL ROLE clerk",), (GET, 1), (AGE, 10, 1)),
     (("CREATE TEMP TABLE IF NOT EXISTS scratch (n INT) ON COMMIT DELETE ROWS",), (GET, 1), (AGE, 11, 1)),
-    (("SELECT count(*) FROM scratch",), ("INSERT INTO scratch VALUES (1)",)),
+    (("SELECT count(*) FROM scratch",), ("INSERT INTO scratch VALUES (1)",), (GET, 1)),
 )
 
 
