@@ -1,6 +1,6 @@
 """A transaction at the gateway: it reads at one timestamp from the oracle, and buffers its writes until the commit.
 
-    get, scan ──▶ read_ts (from the oracle, at the first read) ──▶ leaseholders; buffered writes are merged in; read spans are recorded
+    get (`key_reads`), scan ──▶ read_ts (from the oracle) ──▶ leaseholders; buffered writes are merged in; read spans are recorded
     put, insert, delete ──▶ buffer ── if full ──▶ `flushing`: intents and a PENDING record
     commit ──▶ all writes in one range ──▶ `one_range_commit`: one request
           ├──▶ writes in several ranges ─▶ `parallel_commit`: one round; intents are resolved after the client has its answer

@@ -1,4 +1,4 @@
-"""Direct runs: a short path for the two most frequent statements in autocommit, once their plans are cached.
+"""Direct runs: a short path for the most frequent statements, once their plans are cached.  Here are the two of autocommit.
 
     SELECT columns FROM t WHERE key = $1     one read
     INSERT INTO t VALUES ($1, …)             one commit
