@@ -117,8 +117,8 @@ class AllPassable(dict[bytes, Timestamp]):
 def followers_read_past_intents(patch: pytest.MonkeyPatch) -> None:
     """The resolved timestamp ignores open intents, and reads of the past do not look for them (rule 23).  Either check is enough."""
 
-    def read_past(replica: Replica, keys: Any, ts: Timestamp) -> ReadReply:
-        return ReadReply(ts, tuple(replica.rows.get_many(keys, View(ts, None, AllPassable()))))
+    def read_past(replica: Replica, request: Any, ts: Timestamp) -> ReadReply:
+        return ReadReply(ts, tuple(replica.rows.get_many(request.keys, View(ts, None, AllPassable()))))
 
     patch.setattr(OpenIntents, "oldest_ts", lambda self: MAX_TIMESTAMP)
     patch.setattr(evaluate, "_read_past", read_past)
