@@ -108,23 +108,23 @@ class RecoveryClients:
         """Wrap the routers of all nodes, so that they hold the requests of these clients."""
 
         def begin(original: Any) -> Any:
-            def wrapped(router: Router, key: bytes, *args: Any) -> Any:
+            def wrapped(router: Router, entry: Any, request: Any, deadline_s: float) -> Any:
                 # This first try cannot wait.  Without it the router uses `_ask`.
-                return None if key in self._to_hold else original(router, key, *args)
+                return None if _first_key(request) in self._to_hold else original(router, entry, request, deadline_s)
 
             return wrapped
 
         def ask(original: Any) -> Any:
             async def wrapped(router: Router, replica: Any, request: Any, search: Any) -> Any:
                 send = partial(original, router, replica, request, search)
-                key = request.keys[0] if isinstance(request, PrewriteRequest | StageRequest) and request.keys else None
+                key = _first_key(request)
                 if key not in self._to_hold:
                     return await send()
                 return await self._hold(self._to_hold.pop(key), send, is_remote=replica.node_id != router.node_id)
 
             return wrapped
 
-        hooks.wrap(Router, "begin", begin)
+        hooks.wrap(Router, "begin_at", begin)
         hooks.wrap(Router, "_ask", ask)
 
     async def _hold(self, commit: _Commit, send: Callable[[], Awaitable[Any]], *, is_remote: bool) -> Any:
@@ -170,3 +170,8 @@ class RecoveryClients:
             is_due = commit.outcome == "acknowledged" or commit.is_seen
             if written == 1 or (is_due and not written) or (commit.outcome == "failed" and written):
                 raise Violation(f"a held commit is {commit.outcome}, and has written {written} of 2 keys: {commit}")
+
+
+def _first_key(request: Any) -> bytes | None:
+    """Return the key by which a request may be held."""
+    return request.keys[0] if isinstance(request, PrewriteRequest | StageRequest) and request.keys else None
