@@ -4,7 +4,7 @@
                           └─ one fails, or cannot be made without waiting: `finish` continues them, and sends what is missing
 
 Invariants:
-- Only `peek` and `finish` act on replies.  A reply that arrives after its caller has left changes nothing.
+- Replies are examined only when the caller asks.  So a reply that arrives after the caller has left changes nothing.
 """
 
 from collections.abc import Callable, Sequence
