@@ -4,7 +4,7 @@
 
 Invariants:
 - Wrappers that count change nothing that a node sees.
-- The query engine runs in the event loop instead of threads, because threads know no simulated time.
+- The query engine runs in the task of its statement, without a second task that waits to interrupt it.
 - Planted faults are wrapped like the functions that they replace.
 """
 

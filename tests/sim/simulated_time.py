@@ -8,6 +8,7 @@ CPU time.
 
 Invariants:
 - Time moves only when no task can run, and only to the next event or deadline.
+- `trio.to_thread.run_sync` takes no time: its work runs at once, in the event loop.  So that work must not wait for a task.
 - The same seed gives the same order: calls due at the same time run in the order in which they were scheduled, and the seed orders tasks.
 - Tasks of a frozen host do not run, even after their deadlines.  Other hosts are not affected.
 """
@@ -20,8 +21,10 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
+import outcome
 import trio
 import trio._core._run as trio_run
+import trio._threads as trio_threads
 
 T = TypeVar("T")
 
@@ -205,6 +208,11 @@ def event_heap() -> EventHeap:
     return clock.heap
 
 
+def _run_without_a_thread(work: Callable[[], object], deliver: Callable[[outcome.Outcome[object]], object], _name: str | None) -> None:
+    """Replaces trio's thread pool.  While a real thread works, all tasks wait, and time would jump from deadline to deadline."""
+    deliver(outcome.capture(work))
+
+
 def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object, heap: EventHeap | None = None, seed: int = 1) -> T:
     """Run a program in simulated time.  Raises its error, or the error of a scheduled call."""
     heap = heap or EventHeap()
@@ -215,14 +223,15 @@ def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object,
         return None
 
     clock = _HeapClock(heap)
-    before = trio_run.TheIOManager, trio_run._ALLOW_DETERMINISTIC_SCHEDULING
+    before = trio_run.TheIOManager, trio_run._ALLOW_DETERMINISTIC_SCHEDULING, trio_threads.start_thread_soon
     trio_run.TheIOManager = lambda: _HeapIO(heap, clock)  # type: ignore[assignment,misc]
     trio_run._ALLOW_DETERMINISTIC_SCHEDULING = True  # type: ignore[misc]
+    trio_threads.start_thread_soon = _run_without_a_thread
     trio_run._r.seed(seed)
     try:
         result = trio.run(program, clock=clock)
     finally:
-        trio_run.TheIOManager, trio_run._ALLOW_DETERMINISTIC_SCHEDULING = before  # type: ignore[misc]
+        trio_run.TheIOManager, trio_run._ALLOW_DETERMINISTIC_SCHEDULING, trio_threads.start_thread_soon = before  # type: ignore[misc]
     if heap.failure is not None:
         raise heap.failure
     return result  # type: ignore[return-value]

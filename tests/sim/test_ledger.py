@@ -152,6 +152,7 @@ def test_cost_of_small_statements() -> None:
         if any(cost > most + shared for cost, most, shared in zip(costs, MOST[name][host], SHARED, strict=True))
     }
     assert not more
+    assert run_in_simulated_time(main) == found, "the counts depend on chance, so this test would fail now and then"
 
 
 def test_a_reader_at_another_node_does_not_wait_for_a_batch_of_clean_ups() -> None:

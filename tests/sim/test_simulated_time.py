@@ -1,0 +1,29 @@
+"""Simulated time does not depend on how long the machine takes."""
+
+import time
+
+import pytest
+import trio
+
+from tests.sim.simulated_time import run_in_simulated_time
+
+
+def test_time_stands_still_while_a_worker_thread_runs() -> None:
+    async def tick() -> None:
+        while True:  # noqa: ASYNC110 (stands for the timers of a node)
+            await trio.sleep(1)
+
+    async def main() -> float:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(tick)
+            await trio.to_thread.run_sync(time.sleep, 0.05)
+            nursery.cancel_scope.cancel()
+        return trio.current_time()
+
+    assert run_in_simulated_time(main) == 0
+
+
+def test_the_result_or_error_of_a_worker_thread_reaches_its_task() -> None:
+    assert run_in_simulated_time(trio.to_thread.run_sync, int, "7") == 7
+    with pytest.raises(ValueError, match="seven"):
+        run_in_simulated_time(trio.to_thread.run_sync, int, "seven")
