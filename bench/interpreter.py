@@ -6,6 +6,8 @@ It needs only the standard library, and runs on older versions of Python too: `m
 
 from __future__ import annotations
 
+import math
+import statistics
 import subprocess
 import sys
 import time
@@ -21,7 +23,9 @@ PLACES = (
     "~/.pyenv/versions/*/bin",
     "~/.local/share/uv/python/*/bin",
 )
-ROUNDS = 100
+TURNS = 15
+"""The interpreters take turns, because the speed of a shared machine changes from moment to moment."""
+ROUNDS = 3
 NEARLY = 1.15
 
 
@@ -36,7 +40,7 @@ class _Counter:
 
 def seconds() -> float:
     """Return the processor time that this interpreter needs for calls, dictionaries and byte strings, as in a node."""
-    best = float("inf")
+    best = math.inf
     for _ in range(ROUNDS):
         began, counter = time.process_time(), _Counter()
         for number in range(3_000):
@@ -46,15 +50,20 @@ def seconds() -> float:
     return best
 
 
-def _measure(python: Path) -> float | None:
-    """Return the seconds of another interpreter, or None if it is unsuitable."""
+def _is_suitable(python: Path) -> bool:
     check = f"import ensurepip, sqlite3, ssl, sys, venv; sys.exit(not {OLDEST} <= sys.version_info[:2] <= {NEWEST})"
     try:
-        if subprocess.run([python, "-c", check], capture_output=True, timeout=20).returncode:
-            return None
+        return subprocess.run([python, "-c", check], capture_output=True, timeout=20).returncode == 0
+    except (OSError, subprocess.SubprocessError):
+        return False
+
+
+def _measure(python: Path) -> float:
+    """Return the seconds of another interpreter; infinity if it fails."""
+    try:
         return float(subprocess.run([python, __file__, "--seconds"], capture_output=True, timeout=60, check=True).stdout)
     except (OSError, subprocess.SubprocessError, ValueError):
-        return None
+        return math.inf
 
 
 def find() -> list[tuple[float, Path]]:
@@ -64,8 +73,17 @@ def find() -> list[tuple[float, Path]]:
         root, _, pattern = str(Path(place).expanduser()).partition("*")
         for folder in Path(root).glob("*" + pattern) if pattern else [Path(root)]:
             found |= {python.resolve() for minor in range(OLDEST[1], NEWEST[1] + 1) for python in folder.glob(f"python3.{minor}")}
-    measured = [(time_taken, python) for python in found if (time_taken := _measure(python)) is not None]
-    return sorted(measured)
+    return compare([python for python in found if _is_suitable(python)])
+
+
+def compare(pythons: list[Path]) -> list[tuple[float, Path]]:
+    """Return the median time of each interpreter that runs, the fastest first.  The shortest time would favour the luckiest."""
+    times: dict[Path, list[float]] = {python: [] for python in pythons}
+    for _ in range(TURNS):
+        for python in pythons:
+            times[python].append(_measure(python))
+    medians = [(statistics.median(taken), python) for python, taken in times.items()]
+    return sorted((taken, python) for taken, python in medians if taken < math.inf)
 
 
 def choose(found: list[tuple[float, Path]]) -> Path:
