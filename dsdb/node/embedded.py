@@ -6,13 +6,15 @@ directory share the node, which stops when the last one closes.
 Invariants:
 - Opening a directory that another process has open is an error.
 - When the process exits, every node stops within EXIT_S.  The node changes one setting of the process: it raises the limit of open files.
-- If a node has ended on its own, the next connection to its directory starts a new one.
+- If a node stops or has ended on its own, the next connection to its directory waits for its end and starts a new one.
+- `close` never waits for a node to start.  The finalizer of a connection calls it in any thread, also in that of a starting node.
 """
 
 import atexit
 import os
 import threading
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 import trio
 
@@ -26,15 +28,18 @@ START_S = 120.0
 EXIT_S = 5.0
 """How long the process waits at its exit for a node to stop."""
 
-_lock = threading.RLock()
-"""Protects `_open`.  A finalizer that closes a node may run in any thread, also in one that holds the lock."""
-_open: dict[Path, "EmbeddedNode"] = {}
+_opening = threading.RLock()
+"""Held while a directory is opened, so that it gets only one node."""
+_counting = threading.RLock()
+"""Protects the counts of users.  A finalizer that closes a node may run in the thread that holds the lock."""
+_open: WeakValueDictionary[Path, "EmbeddedNode"] = WeakValueDictionary()
+"""The latest node of each directory.  Its thread keeps it here until it has ended."""
 
 
 def _forget_nodes() -> None:
     """Forget the parent's nodes after a fork(), because the child does not have their threads."""
-    global _lock
-    _lock = threading.RLock()
+    global _opening, _counting
+    _opening, _counting = threading.RLock(), threading.RLock()
     for node in _open.values():
         atexit.unregister(node.stop)
     _open.clear()
@@ -51,25 +56,29 @@ class EmbeddedNode:
         self.address: tuple[str, int] = ("127.0.0.1", 0)
         self._directory = directory
         self._users = 1
+        self._is_stopping = False
         self._started = threading.Event()
         self._error: BaseException | None = None
         self._token: trio.lowlevel.TrioToken | None = None
         self._node: Node | None = None
         self._thread = threading.Thread(target=self._run, name="dsdb-node", daemon=True)
         self._thread.start()
-        if not self._started.wait(START_S):
-            raise StartError("the embedded node did not start in time.")
+        try:
+            if not self._started.wait(START_S):
+                raise StartError("the embedded node did not start in time.")
+        except BaseException:  # also Ctrl-C: a node without users would keep its directory locked
+            self.stop()
+            raise
         if self._error is not None:
             raise self._error
 
     def close(self) -> None:
         """Remove one user, and stop the node after the last one."""
-        with _lock:
+        with _counting:
             self._users -= 1
             if self._users:
                 return
-            if self._directory is not None and _open.get(self._directory) is self:
-                del _open[self._directory]
+            self._is_stopping = True
         self.stop()
 
     @property
@@ -79,11 +88,21 @@ class EmbeddedNode:
 
     def share(self) -> "EmbeddedNode":
         """Add one user."""
-        self._users += 1
+        with _counting:
+            self._users += 1
         return self
+
+    def share_or_wait(self) -> bool:
+        """Add one user and return True if the node serves.  Otherwise wait for its end, which frees its directory."""
+        # Count first: from then on, the close of another user cannot stop the node.
+        self.share()
+        if self._is_stopping:
+            self._thread.join(START_S)
+        return not (self._is_stopping or self.has_ended)
 
     def stop(self) -> None:
         """Stop the node now, even if it has users."""
+        self._is_stopping = True
         if self._token is not None and self._node is not None:
             try:
                 self._token.run_sync_soon(self._node.stop)
@@ -106,6 +125,8 @@ class EmbeddedNode:
         config = NodeConfig(store=self._directory, listen=Address("127.0.0.1", 0), http=None)
         self._token = trio.lowlevel.current_trio_token()
         self._node = node = Node(config)
+        if self._is_stopping:
+            node.stop()  # `stop` was called before the node existed
         async with trio.open_nursery() as nursery:
             await nursery.start(node.run)
             self.address = (node.address.host, node.address.port)
@@ -120,10 +141,10 @@ def open_embedded(path: str | None) -> EmbeddedNode:
         atexit.register(node.stop)
         return node
     directory = Path(path).resolve()
-    with _lock:
+    with _opening:
         known = _open.get(directory)
-        if known is not None and not known.has_ended:
-            return known.share()
+        if known is not None and known.share_or_wait():
+            return known
         node = _open[directory] = EmbeddedNode(directory)
     atexit.register(node.stop)
     return node
