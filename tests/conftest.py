@@ -4,6 +4,7 @@
 simulators are distributed one by one.  All tests of real processes go to one worker, because they mostly wait and leave the CPU to others.
 """
 
+import gc
 import logging
 import os
 import signal
@@ -18,6 +19,8 @@ from hypothesis.internal.conjecture import providers
 from dsdb.env.poller import install_poller
 from tests import forked, kept_databases
 
+# With the default of 700, workers spend a twentieth of their time collecting garbage.
+gc.set_threshold(20_000)
 # Forked nodes start in a tenth of the time, and those of this process in a quarter.
 forked.install()
 kept_databases.install()
