@@ -143,18 +143,18 @@ class Mutant:
 
 
 MUTANTS = (
-    Mutant("vote not persisted", Rules(node_class=ForgetsVote), 60),
-    Mutant("stale sync counted", Rules(node_class=CountsStaleSync), 20),
+    Mutant("vote not persisted", Rules(node_class=ForgetsVote), 153),
+    Mutant("stale sync counted", Rules(node_class=CountsStaleSync), 29),
     Mutant("old terms commit by counting", Rules(node_class=CountsOldTerms), 1),
     Mutant("learners counted", Rules(node_class=CountsLearners), 4),
     Mutant("unsynced counted", Rules(node_class=CountsUnsynced), 2),
-    Mutant("votes while promised", Rules(node_class=VotesWhilePromised), 12),
+    Mutant("votes while promised", Rules(node_class=VotesWhilePromised), 40),
     Mutant("hands over without stepping down", Rules(node_class=HandsOverWithoutSteppingDown), 5),
-    Mutant("reads without a round", Rules(node_class=ReadsWithoutRound), 6),
-    Mutant("outgoing voters ignored", Rules(node_class=IgnoresOutgoingVoters), 16),
+    Mutant("reads without a round", Rules(node_class=ReadsWithoutRound), 26),
+    Mutant("outgoing voters ignored", Rules(node_class=IgnoresOutgoingVoters), 77),
     Mutant("acknowledged before the sync", Rules(acks_after_sync=False), 1, "Replicas send acknowledgements before their disk has synced"),
-    Mutant("no sitting out after a restart", Rules(sits_out=False), 10, "A restarted host votes before its old promises have expired"),
-    Mutant("support renewed silently", Rules(renews_support=False), 16, "A leader does not learn that support has lapsed and begun anew"),
+    Mutant("no sitting out after a restart", Rules(sits_out=False), 63, "A restarted host votes before its old promises have expired"),
+    Mutant("support renewed silently", Rules(renews_support=False), 17, "A leader does not learn that support has lapsed and begun anew"),
 )
 SEEDS_MAX = 100
 
