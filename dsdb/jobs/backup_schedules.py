@@ -5,6 +5,7 @@
 Invariants:
 - A due time has one backup, even if its node dies: another node continues it, or finds it complete.
 - Several due times that were missed have one backup together.
+- The wall clock decides what is due.  The oracle's time does not: after an outage of all nodes it lags for a long time.
 - Failures are in the row and in the event log.
 """
 
@@ -32,7 +33,6 @@ from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.hidden_passwords import without_passwords
 from dsdb.sql.names import quoted_text
 from dsdb.sql.ports import PortError, TransactionRetryError
-from dsdb.storage.timestamp import to_milliseconds
 
 log = logging.getLogger("dsdb.jobs")
 
@@ -89,7 +89,7 @@ class BackupSchedules:
     async def _step(self, nursery: trio.Nursery) -> None:
         txn, own = self._services.begin(), self._services.catalogs.node_id
         found = [each for each in await backup_schedules(txn) if each.name not in self._running]
-        now_ms = to_milliseconds(await txn.read_timestamp())
+        now_ms = self._clock.wall_ms()
         # Before this node was restarted, it may have begun backups itself.
         lost = {each.name for each in found if each.node_id == own}
         lost |= self._beats.silent({each.name: each.beat for each in found if each.node_id}, self._clock.now())
@@ -142,7 +142,7 @@ class BackupSchedules:
                 break
             await self._store(schedule, own, why=why)
             await trio.sleep(pause_s)
-        now = datetime.fromtimestamp(to_milliseconds(await self._services.begin().read_timestamp()) / 1000, UTC)
+        now = datetime.fromtimestamp(max(self._clock.wall_ms(), schedule.due_ms) / 1000, UTC)
         # In one commit: a node that took over between two would repeat the backup.
         changes: dict[str, object] = {"due_ms": _next(schedule.recurring, now), "node_id": 0, "last_ms": schedule.due_ms, "why": why}
         if not why and is_full:

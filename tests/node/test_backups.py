@@ -22,6 +22,7 @@ from dsdb.backup import service
 from dsdb.driver.connection import Connection
 from dsdb.driver.files import folders
 from dsdb.driver.files.locations import Location
+from dsdb.env.clock import SystemClock
 from dsdb.jobs import backup_schedules
 from dsdb.sql.catalog.backup_schedules import backup_schedule, put_schedule
 
@@ -385,3 +386,17 @@ def test_schedules_make_backups_when_they_are_due(connection: Connection, tmp_pa
     connection.execute("RESUME SCHEDULE nightly; DROP SCHEDULE nightly")
     with pytest.raises(dsdb.ProgrammingError, match='schedule "nightly" does not exist'):
         connection.execute("DROP SCHEDULE nightly")
+
+
+def test_a_schedule_is_due_by_the_wall_clock_while_the_oracle_lags(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The clock jumps by a day, as it does for a node that was down for so long."""
+    monkeypatch.setattr(backup_schedules, "INTERVAL_S", 0.05)
+    with dsdb.connect(autocommit=True) as own:
+        own.execute(f"CREATE SCHEDULE hourly FOR BACKUP INTO '{tmp_path}' RECURRING '@hourly'")
+        [[_, _, due, *_]] = rows(own, "SHOW SCHEDULES")
+        wall_ms = SystemClock.wall_ms
+        monkeypatch.setattr(SystemClock, "wall_ms", lambda clock: wall_ms(clock) + 86_400_000)
+        while (found := rows(own, "SHOW SCHEDULES")[0])[3] is None:
+            pass
+        assert (found[3], found[4]) == (due, None)
+        assert rows(own, f"SELECT TIMESTAMPTZ '{found[2]}' > now()") == [(True,)]
