@@ -329,7 +329,10 @@ class Session:
 
 def _forget_variables(error: BaseException | None) -> None:
     """Free what a failed statement had in memory.  Its functions often refer to the error, which refers to their variables."""
-    while error is not None:
+    seen: set[int] = set()
+    # `raise … from` can make an error its own cause.
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
         error.__traceback__ = None
         error = error.__cause__ or error.__context__
 

@@ -83,6 +83,9 @@ class ScriptedExecutor:
             case "fail":
                 kind = next(k for k in vars(errors).values() if isinstance(k, type) and getattr(k, "sqlstate", "") == words[0])
                 raise kind("it failed", detail="detail", hint="hint", position=3)
+            case "circle":
+                error = errors.DivisionByZeroError("its own cause")
+                raise error from error
             case "bug":
                 raise ValueError("secret detail")
             case "begin":

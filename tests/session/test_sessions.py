@@ -451,6 +451,16 @@ def test_errors_are_reported_and_internal_details_are_hidden(caplog: pytest.LogC
     assert "secret detail" in caplog.text
 
 
+def test_an_error_that_is_its_own_cause_is_reported() -> None:
+    async def test(gateway: Gateway) -> None:
+        client = gateway.connect()
+        await client.open()
+        await client.say(Execute(stream=1, sql="circle"))
+        assert (await client.hear()).sqlstate == "22012"
+
+    run_with(test)
+
+
 def test_several_statements_return_several_results() -> None:
     async def test(gateway: Gateway) -> None:
         client = gateway.connect()

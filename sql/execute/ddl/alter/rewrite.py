@@ -8,6 +8,7 @@ Invariants:
 - The new version has no index of the old one, and no older layouts.
 """
 
+import copy
 import re
 from collections.abc import Mapping
 
@@ -91,7 +92,10 @@ def _source(column: ColumnDescriptor, values: Mapping[int, exp.Expr], known: Map
 
 
 def error_of_old_row(error: SqlError) -> SqlError:
-    """Return PostgreSQL's error for a stored row that violates a new constraint, from the one for a new row."""
+    """Return PostgreSQL's error for a stored row that violates a new constraint, from the one for a new row.
+
+    The result is always a new error, so the given one can be its cause.
+    """
     match error:
         case NotNullViolationError() if error.column is not None:
             message, detail = f'column "{error.column}" of relation "{error.table}" contains null values', None
@@ -101,8 +105,9 @@ def error_of_old_row(error: SqlError) -> SqlError:
             message = f'could not create unique index "{error.constraint}"'
             detail = str(error.detail).replace("already exists", "is duplicated")
         case _:
-            error.detail = _ROW.sub("", error.detail or "") or None
-            return error
+            same = copy.copy(error)
+            same.detail = _ROW.sub("", error.detail or "") or None
+            return same
     found = type(error)(message, detail=detail)
     found.table, found.schema_id, found.column, found.constraint = error.table, error.schema_id, error.column, error.constraint
     return found
