@@ -14,6 +14,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.sql.catalog.descriptors import (
+    IMPLICIT_DATABASE,
     DatabaseDescriptor,
     IndexDescriptor,
     SchemaDescriptor,
@@ -114,11 +115,18 @@ class Catalog:
         return self._by_id["role"].get(role_id)
 
     def database(self, name: str) -> DatabaseDescriptor | None:
-        """Find a database by name."""
-        return self._by_name["database", _NO_PARENT].get(name)
+        """Find a database by name, also the implicit one."""
+        found = self._by_name["database", _NO_PARENT].get(name)
+        return self.implicit_database if found is None and name == IMPLICIT_DATABASE.name else found
+
+    @property
+    def implicit_database(self) -> DatabaseDescriptor | None:
+        """The database `postgres` while it is not stored."""
+        is_taken = IMPLICIT_DATABASE.name in self._by_name["database", _NO_PARENT]
+        return None if is_taken or IMPLICIT_DATABASE.database_id in self._by_id["database"] else IMPLICIT_DATABASE
 
     def databases(self) -> Sequence[DatabaseDescriptor]:
-        """List all databases, ordered by name."""
+        """List the stored databases, ordered by name."""
         return self._listed("database", _NO_PARENT)
 
     def schema(self, database_id: int, name: str) -> SchemaDescriptor | None:
@@ -194,7 +202,8 @@ class Catalog:
 
     def descriptor(self, kind: str, number: int) -> AnyDescriptor | None:
         """Find a descriptor by kind and id."""
-        return self._by_id[kind].get(number)
+        found = self._by_id[kind].get(number)
+        return self.implicit_database if found is None and (kind, number) == ("database", IMPLICIT_DATABASE.database_id) else found
 
     def keys(self) -> list[tuple[str, int]]:
         """Return kind and id of each descriptor."""
@@ -218,7 +227,7 @@ class Catalog:
         by_name = copied._by_name = dict(self._by_name)
         for kind in sorted({kind for kind, _ in news}):
             by_id[kind] = dict(by_id[kind])
-        olds = {key: self.descriptor(*key) for key in news}
+        olds = {(kind, number): self._by_id[kind].get(number) for kind, number in news}
         parents = {(key[0], _parent_of(each)) for found in (olds, news) for key, each in found.items() if each is not None}
         for kind, parent_id in sorted(parents):
             by_name[kind, parent_id] = dict(by_name.get((kind, parent_id), _NOTHING))

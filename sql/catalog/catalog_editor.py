@@ -72,7 +72,7 @@ class CatalogEditor:
 
     def add_database(self, database: DatabaseDescriptor) -> None:
         """Add a database whose name is free."""
-        assert self.catalog.database(database.name) is None, database
+        assert self.catalog.database(database.name) in (None, self.catalog.implicit_database), database
         self.changes["database", database.database_id] = (None, database)
 
     def replace_database(self, old: DatabaseDescriptor, new: DatabaseDescriptor) -> None:

@@ -27,6 +27,7 @@ from dsdb.sql.catalog.catalog_format import FIRST_FORMAT, check_format, needed_f
 from dsdb.sql.catalog.descriptors import (
     DEFAULT_DATABASE,
     FIRST_DATABASE_ID,
+    IMPLICIT_DATABASE,
     DatabaseDescriptor,
     SchemaDescriptor,
     SequenceDescriptor,
@@ -158,6 +159,7 @@ def write_changes(
 
     fences: ids of tables whose fences this transaction has written.
     """
+    changes = _with_implicit_database(changes, catalog)
     changed = [*changes, *(("fence", table_id) for table_id in fences)]
     for (kind, number), (old, new) in changes.items():
         if old is not None and (new is None or _key_of_name(new) != _key_of_name(old)):
@@ -184,6 +186,15 @@ def write_changes(
     txn.put(VERSION_KEY, _encode(version if format == FIRST_FORMAT else (version, format)))
     txn.put(CHANGES_KEY, _encode(_latest([*catalog.recent, VersionChange(version, tuple(changed))])))
     return version
+
+
+def _with_implicit_database(changes: Changes, catalog: Catalog) -> Changes:
+    """Add the implicit database to changes that create its first object."""
+    key = ("database", IMPLICIT_DATABASE.database_id)
+    if catalog.implicit_database is None or key in changes:
+        return changes
+    is_used = any(new is not None and not isinstance(new, RoleDescriptor) and new.database_id == key[1] for _, new in changes.values())
+    return {**changes, key: (None, IMPLICIT_DATABASE)} if is_used else changes
 
 
 def _latest(changes: Sequence[VersionChange]) -> Sequence[VersionChange]:

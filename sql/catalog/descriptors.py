@@ -325,3 +325,9 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Rights on schema `public`, which belongs to the database's owner."""
     default_grants: tuple[DefaultGrant, ...] = ()
     """Rights on objects that will be created."""
+
+
+IMPLICIT_DATABASE = DatabaseDescriptor(database_id=1 << 28, name="postgres")
+"""The empty database to which PostgreSQL's clients connect for maintenance.  Every catalogue has it unless a stored database has its name
+or its id, which no counter reaches.  It is stored, and from then on listed, with its first change; CREATE DATABASE may replace it before.
+"""

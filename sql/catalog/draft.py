@@ -171,7 +171,7 @@ def _check_free(new: AnyDescriptor, catalog: Catalog, draft: CatalogDraft) -> No
     if isinstance(new, RoleDescriptor):
         taken: AnyDescriptor | None = catalog.role(new.name)
     elif isinstance(new, DatabaseDescriptor):
-        taken = catalog.database(new.name)
+        taken = next((found for found in catalog.databases() if found.name == new.name), None)
     elif catalog.descriptor("database", new.database_id) is None:
         raise SerializationError("could not serialize access: the database was dropped by another transaction", hint=_AGAIN)
     elif isinstance(new, SchemaDescriptor):

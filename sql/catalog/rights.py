@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable
 from functools import cached_property
 from typing import TypeAlias
 
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidAuthorizationError
 from dsdb.sql.ports import CatalogSnapshot
@@ -107,7 +107,7 @@ class Access:
 
     def public_rights(self, database_id: int) -> Right:
         """Return the rights on schema `public` of a database."""
-        database = next((found for found in self._catalog.databases() if found.database_id == database_id), None)
+        database = next((found for found in (*self._catalog.databases(), IMPLICIT_DATABASE) if found.database_id == database_id), None)
         return EVERY_RIGHT if database is None else self.granted(database.owner_id, database.public_grants)
 
     def may(self, held: TableDescriptor | SequenceDescriptor, right: Right) -> bool:

@@ -40,7 +40,7 @@ def plan_create_database(statement: CreateDatabaseStatement) -> DdlPlan:
     name = statement.name
 
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-        if editor.catalog.database(name) is not None:
+        if _is_stored(name, editor):
             if statement.if_not_exists:
                 return (Notice(f'database "{name}" already exists, skipping', DuplicateDatabaseError.sqlstate),)
             raise DuplicateDatabaseError(f'database "{name}" already exists')
@@ -48,6 +48,10 @@ def plan_create_database(statement: CreateDatabaseStatement) -> DdlPlan:
         return ()
 
     return DdlPlan("CREATE DATABASE", lambda execution: edit)
+
+
+def _is_stored(name: str, editor: CatalogEditor) -> bool:
+    return any(database.name == name for database in editor.catalog.databases())
 
 
 def plan_drop_database(statement: DropDatabaseStatement) -> DdlPlan:
@@ -88,7 +92,7 @@ def plan_rename_database(statement: RenameDatabaseStatement) -> DdlPlan:
             if new_name is None:
                 give(database, new_owner_id(statement.owner, editor, execution.session), editor)
                 return ()
-            if editor.catalog.database(new_name) is not None:
+            if _is_stored(new_name, editor):
                 raise DuplicateDatabaseError(f'database "{new_name}" already exists')
             _check_unused(name, execution.session, "rename")
             editor.replace_database(database, msgspec.structs.replace(database, name=new_name))

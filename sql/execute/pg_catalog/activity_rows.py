@@ -6,6 +6,7 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Mapping
 
+from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.cluster_ports import PIDS_OF_NODE, SessionInfo
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields
@@ -18,7 +19,7 @@ from dsdb.storage.keys import decode_index_prefix
 async def _activity(shown: Shown) -> list[Fields]:
     found, missing = await shown.execution.services.cluster.sessions()
     shown.execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
-    ids = {database.name: object_oid(database.database_id) for database in shown.catalog.databases()}
+    ids = {database.name: object_oid(database.database_id) for database in (IMPLICIT_DATABASE, *shown.catalog.databases())}
     viewer = Viewer(shown.execution)
     return [
         {

@@ -49,8 +49,9 @@ def namespace_rows(shown: Shown, _: Wanted) -> Rows:
 
 
 def database_rows(shown: Shown, _: Wanted) -> Rows:
-    """Yield pg_database."""
-    for database in shown.catalog.databases():
+    """Yield pg_database.  Only its own sessions see the implicit database."""
+    stored = shown.catalog.databases()
+    for database in stored if shown.database in stored else (*stored, shown.database):
         yield {
             "oid": object_oid(database.database_id),
             "datname": database.name,
