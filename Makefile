@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test lint model sim sim-many mutants differential bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo test lint model sim sim-many mutants differential regress bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -106,6 +106,10 @@ model: $(STAMP)
 differential: $(STAMP)
 	$(BIN)/python -m tests.differential.compare_calls $(if $(SEED),--seed $(SEED))
 	$(BIN)/python -m tests.differential.compare_queries --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
+
+# make regress [SCRIPTS="date json"] [SUITE=../shared/conformance]: PostgreSQL's regression scripts, beside PostgreSQL
+regress: $(STAMP)
+	$(BIN)/python -m tests.differential.regress $(SCRIPTS) $(if $(SUITE),--suite $(SUITE))
 
 # make mutants [NAMES="tombstones low"] [TABLE=FILE]
 mutants: $(STAMP)

@@ -1,0 +1,27 @@
+"""`make regress` says what is missing, and lists internal errors."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.differential import regress
+
+
+def test_a_missing_suite_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert regress.main(["--suite", str(tmp_path)]) == 2
+    assert f"{tmp_path} has no regress.py" in capsys.readouterr().err
+
+
+def test_a_missing_script_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (tmp_path / "regress" / "sql").mkdir(parents=True)
+    (tmp_path / "regress" / "sql" / "date.sql").touch()
+    (tmp_path / "regress.py").touch()
+    assert regress.main(["--suite", str(tmp_path), "date", "dates"]) == 2
+    assert "there is no script dates; these exist: date" in capsys.readouterr().err
+
+
+def test_internal_errors_are_listed(tmp_path: Path) -> None:
+    outcomes = [{"line": 1, "cls": "same"}, {"line": 7, "cls": "internal", "dsdb": {"state": "HANG", "msg": "no answer in 30 s"}}]
+    (tmp_path / "with.jsonl").write_text("\n".join(map(json.dumps, outcomes)))
+    assert regress.internal_errors(tmp_path, ["with"]) == ["with.sql:7: HANG no answer in 30 s"]
