@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test lint model sim sim-many mutants differential regress bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo test test-long lint model sim sim-many mutants differential regress bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -26,7 +26,11 @@ demo: $(STAMP)
 
 # make test [WORKERS=3]: a third worker uses the time in which tests wait for clusters
 test: $(STAMP) $(VENV)/.installed-clients
-	$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),3)
+	$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),3) -m "not long"
+
+# make test-long [WORKERS=3]: the tests that make test leaves out
+test-long: $(STAMP) $(VENV)/.installed-clients
+	$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),3) -m long
 
 lint: $(STAMP)
 	$(BIN)/ruff check .
@@ -50,7 +54,7 @@ $(VENV)/.installed-bench: $(STAMP)
 	$(BIN)/python -m pip install --quiet --editable '.[bench]'
 	touch $@
 
-# make upgrade [RELEASE=25b3505]: replace the nodes of a released version under load
+# make upgrade [RELEASE=86c58855]: replace the nodes of a released version under load
 upgrade: $(STAMP)
 	$(BIN)/python -m tests.released.rolling_upgrade $(if $(RELEASE),--release $(RELEASE))
 

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from dsdb.driver.connection import Connection
     from dsdb.driver.pool import Pool
 
-__version__ = "0.1.0"
+__version__ = "0.3.0"
 
 apilevel = "2.0"
 threadsafety = 2

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping
 
 import trio
 
+from dsdb import __version__
 from dsdb.env import beats
 from dsdb.protocol.frames import MAGIC_BYTES
 from dsdb.protocol.postgres.messages import error_response, is_postgres
@@ -47,7 +48,7 @@ class SessionServer:
         executor: StatementPort,
         *,
         node_id: int,
-        server_version: str = "dsdb 0.1.0",
+        server_version: str = f"dsdb {__version__}",
         limits: SessionLimits | None = None,
         roles: RoleSource | None = None,
         audit: AuditSink | None = None,

@@ -57,10 +57,11 @@ def write_identity(engine: Engine, batch: WriteBatch, identity: StoreIdentity) -
 
 
 def keep_older_versions_out(engine: Engine, cluster_format: int) -> None:
-    """Give the store the newest format, synced to disk, as soon as the cluster has the newest.  Then older versions refuse to open it."""
+    """Raise the store's format to the cluster's, synced to disk.  Then older versions refuse to open it."""
     identity = read_identity(engine)
-    if cluster_format >= formats.CLUSTER and identity is not None and identity.format < formats.STORE:
+    format = min(cluster_format, formats.STORE)
+    if identity is not None and identity.format < format:
         batch = engine.new_batch()
-        batch.put(Family.META, _IDENTITY_KEY, _encode(msgspec.structs.replace(identity, format=formats.STORE)))
+        batch.put(Family.META, _IDENTITY_KEY, _encode(msgspec.structs.replace(identity, format=format)))
         engine.write(batch)
         engine.sync()

@@ -5,6 +5,7 @@ layouts.  The first change that needs such a field raises the catalogue's format
 
     format 1    VERSION_KEY = version                 nodes of all versions
     format 2    VERSION_KEY = (version, format)       nodes of the first release cannot decode it, so they get no lease and run no statement
+    format 3    the same                              nodes of the second release find the format too new, and end
 
 Invariants:
 - A format is raised only if all nodes know it (`leases`), and never lowered.
@@ -12,38 +13,45 @@ Invariants:
 - A node whose version does not know the format of the catalogue reads none of it, and ends.
 """
 
+import functools
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
-from dsdb.sql.catalog.descriptors import (
-    CheckDescriptor,
-    ColumnDescriptor,
-    DatabaseDescriptor,
-    IndexDescriptor,
-    SequenceDescriptor,
-    TableDescriptor,
-)
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 
 FIRST_FORMAT = 1
-FIRST_FIELDS: Mapping[type[msgspec.Struct], int] = {
-    DatabaseDescriptor: 2,
-    SequenceDescriptor: 9,
-    TableDescriptor: 11,
-    ColumnDescriptor: 7,
-    IndexDescriptor: 4,
-    CheckDescriptor: 2,
-}
-"""Number of fields in format 1.  Later versions add fields at the end."""
-LAST_FIRST_TYPE = TypeName.UNKNOWN
-"""Types with higher numbers are unknown to nodes that have format 1 only."""
-_LATER_FIELDS = {
-    kind: [(field.name, field.default) for field in msgspec.structs.fields(kind)[count:]] for kind, count in FIRST_FIELDS.items()
-}
+
+
+class ReleasedFormat(NamedTuple):
+    """What the nodes of a release understand.  fields: the number of fields, by name of the struct; last_type: the highest `TypeName`."""
+
+    fields: Mapping[str, int]
+    last_type: int
+
+
+RELEASED_FORMATS: Mapping[int, ReleasedFormat] = {
+    1: ReleasedFormat(
+        {
+            "DatabaseDescriptor": 2, "SequenceDescriptor": 9, "TableDescriptor": 11, "ColumnDescriptor": 7, "IndexDescriptor": 4,
+            "CheckDescriptor": 2,
+        },
+        last_type=18,
+    ),
+    2: ReleasedFormat(
+        {
+            "DatabaseDescriptor": 7, "SchemaDescriptor": 5, "SequenceDescriptor": 16, "RoleDescriptor": 15, "Membership": 4,
+            "Grant": 5, "DefaultGrant": 4, "EnumLabels": 5, "TableDescriptor": 29, "ColumnDescriptor": 12, "SqlType": 6,
+            "IdentityKind": 3, "IndexDescriptor": 15, "IndexColumn": 2, "IndexExpression": 3, "CheckDescriptor": 5,
+            "ForeignKeyDescriptor": 11, "PolicyDescriptor": 9, "ViewReference": 4, "PendingChange": 5, "RowLayout": 2, "LayoutColumn": 7,
+        },
+        last_type=35,
+    ),
+}  # fmt: skip
+"""By format, oldest first.  Later versions add fields at the end of a struct."""
 
 
 class NewerCatalogError(FeatureNotSupportedError):
@@ -60,16 +68,26 @@ def check_format(format: int) -> None:
 
 def needed_format(changes: Mapping[tuple[str, int], tuple[Any, Any]]) -> int:
     """Return the oldest format that can store the new descriptors of changes."""
-    is_first = all(new is None or _is_of_first_format(new) for _, new in changes.values())
-    return FIRST_FORMAT if is_first else formats.CLUSTER
+    descriptors = [new for _, new in changes.values() if new is not None]
+    for format, released in RELEASED_FORMATS.items():
+        if all(type(each).__name__ in released.fields and _fits(each, released) for each in descriptors):
+            return format
+    return formats.CLUSTER
 
 
-def _is_of_first_format(descriptor: msgspec.Struct) -> bool:
-    if isinstance(descriptor, ColumnDescriptor) and descriptor.type.name > LAST_FIRST_TYPE:
-        return False
-    later = _LATER_FIELDS.get(type(descriptor))
-    if later is None or any(getattr(descriptor, name) != default for name, default in later):
-        return False
-    if not isinstance(descriptor, TableDescriptor):
+def _fits(value: object, released: ReleasedFormat) -> bool:
+    """Say whether all fields that a release lacks have their defaults, in a descriptor or a part of one."""
+    if isinstance(value, tuple):
+        return all(_fits(part, released) for part in value)
+    if not isinstance(value, msgspec.Struct):
         return True
-    return all(_is_of_first_format(part) for part in (*descriptor.columns, descriptor.primary, *descriptor.checks))
+    if isinstance(value, SqlType) and value.name > released.last_type:
+        return False
+    parts = msgspec.structs.astuple(value)
+    known = released.fields.get(type(value).__name__, len(parts))
+    return parts[known:] == _defaults(type(value))[known:] and _fits(parts[:known], released)
+
+
+@functools.cache
+def _defaults(kind: type[msgspec.Struct]) -> tuple[object, ...]:
+    return tuple(field.default for field in msgspec.structs.fields(kind))

@@ -75,8 +75,8 @@ class CatalogSource(Protocol):
     async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None]) -> T:
         """Change the catalogue in a transaction of its own.  `edit` may run several times; `committed` is called after the commit."""
 
-    async def check_versions(self, what: str) -> None:
-        """Refuse a feature, as in "changefeeds are", while some nodes run a version that does not know it."""
+    async def check_versions(self, what: str, format: int = ...) -> None:
+        """Refuse a feature, as in "changefeeds are", while some nodes do not know a format of the cluster, by default the newest."""
 
     async def take_id(self) -> int:
         """Return a new id for a database, table or sequence.  It is never reused."""

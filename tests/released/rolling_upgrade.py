@@ -24,6 +24,7 @@ import msgspec
 
 import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
+from tests.released.test_released import RELEASES
 
 ROOT = Path(__file__).parents[2]
 LOAD_S = 5.0
@@ -147,7 +148,7 @@ def judge(upgrade: Upgrade, reports: dict[str, Report]) -> bool:
 
 
 @click.command()
-@click.option("--release", default="25b3505", show_default=True, help="The commit to start from.")
+@click.option("--release", default=RELEASES[-1], show_default=True, help="The commit to start from.")
 @click.option("--python", default=None, help="An interpreter with that version; by default this one runs its source.")
 def main(release: str, python: str | None) -> None:
     """Upgrade a cluster under load, and check what its clients see."""

@@ -6,6 +6,7 @@ does not know at the end of a struct.  But it closes a connection, with all requ
 
 import json
 import runpy
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -13,20 +14,28 @@ import msgspec
 import pytest
 import trio
 
+import dsdb
 from dsdb.ranges.router import CHANGES_CALL, LaterRequest
 from dsdb.sql.catalog import catalog_format
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor
+from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage import formats
-from tests.released.test_released import name_of
+from tests.released.test_released import RELEASES, name_of
 from tests.sql.conformance import LocalDatabase
 
 HERE = Path(__file__).parent
-VERSIONS = sorted(HERE.glob("*/formats.json"))
+VERSIONS = [HERE / release / "formats.json" for release in RELEASES]
 RENAMED = {"CutOrder": "PartitionOrder", "Scattered": "ScatterResult", "Settled": "PushResult"}
 """Structs that have another name today.  Only those without a tag can be renamed."""
 LATER_REPLIES = {"ChangesReply", "MergeReply", "MergeStepReply", "ReadFrozenReply"}
 """Replies that only answer requests which released versions do not send."""
+LATER_COMMANDS = {
+    "BecomeOnlyMemberCommand",  # only `dsdb debug recover` sends it, and only to nodes that know it
+    "MergeCommand",  # ranges are merged since version 2 of the cluster
+    "MergeStepCommand",
+}
 
 
 @pytest.fixture(scope="module")
@@ -59,24 +68,38 @@ def test_structs_only_get_optional_fields_at_their_end(version: Path, present: A
 def test_older_nodes_get_no_message_of_an_unknown_type(version: Path, present: Any) -> None:
     later_requests = {kind.__name__ for kind in getattr(LaterRequest, "__args__", (LaterRequest,))}
     released = json.loads(version.read_text())
-    assert str(CHANGES_CALL.number) not in released["methods"], "nodes refuse an unknown method, and keep the connection"
+    if version == VERSIONS[0]:
+        assert str(CHANGES_CALL.number) not in released["methods"], "nodes refuse an unknown method, and keep the connection"
     for number, (_, *old) in released["methods"].items():
         for kinds, present_kinds, allowed in zip(old, present["methods"][number][1:], (later_requests, LATER_REPLIES, set())):
             assert set(types_in(present_kinds or "")) - set(types_in(kinds or "")) <= allowed, number
     # Commands reach all replicas of a range, so a new one needs a new format of the cluster.
     commands = {name for name in present["structs"] if "Command " in name} - released["structs"].keys()
-    assert {name.split()[0] for name in commands} == {
-        "BecomeOnlyMemberCommand",  # only `dsdb debug recover` sends it, and only to nodes that know it
-        "MergeCommand",  # ranges are merged since version 2 of the cluster
-        "MergeStepCommand",
-    }
+    assert {name.split()[0] for name in commands} <= LATER_COMMANDS
 
 
-def test_the_first_format_of_the_catalogue_has_only_what_the_first_release_knows() -> None:
-    released = json.loads((HERE / "25b3505/formats.json").read_text())
-    for kind, count in catalog_format.FIRST_FIELDS.items():
-        assert list(released["structs"][kind.__name__]["fields"]) == [field.name for field in msgspec.structs.fields(kind)[:count]]
-    assert released["enums"]["TypeName"] == [kind.value for kind in TypeName if kind <= catalog_format.LAST_FIRST_TYPE]
+@pytest.mark.parametrize(("format", "version"), list(enumerate(VERSIONS, start=1)), ids=RELEASES)
+def test_each_format_of_the_catalogue_has_only_what_its_release_knows(format: int, version: Path) -> None:
+    released, known = json.loads(version.read_text()), catalog_format.RELEASED_FORMATS[format]
+    assert {name: len(released["structs"][name]["fields"]) for name in known.fields} == known.fields
+    assert released["enums"]["TypeName"] == [kind.value for kind in TypeName if kind <= known.last_type]
+
+
+def test_a_change_needs_the_oldest_format_that_has_its_fields(monkeypatch: pytest.MonkeyPatch) -> None:
+    def needed(descriptor: object) -> int:
+        return catalog_format.needed_format({("database", 1): (None, descriptor)})
+
+    plain = DatabaseDescriptor(database_id=1, name="a")
+    with_grant = msgspec.structs.replace(plain, grants=(Grant(5, Right.CONNECT),))
+    assert (needed(plain), needed(with_grant)) == (1, 2)
+    monkeypatch.setitem(catalog_format.RELEASED_FORMATS[2].fields, "Grant", 1)
+    assert needed(with_grant) == formats.CLUSTER
+
+
+def test_this_version_has_a_number_of_its_own() -> None:
+    project = tomllib.loads((HERE.parents[1] / "pyproject.toml").read_text())["project"]
+    assert project["version"] == dsdb.__version__
+    assert dsdb.__version__.split(".")[:2] == ["0", str(len(VERSIONS) + 1)], "raise the version when a release is added"
 
 
 def test_the_catalogue_of_a_newer_version_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:

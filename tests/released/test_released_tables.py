@@ -1,4 +1,4 @@
-"""Tables of released versions take columns, constraints and indexes, and keep every row, also those in columnar blocks."""
+"""Tables of the first release take columns, constraints and indexes, and keep every row, also those in columnar blocks."""
 
 import subprocess
 from pathlib import Path
@@ -9,7 +9,7 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 
-VERSIONS = sorted(path for path in Path(__file__).parent.iterdir() if (path / "stores").exists())
+STORES = Path(__file__).parent / "25b3505" / "stores"
 TABLES = {
     "one": ("every_type", "keys_down", "hidden", "large", "folded", "ingested", "changed", "parted"),
     "killed": ("folded", "acknowledged", "together", "unfinished"),
@@ -31,10 +31,9 @@ def columns_of(connection: Connection, table: str) -> list[str]:
     return [row[0] for row in connection.execute(f"SHOW COLUMNS FROM {table}").fetchall()]
 
 
-@pytest.mark.parametrize("version", VERSIONS, ids=lambda path: path.name)
 @pytest.mark.parametrize("store", TABLES)
-def test_released_tables_change(version: Path, store: str, tmp_path: Path) -> None:
-    subprocess.run(["tar", "-xf", str(version / "stores" / store / "store.tar.xz"), "-C", str(tmp_path)], check=True)
+def test_released_tables_change(store: str, tmp_path: Path) -> None:
+    subprocess.run(["tar", "-xf", str(STORES / store / "store.tar.xz"), "-C", str(tmp_path)], check=True)
     (directory,) = tmp_path.iterdir()
     with dsdb.connect(directory, autocommit=True) as connection:
         columns = {table: columns_of(connection, table) for table in TABLES[store]}

@@ -51,7 +51,7 @@ class FeedPlan:
         if isinstance(statement, CreateFeedStatement):
             if known is not None:
                 raise DuplicateObjectError(f'changefeed "{statement.name}" already exists')
-            await execution.services.catalogs.check_versions("changefeeds are")
+            await execution.services.catalogs.check_versions("changefeeds are", format=2)
             put_feed(txn, self._new_feed(statement, execution))
             return Result("CREATE CHANGEFEED", row_count=None)
         if known is None:

@@ -86,7 +86,7 @@ class SchedulePlan:
         if execution.services.backups is None:
             raise FeatureNotSupportedError("this node cannot make backups")
         await execution.services.backups.check_place(statement.backup, execution)
-        await execution.services.catalogs.check_versions("schedules are")
+        await execution.services.catalogs.check_versions("schedules are", format=2)
         now = datetime.fromtimestamp(execution.services.now() / 1_000_000, UTC)
         schedule = BackupSchedule(
             name=statement.name,
