@@ -178,11 +178,19 @@ def _salted(password: str, salt: bytes, iterations: int) -> bytes:
     return hashlib.pbkdf2_hmac("sha256", _prepared(password).encode(errors="surrogatepass"), salt, iterations)
 
 
+def earlier_spelling(password: str) -> str | None:
+    """Return the password as earlier versions of dsdb prepared it, if that differs: they dropped U+200B, which PostgreSQL makes a space.
+
+    Their verifiers are still stored, so a client whose password is refused tries this one.
+    """
+    return password.replace("\u200b", "") if "\u200b" in password else None
+
+
 def _prepared(password: str) -> str:
     """Return the password in the form of SASLprep (RFC 4013), or unchanged if that does not allow it, as PostgreSQL does."""
     if password.isascii():
         return password
-    mapped = "".join([" " if in_table_c12(char) else char for char in password if not in_table_b1(char)])
+    mapped = "".join([" " if in_table_c12(char) else char for char in password if in_table_c12(char) or not in_table_b1(char)])
     found = unicodedata.ucd_3_2_0.normalize("NFKC", mapped)
     if not found or any(is_in(char) for char in found for is_in in _PROHIBITED):
         return password

@@ -16,7 +16,7 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING
 
-from dsdb.driver.errors import OperationalError, error_of
+from dsdb.driver.errors import DatabaseError, OperationalError, error_of
 from dsdb.driver.io import Io
 from dsdb.driver.passwords import password_for
 from dsdb.driver.target import Target
@@ -155,6 +155,19 @@ class Wire:
         password = ""
         if target.sslmode != "disable":
             password = target.password or password_for(host, port, target.database, target.user)
+        try:
+            return cls._open(host, port, target, io, password)
+        except DatabaseError as error:
+            if error.sqlstate != "28P01":
+                raise
+            from dsdb.sql.scram import earlier_spelling
+
+            if (earlier := earlier_spelling(password)) is None:
+                raise
+        return cls._open(host, port, target, io, earlier)
+
+    @classmethod
+    def _open(cls, host: str, port: int, target: Target, io: Io, password: str) -> "Wire":
         context = _context_of(target, has_password=bool(password))
         try:
             sock = io.connect(host, port, target.connect_timeout)

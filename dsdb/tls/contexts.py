@@ -22,6 +22,8 @@ def server_context(files: KeyPair) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.verify_mode = ssl.CERT_OPTIONAL
     context.num_tickets = 0
+    # PostgreSQL's clients require it when they begin with TLS at once (sslnegotiation=direct).
+    context.set_alpn_protocols(["postgresql"])
     return _load_files(context, files, ssl.TLSVersion.TLSv1_3)
 
 

@@ -31,7 +31,8 @@ def with_origin(column: ResultColumn, table: TableDescriptor, position: int) -> 
     """Return a result column that names the column of a table that it is.  position: in `table.columns`."""
     if table.columns[position].hidden:
         return column
-    oid = table.table_id if is_virtual(table) else object_oid(table.table_id)
+    # A sequence, read as a table, has the negative of its id.
+    oid = table.table_id if is_virtual(table) and table.table_id > 0 else object_oid(abs(table.table_id))
     return ResultColumn(column.name, column.type, oid, sum(not before.hidden for before in table.columns[: position + 1]))
 
 

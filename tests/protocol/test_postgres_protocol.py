@@ -39,7 +39,7 @@ from dsdb.protocol.postgres.states import ServerSide
 from dsdb.protocol.postgres.values import decode_parameter, encoder, sql_type
 from dsdb.rpc.frames import RPC_MAGIC
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS
-from dsdb.sql.errors import DatetimeOverflowError, SqlError
+from dsdb.sql.errors import CharacterError, DatetimeOverflowError, ProtocolViolationError, SqlError
 from dsdb.sql.parse.copy_command import CopyCommand, CopyFormat, split_copies
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT, DATE, INT, NUMERIC, TEXT, SqlType, TypeName
@@ -106,9 +106,9 @@ def test_decimals_have_the_bytes_of_postgresql(text: str, groups: tuple[int, ...
 @pytest.mark.parametrize(
     ("data", "type_", "kind"),
     [
-        (b"\0\0\0", INT, InvalidBinaryError),
-        (b"\0\0\0\0", BIGINT, InvalidBinaryError),
-        (b"\xff", TEXT, InvalidBinaryError),
+        (b"\0\0\0", INT, ProtocolViolationError),
+        (bytes(9), BIGINT, InvalidBinaryError),
+        (b"\xff", TEXT, CharacterError),
         (b"\x7f\xff\xff\xfe", DATE, DatetimeOverflowError),
         (b"\0\x02\0\0\0\0\0\0\0\x01", NUMERIC, InvalidBinaryError),
     ],
@@ -161,7 +161,6 @@ def test_a_statement_above_the_limit_is_dropped_without_being_stored(size: int) 
     [
         message(b"?"),
         message(b"Q", b"select 1"),
-        message(b"Q", b"\xff\0"),
         message(b"S", b"more"),
         message(b"D", b"Zx\0"),
         message(b"B", b"\0\0", struct.pack(">hhh", 1, 7, 0)),

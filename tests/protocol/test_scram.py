@@ -41,6 +41,7 @@ def test_only_the_password_opens() -> None:
     assert "key" not in repr(VERIFIER)
     # SASLprep: a soft hyphen counts for nothing, a Roman numeral as letters; what it prohibits is taken as it is.
     converse("IX\u00e9", verifier_of("\u2168\u00ad\u0065\u0301", b"salt"))
+    converse("a b", verifier_of("a\u200bb", b"salt"))
     converse("\u0627a", verifier_of("\u0627a", b"salt"))
 
 

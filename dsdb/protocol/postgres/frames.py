@@ -8,6 +8,7 @@ Invariants:
 import struct
 
 from dsdb.protocol.errors import ProtocolError
+from dsdb.sql.errors import CharacterError
 
 _INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
 HEAD_BYTES = 5
@@ -17,6 +18,10 @@ DROPPED_BYTES_MAX = 1 << 30
 """Maximum size of a message that is dropped.  PostgreSQL takes no larger one, so such a length is probably garbage."""
 DROPPED = -1
 """The type that the reader gives to a dropped message.  Its fields are the head of the message."""
+
+
+class NotUtf8Error(ProtocolError):
+    """A text in a message is not UTF-8."""
 
 
 class MessageReader:
@@ -120,11 +125,26 @@ class Fields:
 
 
 def decode_text(data: bytes) -> str:
-    """Decode UTF-8.  Raises ProtocolError."""
+    """Decode UTF-8.  Raises NotUtf8Error."""
     try:
         return data.decode()
-    except UnicodeDecodeError:
-        raise ProtocolError("a text of the client is not UTF-8") from None
+    except UnicodeDecodeError as error:
+        raise NotUtf8Error(_invalid_bytes(data[error.start : error.end])) from None
+
+
+def decode_value(data: bytes) -> str:
+    """Decode the text of a value.  Raises CharacterError."""
+    try:
+        text = decode_text(data)
+    except NotUtf8Error as error:
+        raise CharacterError(str(error)) from None
+    if "\0" in text:
+        raise CharacterError(_invalid_bytes(b"\0"))
+    return text
+
+
+def _invalid_bytes(data: bytes) -> str:
+    return f'invalid byte sequence for encoding "UTF8": {" ".join([f"0x{byte:02x}" for byte in data])}'
 
 
 def message(kind: bytes, *fields: bytes) -> bytes:

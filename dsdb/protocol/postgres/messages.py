@@ -21,7 +21,7 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.protocol.errors import ProtocolError
-from dsdb.protocol.postgres.frames import DROPPED, Fields, decode_text, message
+from dsdb.protocol.postgres.frames import DROPPED, Fields, NotUtf8Error, decode_text, message
 from dsdb.sql.errors import SqlError
 from dsdb.sql.transaction_status import TransactionStatus
 
@@ -153,12 +153,20 @@ class TooLarge(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int
 
 
+class NotUtf8(msgspec.Struct, frozen=True, kw_only=True):
+    """Stands for a message with a text that is not UTF-8.  instead_of: its class."""
+
+    instead_of: type
+    reason: str
+
+
+_WITH_TEXTS: dict[int, type] = dict(zip(b"QPBDECf", (Query, Parse, Bind, Describe, Execute, Close, CopyFail)))
 DROPPABLE: dict[int, type] = {ord("Q"): Query, ord("P"): Parse, ord("B"): Bind, ord("d"): CopyData}
 """The messages whose size depends on the user's statement or data, by type."""
 
 FirstMessage: TypeAlias = Startup | CancelRequest | EncryptionRequest
 ClientMessage: TypeAlias = (
-    Query | Parse | Bind | Describe | Execute | Close | Flush | Sync | Terminate | CopyData | CopyDone | CopyFail | TooLarge
+    Query | Parse | Bind | Describe | Execute | Close | Flush | Sync | Terminate | CopyData | CopyDone | CopyFail | TooLarge | NotUtf8
 )
 
 
@@ -167,7 +175,7 @@ def decode_first(data: bytes) -> FirstMessage:
     fields = Fields(data)
     code = fields.int32()
     if code == CANCEL_CODE:
-        return CancelRequest(pid=fields.int32() & 0xFFFFFFFF, secret=fields.int32() & 0xFFFFFFFF)
+        return CancelRequest(pid=fields.int32(), secret=fields.int32() & 0xFFFFFFFF)
     if code in (SSL_CODE, GSS_CODE):
         return EncryptionRequest(is_tls=code == SSL_CODE)
     if code >> 16 != VERSION_3:
@@ -185,7 +193,10 @@ def decode_message(kind: int, data: bytes) -> ClientMessage:
     if decode is None:
         raise ProtocolError(f"invalid frontend message type {kind}")
     fields = Fields(data)
-    found = decode(fields)
+    try:
+        found = decode(fields)
+    except NotUtf8Error as error:
+        return NotUtf8(instead_of=_WITH_TEXTS[kind], reason=str(error))
     fields.end()
     return found
 
@@ -311,8 +322,8 @@ def decode_mechanism(data: bytes) -> tuple[str, str]:
 
 
 def negotiate_version(minor: int, unknown: Sequence[str]) -> bytes:
-    """Encode the newest minor version that the node speaks, and the options of the protocol that it does not know."""
-    return message(b"v", struct.pack(">ii", minor, len(unknown)), *map(text_field, unknown))
+    """Encode the newest version that the node speaks, and the options of the protocol that it does not know."""
+    return message(b"v", struct.pack(">hhi", VERSION_3, minor, len(unknown)), *map(text_field, unknown))
 
 
 def row_description(columns: Sequence[ColumnDescription]) -> bytes:

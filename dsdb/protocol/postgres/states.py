@@ -22,6 +22,7 @@ from dsdb.protocol.postgres.messages import (
     Describe,
     Execute,
     Flush,
+    NotUtf8,
     Parse,
     Query,
     Sync,
@@ -75,7 +76,7 @@ class ServerSide:
     def receive(self, message: ClientMessage) -> bool:
         """Move to the next state.  Return whether the message is to be handled.  Raises ProtocolError if it is out of order."""
         found = TRANSITIONS.get((self.phase, type(message)))
-        if found is None and isinstance(message, TooLarge):
+        if found is None and isinstance(message, TooLarge | NotUtf8):
             found = TRANSITIONS.get((self.phase, message.instead_of))
         if found is None:
             raise ProtocolError(f"{type(message).__name__} is not allowed in a session that is {self.phase.value}")

@@ -19,15 +19,16 @@ from functools import partial
 from typing import Any
 
 from dsdb.protocol.postgres.errors import InvalidBinaryError
+from dsdb.protocol.postgres.frames import decode_value
 from dsdb.protocol.postgres.messages import ColumnDescription
 from dsdb.sql.bind.scalars.session_formats import Formats, in_formats, text_parser
-from dsdb.sql.catalog.object_ids import type_oid
-from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError
+from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
+from dsdb.sql.errors import DatatypeMismatchError, DatetimeOverflowError, FeatureNotSupportedError, ProtocolViolationError
 from dsdb.sql.functions.strings import escaped
 from dsdb.sql.functions.time_zones import text_in_zone
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.array_format import other_first_subscript, several_dimensions, text_of_items
-from dsdb.sql.types.sql_type import JSON, JSONB, OBJECT_NAMES, TEXT, TIMESTAMPTZ, UNKNOWN, VECTORS, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import JSON, JSONB, OBJECT_NAMES, TIMESTAMPTZ, UNKNOWN, VECTORS, SqlType, TypeName, array_of
 from dsdb.sql.types.text_format import fit_decimal, format_text, parse_text
 from dsdb.sql.types.type_ids import ENTRIES, TYPE_IDS, entry_of, type_modifier
 from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, INFINITIES, INT32_MAX, INT64_MAX, INT64_MIN, Datum, Kind
@@ -42,6 +43,7 @@ _MICROSECONDS_TO_2000 = DAYS_TO_2000 * DAY_MICROSECONDS
 _JSONB_VERSION = b"\x01"
 """First byte of a JSONB, before its text."""
 _NEGATIVE, _NAN = 0x4000, 0xC000
+_XML_ID, _UNKNOWN_ID = 142, 705
 
 
 def sql_type(type_id: int) -> SqlType:
@@ -185,10 +187,7 @@ _ENCODERS: dict[TypeName, Callable[[Any], bytes]] = {
 def decode_parameter(data: bytes, type_: SqlType, formats: Formats, *, is_binary: bool, number: int) -> Datum:
     """Decode a parameter.  Raises InvalidBinaryError, and the errors of `parse_text`.  number: of the parameter, for errors."""
     if not is_binary:
-        try:
-            text = data.decode()
-        except UnicodeDecodeError:
-            raise InvalidBinaryError(f"parameter ${number} is not UTF-8") from None
+        text = decode_value(data)
         if TIMESTAMPTZ in (type_, type_.element):
             with in_formats(formats):
                 return text_parser(type_)(text)
@@ -196,15 +195,28 @@ def decode_parameter(data: bytes, type_: SqlType, formats: Formats, *, is_binary
     try:
         return binary_decoder(type_)(data)
     except InvalidBinaryError:
+        if len(data) < entry_of(type_).size:
+            raise ProtocolViolationError("insufficient data left in message") from None
         raise InvalidBinaryError(f"incorrect binary data format in bind parameter {number}") from None
+
+
+def check_binary_type(type_id: int, wanted: SqlType, *, number: int) -> None:
+    """Refuse a binary parameter of a type that `sql_type` lacks, unless its bytes mean the same as the type that its place wants.
+
+    Raises FeatureNotSupportedError.
+    """
+    is_text = type_id == _XML_ID or type_id >= FIRST_OID
+    if type_id not in (0, _UNKNOWN_ID, type_oid(wanted)) and not (is_text and wanted.is_text):
+        message = f"binary parameter ${number} has the type with oid {type_id}, which cannot be read as {wanted}"
+        raise FeatureNotSupportedError(message, hint="Send it as text.")
 
 
 def binary_decoder(type_: SqlType) -> Callable[[bytes], Datum]:
     """Return the function that decodes binary values of a type.  It raises InvalidBinaryError, DatetimeOverflowError."""
     if type_.labels is not None:
-        return lambda data: parse_text(data.decode(errors="replace"), type_)
+        return lambda data: parse_text(decode_value(data), type_)
     if type_.element is not None:
-        return partial(_decode_array, binary_decoder(type_.element))
+        return partial(_decode_array, type_.element, binary_decoder(type_.element))
     read, bounds = _DECODERS[type_.name], CALENDAR_BOUNDS.get(type_.kind)
 
     def decode(data: bytes) -> Datum:
@@ -221,10 +233,13 @@ def binary_decoder(type_: SqlType) -> Callable[[bytes], Datum]:
     return decode
 
 
-def _decode_array(decode: Callable[[bytes], Datum], data: bytes) -> Datum:
+def _decode_array(element: SqlType, decode: Callable[[bytes], Datum], data: bytes) -> Datum:
     items: list[Datum] = []
     try:
-        dimensions, _, _ = struct.unpack_from(">iii", data)
+        dimensions, flags, item_id = struct.unpack_from(">iiI", data)
+        if dimensions < 0 or flags not in (0, 1):
+            raise InvalidBinaryError("incorrect binary data format for an array")
+        _check_item_type(item_id, element)
         if dimensions > 1:
             raise several_dimensions()
         count, first, at = (*struct.unpack_from(">ii", data, 12), 20) if dimensions else (0, 1, 12)
@@ -240,6 +255,13 @@ def _decode_array(decode: Callable[[bytes], Datum], data: bytes) -> Datum:
     if at != len(data):
         raise InvalidBinaryError("incorrect binary data format for an array")
     return tuple(items)
+
+
+def _check_item_type(item_id: int, element: SqlType) -> None:
+    """Refuse items of another type.  As in PostgreSQL, the oids of users' types are not compared, because they differ between clusters."""
+    wanted_id = type_oid(element)
+    if item_id != wanted_id and max(item_id, wanted_id) < FIRST_OID and not (element.is_text and sql_type(item_id).is_text):
+        raise DatatypeMismatchError(f"binary data has array element type {item_id} instead of expected {wanted_id} ({element})")
 
 
 def _unpacker(form: str) -> Callable[[bytes], Any]:
@@ -264,7 +286,7 @@ def _decode_bool(data: bytes) -> bool:
 
 
 def _decode_text(data: bytes) -> Datum:
-    return parse_text(data.decode(), TEXT)
+    return decode_value(data)
 
 
 def _decode_time(data: bytes) -> int:
@@ -304,7 +326,7 @@ def _decode_decimal(data: bytes) -> Datum:
 def _decode_jsonb(data: bytes) -> Datum:
     if data[:1] != _JSONB_VERSION:
         raise ValueError("no JSONB of a known version")
-    return parse_text(data[1:].decode(), JSONB)
+    return parse_text(decode_value(data[1:]), JSONB)
 
 
 def _decode_bits(data: bytes) -> str:
@@ -335,7 +357,7 @@ _DECODERS: dict[TypeName, Callable[[bytes], Datum]] = {
     TypeName.UUID: _decode_uuid,
     TypeName.BIT: _decode_bits,
     TypeName.VARBIT: _decode_bits,
-    TypeName.JSON: lambda data: parse_text(data.decode(), JSON),
+    TypeName.JSON: lambda data: parse_text(decode_value(data), JSON),
     TypeName.JSONB: _decode_jsonb,
     **dict.fromkeys((TypeName.OID, *OBJECT_NAMES), _unpacker(">I")),
     TypeName.NAME: _decode_text,

@@ -14,6 +14,7 @@ import re
 import sys
 from collections import deque
 
+import pyarrow as pa
 import trio
 
 from dsdb.protocol.errors import ProtocolError
@@ -32,6 +33,7 @@ from dsdb.protocol.postgres.messages import (
     Describe,
     Execute,
     Flush,
+    NotUtf8,
     Parse,
     Query,
     Sync,
@@ -44,29 +46,27 @@ from dsdb.protocol.postgres.messages import (
     parameter_status,
 )
 from dsdb.protocol.postgres.states import ServerSide
-from dsdb.protocol.postgres.values import sql_type
 from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.postgres.copying import CopyServer
-from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, Prepared, bound_parameters, describe_rows, row_form
+from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, bound_parameters, describe_rows, row_form
+from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.session import Session
 from dsdb.sql.bind.scalars.session_formats import formats_of
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import (
-    DuplicatePreparedStatementError,
+    CharacterError,
     ObjectNotInStateError,
     ProgramLimitError,
     ProtocolViolationError,
     SqlConnectionError,
     SqlError,
     SqlSyntaxError,
-    UndefinedPreparedStatementError,
 )
 from dsdb.sql.execute.cursors.open_cursors import DuplicateCursorError, UndefinedCursorError
 from dsdb.sql.execute.planning import SYNCHRONOUS_CHARS_MAX
 from dsdb.sql.execute.prepared.execute import PreparedCall, check_columns
-from dsdb.sql.execute.prepared.prepare import PREPARED_MAX
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.transactions.session_transaction import failed_transaction
 from dsdb.sql.parse.copy_command import CopyCommand, split_copies
@@ -87,6 +87,9 @@ REPORTED = {
 """Settings whose values clients are told, with PostgreSQL's spelling."""
 _QUERY, _EXTENDED, _SYNC = 1, 2, 3
 """Numbers of running statements: of a Query, of an Execute, and the COMMIT of a Sync."""
+_ENDING_VERBS = (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO)
+_TEXT_ERROR_CLASSES = ("0A", "22", "3F", "42")
+"""Classes of the errors that planning a statement may raise."""
 _HAS_COPY = re.compile(r"(?:\A|;)(?:\s|--[^\n]*\n|/\*.*?\*/)*copy\b", re.IGNORECASE | re.DOTALL)
 """Finds a text with a COPY; maybe also one with such words in quotes."""
 
@@ -100,7 +103,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._reader = reader
         self._side = ServerSide()
         self._copying = CopyServer(self, limits)
-        self._statements: dict[str, Prepared] = {}
+        self._statements = PreparedStatements(self._state)
         self._portals: dict[str, Portal] = {}
         # The connection has begun the open transaction, not the client.
         self._is_implicit = False
@@ -108,6 +111,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._owes_ready = False
         # A statement has run since the last read.
         self._has_run = False
+        # The unnamed statement between its Parse and its Execute, with the outbox and its length before ParseComplete.
+        self._unchecked: tuple[Prepared, list[bytes | pa.Buffer], int] | None = None
         # The settings that the client was told.
         self._told = self._state.settings
 
@@ -174,17 +179,38 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 case TooLarge():
                     is_group = message.instead_of is Query
                     raise self._too_large(message)
+                case NotUtf8():
+                    is_group = message.instead_of is Query
+                    raise CharacterError(message.reason)
         except ClientGoneError:
             raise
         except Exception as error:
             # The root of a statement: a bug ends the statement, not the session, and its details stay in the log.
-            self.queue(error_response(self.session.fail_statement(error)))
+            shown = self.session.fail_statement(error)
+            if self._unchecked is not None:
+                await self._fail_parse(shown)
+            self.queue(error_response(shown))
             self._side.fail(is_extended=not is_group)
         if self.session.running_id:
             self.session.end_statement()
         self.is_reading_input = False
+        if self._unchecked is not None and not isinstance(message, Parse | Bind | Describe):
+            self._unchecked = None
         if is_group:
             await self._finish()
+
+    async def _fail_parse(self, error: SqlError) -> None:
+        """If an error is in the text of the statement that Parse has not checked, take back the answers since, so that Parse fails."""
+        assert self._unchecked is not None
+        (prepared, outbox, answers), self._unchecked = self._unchecked, None
+        if outbox is not self._outbox or error.sqlstate[:2] not in _TEXT_ERROR_CLASSES:
+            return
+        try:
+            await self._described(prepared)
+        except SqlError as found:
+            if found.sqlstate == error.sqlstate:
+                del outbox[answers:]
+                self._statements.remove("")
 
     def _too_large(self, message: TooLarge) -> ProgramLimitError:
         return ProgramLimitError(
@@ -269,8 +295,13 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _query(self, message: Query) -> None:
         self.session.begin_statement(_QUERY, message.text)
+        self._statements.remove("")
+        if "" in self._portals:
+            await self._close_portal("")
+        self._unchecked = None
         statements = await self._prepare(message.text)
         if not statements:
+            await self._commit_implicit(_QUERY)
             self.queue(EMPTY_QUERY)
         for left, statement in zip(range(len(statements) - 1, -1, -1), statements):
             if isinstance(statement, CopyCommand):
@@ -309,43 +340,27 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     # The extended protocol.
 
     async def _parse(self, message: Parse) -> None:
-        name, state = message.name, self._state
-        if name and (name in state.prepared or name in self._statements):
-            self._forget_deallocated(name)
-            if name in state.prepared or name in self._statements:
-                raise DuplicatePreparedStatementError(f'prepared statement "{name}" already exists')
-        if name and len(self._statements) >= PREPARED_MAX:
-            raise ProgramLimitError(f"a session has at most {PREPARED_MAX} prepared statements", hint="Close some.")
+        name, self._unchecked = message.name, None
+        self._statements.make_room(name)
         found = await self._prepare(message.text)
         if len(found) > 1:
             raise SqlSyntaxError("cannot insert multiple commands into a prepared statement")
-        prepared = Prepared(message.text, found[0] if found else None, tuple(map(sql_type, message.types)))
-        if name and isinstance(prepared.statement, ParsedStatement):
+        prepared = Prepared(message.text, found[0] if found else None, message.types)
+        self._check_not_failed(prepared)
+        if name or (self._inbox and not isinstance(self._inbox[0], Bind | Describe)):
             await self._described(prepared)
-            assert prepared.described is not None
-            state.take_prepared(name, prepared.described)
-        self._statements[name] = prepared
+        elif prepared.is_planned:
+            # Running it finds the same errors, without planning it twice.
+            self._unchecked = (prepared, self._outbox, len(self._outbox))
+        self._statements.add(name, prepared)
         self.queue(PARSE_COMPLETE)
 
-    def _forget_deallocated(self, name: str) -> None:
-        """Forget a statement that DEALLOCATE has removed."""
-        prepared = self._statements.get(name)
-        if prepared is not None and prepared.described is not None and self._state.prepared.get(name) is not prepared.described:
-            del self._statements[name]
-
-    def _statement(self, name: str) -> Prepared:
-        if name:
-            self._forget_deallocated(name)
-        prepared = self._statements.get(name)
-        if prepared is None and name in self._state.prepared:
-            described = self._state.prepared[name]
-            prepared = self._statements[name] = Prepared(described.statement.text, described.statement, described.types)
-            prepared.described = described
-        if prepared is None:
-            raise UndefinedPreparedStatementError(
-                f'prepared statement "{name}" does not exist' if name else "unnamed prepared statement does not exist"
-            )
-        return prepared
+    def _check_not_failed(self, prepared: Prepared) -> None:
+        """In a failed transaction, refuse all statements but those that may end it."""
+        if self._state.status is TransactionStatus.FAILED and (statement := prepared.statement) is not None:
+            tree = statement.tree if isinstance(statement, ParsedStatement) else None
+            if not isinstance(tree, TransactionStatement) or tree.verb not in _ENDING_VERBS:
+                raise failed_transaction()
 
     async def _described(self, prepared: Prepared) -> None:
         """Find the types of a statement's parameters, and its columns."""
@@ -357,7 +372,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             raise DuplicateCursorError(f'cursor "{message.portal}" already exists')
         if len(self._portals) >= PORTALS_MAX:
             raise ProgramLimitError(f"a session has at most {PORTALS_MAX} portals", hint="Close some.")
-        prepared = self._statement(message.statement)
+        prepared = self._statements.find(message.statement)
+        self._check_not_failed(prepared)
         if any(message.formats) and (len(prepared.declared) < prepared.parameters or UNKNOWN in prepared.declared):
             await self._described(prepared)
         await self._close_portal(message.portal)
@@ -370,7 +386,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         portal = self._portals.get(name)
         if portal is None and name in self._state.cursors:
             cursor = self._state.cursors.find(name)
-            return Portal(prepared=Prepared(f"FETCH {name}", None, ()), parameters=(), binary=(cursor.is_binary,), tag="", cursor=cursor)
+            return Portal(prepared=Prepared(f"FETCH {name}", None), parameters=(), binary=(cursor.is_binary,), tag="", cursor=cursor)
         if portal is None:
             raise UndefinedCursorError(f'portal "{name}" does not exist')
         return portal
@@ -389,7 +405,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                     return
             prepared, binary = portal.prepared, portal.binary
         else:
-            prepared, binary = self._statement(message.name), ()
+            prepared, binary = self._statements.find(message.name), ()
         await self._described(prepared)
         described = prepared.described
         if not message.is_portal:
@@ -420,6 +436,10 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             if portal.cursor is None:
                 self.queue(command_complete(portal.tag or ""))
                 return
+        if portal.cursor is None and portal.has_rows:
+            self._check_not_failed(prepared)
+            self.queue(command_complete(f"{(portal.tag or 'SELECT').rstrip('0123456789').rstrip()} 0"))
+            return
         if portal.cursor is None:
             raise ObjectNotInStateError(f'portal "{message.portal}" cannot be run')
         if self._state.status is TransactionStatus.FAILED:
@@ -434,7 +454,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         prepared = portal.prepared
         assert isinstance(prepared.statement, ParsedStatement), prepared.text
         result = await self.run_statement(prepared.statement, portal.parameters, is_last=is_last)
-        portal.tag = result.tag if result.batches is None else ""
+        portal.tag, portal.has_rows = result.tag if result.batches is None else "", bool(result.columns)
         if portal.is_described:
             form = row_form(result.columns, portal.binary, formats_of(self._state.settings)) if result.columns else None
             self.queue(NO_DATA if form is None else form.description)
@@ -459,8 +479,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if message.is_portal:
             await self._close_portal(message.name)
         else:
-            self._statements.pop(message.name, None)
-            self._state.prepared.pop(message.name, None)
+            self._statements.remove(message.name)
         self.queue(CLOSE_COMPLETE)
 
     # Reading and sending.
@@ -498,6 +517,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 raise ProtocolViolationError(str(error)) from None
             if isinstance(message, TooLarge):
                 raise self._too_large(message)
+            if isinstance(message, NotUtf8):
+                raise CharacterError(message.reason)
             if is_handled:
                 return message
             if not self._side.is_open:

@@ -5,8 +5,8 @@ Invariants:
 - A CancelRequest needs the secret of the session.  It gets no answer.
 """
 
+import re
 import secrets
-import shlex
 from collections.abc import Mapping
 
 import trio
@@ -44,6 +44,9 @@ from dsdb.sql.scram import BOUND, PLAIN, ServerExchange
 
 _LENGTH_BYTES = 4
 _NO_SETTINGS = frozenset({"user", "database", "options", "replication"})
+_OPTION_WORD = re.compile(r"(?:\\.?|[^\s\\])+", re.ASCII | re.DOTALL)
+"""A word of `options`: blanks end it unless a backslash precedes them.  Quotes have no meaning."""
+_ESCAPED = re.compile(r"\\(.?)", re.DOTALL)
 
 
 async def greet_postgres(
@@ -77,6 +80,9 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
         return None
     if first is None:
         return None
+    unknown = [name for name in first.parameters if name.startswith("_pq_.")]
+    if first.minor or unknown:
+        await stream.send_all(negotiate_version(0, unknown))
     name = first.parameters.get("user", "")
     if not name:
         raise InvalidAuthorizationError("no PostgreSQL user name specified in startup packet")
@@ -93,9 +99,7 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
     session.cancel_secret = secrets.randbits(32)
     reader = MessageReader(message_bytes_max=admission.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()))
     connection = PostgresConnection(stream, session, admission.limits, reader=reader)
-    unknown = [name for name in first.parameters if name.startswith("_pq_.")]
-    greeting = [negotiate_version(0, unknown)] if first.minor or unknown else []
-    greeting += [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid & 0xFFFFFFFF, session.cancel_secret)]
+    greeting = [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid & 0xFFFFFFFF, session.cancel_secret)]
     connection.begin(b"".join(greeting), b"" if client.needs_password else data)
     return connection
 
@@ -138,9 +142,9 @@ async def _read_first(stream: trio.abc.Stream, data: bytes, admission: Admission
 
 
 def _settings(parameters: Mapping[str, str]) -> dict[str, str]:
-    """Return the settings that a client gives when it connects.  Raises SqlSyntaxError."""
-    found = {name: value for name, value in parameters.items() if name not in _NO_SETTINGS and not name.startswith("_pq_.")}
-    words = shlex.split(parameters.get("options", ""))
+    """Return the settings that a client gives when it connects.  Those in `options` yield to the others.  Raises SqlSyntaxError."""
+    found = {}
+    words = [_ESCAPED.sub(r"\1", word) for word in _OPTION_WORD.findall(parameters.get("options", ""))]
     while words:
         word = words.pop(0)
         if word == "-c" and words:
@@ -149,8 +153,11 @@ def _settings(parameters: Mapping[str, str]) -> dict[str, str]:
             word = word[2:]
         else:
             raise SqlSyntaxError(f"invalid command-line argument for server process: {word}", hint="Write -c name=value.")
-        name, _, value = word.partition("=")
-        found[name.replace("-", "_")] = value
+        name, equals, value = word.partition("=")
+        if not equals:
+            raise SqlSyntaxError(f"-c {name} requires a value")
+        found[name.replace("-", "_").lower()] = value
+    found |= {name.lower(): value for name, value in parameters.items() if name not in _NO_SETTINGS and not name.startswith("_pq_.")}
     if "client_encoding" in found:
         # PostgreSQL reads only the letters and digits of an encoding, and clients send 'utf-8' with its quotes.
         found["client_encoding"] = "".join(filter(str.isalnum, found["client_encoding"]))

@@ -1,4 +1,4 @@
-"""Prepared statements and portals: a portal is a statement with its parameters.
+"""Portals: a portal is a prepared statement with its parameters.
 
 A portal that the client reads in steps is a cursor of the session, which DECLARE opens too.  So FETCH and MOVE know portals, and a client
 can describe and read a cursor as a portal.
@@ -11,42 +11,22 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, Bind, data_row, row_description
-from dsdb.protocol.postgres.values import decode_parameter, describe_column, encoder
+from dsdb.protocol.postgres.values import check_binary_type, decode_parameter, describe_column, encoder
+from dsdb.session.postgres.prepared import Prepared
 from dsdb.sql.bind.scalars.session_formats import Formats, formats_of
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.execute.session_state import PreparedStatement
-from dsdb.sql.parse.copy_command import CopyCommand
-from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import UNKNOWN
 
 PORTALS_MAX = 1_000
 """Portals of one session."""
 PART_ROWS = 1_024
 PART_BYTES = 64 << 10
 """Rows, or bytes of their columns, that are encoded before other tasks run."""
-
-
-class Prepared:
-    """A statement of Parse.
-
-    statement: None for an empty text; declared: the types that the client gave; described: None until they are needed.
-    """
-
-    def __init__(self, text: str, statement: ParsedStatement | CopyCommand | None, declared: tuple[SqlType, ...]) -> None:
-        self.text = text
-        self.statement = statement
-        self.declared = declared
-        self.described: PreparedStatement | None = None
-
-    @property
-    def parameters(self) -> int:
-        """Return the number of parameters."""
-        return self.statement.parameters if isinstance(self.statement, ParsedStatement) else 0
 
 
 class RowForm(NamedTuple):
@@ -141,7 +121,7 @@ class Portal(msgspec.Struct, kw_only=True):
     """A statement with its parameters.
 
     binary: formats of the result's columns.  tag: the command tag, None before it runs.  cursor: its rows, if the client reads them in
-    steps.  is_described: its columns are sent when it runs.
+    steps.  is_described: its columns are sent when it runs.  has_rows: it has run, and its result has columns.
     """
 
     prepared: Prepared
@@ -150,6 +130,7 @@ class Portal(msgspec.Struct, kw_only=True):
     tag: str | None = None
     cursor: Cursor | None = None
     is_described: bool = False
+    has_rows: bool = False
 
 
 def is_binary(formats: Sequence[bool], at: int, count: int) -> bool:
@@ -185,6 +166,8 @@ def bound_parameters(message: Bind, prepared: Prepared, settings: Any) -> tuple[
         type_ = prepared.declared[at] if at < len(prepared.declared) else UNKNOWN
         if type_ == UNKNOWN and binary and prepared.described is not None:
             type_ = prepared.described.types[at]
+            if data is not None and at < len(prepared.type_ids):
+                check_binary_type(prepared.type_ids[at], type_, number=at + 1)
         value = None if data is None else decode_parameter(data, type_, formats, is_binary=binary, number=at + 1)
         found.append(Parameter(type_, value))
     return tuple(found)
