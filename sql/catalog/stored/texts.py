@@ -1,0 +1,129 @@
+"""Finds the stored expressions and queries of a table, and the ids in them.
+
+A stored text is SQL in which ids stand for the objects that a user can rename:
+
+    pg_type."57"                     the enum type with id 57
+    '8589934592'::pg_enum."57"       its label with that number; for an array, '{8589934592}'::pg_enum."57"[]
+    '16390'::regclass                the relation with that oid; regtype and regnamespace likewise
+
+Columns of the table itself have their names, and change with the same descriptor.  The tables of a query have `ViewReference`s.
+
+Not here: writing, reading and showing these texts (`dsdb.sql.bind.stored`).
+"""
+
+import enum
+import re
+from collections.abc import Callable
+from typing import NamedTuple
+
+import msgspec
+
+from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, object_oid
+from dsdb.sql.catalog.policies import PolicyDescriptor
+
+TYPE_SCHEMA, LABEL_SCHEMA = "pg_type", "pg_enum"
+"""Schemas of the names that are ids.  Users cannot create schemas that begin with `pg_`."""
+FORMAT_OF_TYPE_IDS = 3
+"""The first format of the catalogue whose nodes all read the ids of types."""
+OID_END = 1 << 30
+"""Oids from here on belong to array types, indexes and constraints, which have no ids of their own."""
+
+_ID = re.compile(
+    rf"""'(?P<oid>\d+)'::reg(?:class|type|namespace)\b|\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA})\."(?P<type>\d+)"|'(?:[^']|'')*'|"(?:[^"]|"")*\""""
+)
+"""An id, or a literal or quoted name, inside which nothing is an id."""
+_replace = msgspec.structs.replace
+
+
+class Use(enum.Enum):
+    """What a stored text is for.  The value names the clause in messages."""
+
+    DEFAULT = "DEFAULT"
+    GENERATED = "GENERATED"
+    CONVERSION = "USING"
+    CHECK = "CHECK"
+    INDEX_KEY = "INDEX"
+    INDEX_PREDICATE = "WHERE"
+    POLICY = "POLICY"
+    QUERY = "view"
+
+
+class StoredText(NamedTuple):
+    """A stored text, and the part of a table that has it: the table itself for the query of a view."""
+
+    use: Use
+    text: str
+    holder: ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TableDescriptor
+
+
+def with_texts(table: TableDescriptor, changed: Callable[[StoredText], str]) -> TableDescriptor:
+    """Return a table in which each stored text is replaced by the result of a function."""
+
+    def optional(use: Use, text: str | None, holder: ColumnDescriptor | IndexDescriptor | PolicyDescriptor | TableDescriptor) -> str | None:
+        return None if text is None else changed(StoredText(use, text, holder))
+
+    def column(each: ColumnDescriptor) -> ColumnDescriptor:
+        return _replace(
+            each,
+            default=optional(Use.DEFAULT, each.default, each),
+            generated=optional(Use.GENERATED, each.generated, each),
+            conversion=optional(Use.CONVERSION, each.conversion, each),
+        )
+
+    def index(each: IndexDescriptor) -> IndexDescriptor:
+        keys = tuple([_replace(key, text=changed(StoredText(Use.INDEX_KEY, key.text, each))) for key in each.expressions])
+        return _replace(each, expressions=keys, predicate=optional(Use.INDEX_PREDICATE, each.predicate, each))
+
+    def policy(each: PolicyDescriptor) -> PolicyDescriptor:
+        return _replace(each, using=optional(Use.POLICY, each.using, each), check=optional(Use.POLICY, each.check, each))
+
+    return _replace(
+        table,
+        columns=tuple(map(column, table.columns)),
+        checks=tuple([_replace(each, expression=changed(StoredText(Use.CHECK, each.expression, each))) for each in table.checks]),
+        indexes=tuple(map(index, table.indexes)),
+        policies=tuple(map(policy, table.policies)),
+        query=optional(Use.QUERY, table.query, table),
+    )
+
+
+def texts_of(table: TableDescriptor) -> list[StoredText]:
+    """Return all stored texts of a table or view."""
+    found: list[StoredText] = []
+
+    def note(stored: StoredText) -> str:
+        found.append(stored)
+        return stored.text
+
+    with_texts(table, note)
+    return found
+
+
+def ids_in(text: str) -> set[int]:
+    """Return the ids of the types, relations and schemas in a stored text."""
+    return {found for match in _ID.finditer(text) if (found := _id_of(match)) is not None}
+
+
+def has_type_ids(table: TableDescriptor) -> bool:
+    """Tell whether a table's texts need FORMAT_OF_TYPE_IDS."""
+    return any(match["type"] for stored in texts_of(table) if "pg_" in stored.text for match in _ID.finditer(stored.text))
+
+
+def with_new_ids(table: TableDescriptor, new_id: Callable[[int], int]) -> TableDescriptor:
+    """Return a table whose texts have other ids of types, relations and schemas.  Ids in other fields stay."""
+
+    def replaced(match: re.Match[str]) -> str:
+        old = _id_of(match)
+        if old is None:
+            return match[0]
+        number = match["type"] or match["oid"]
+        return match[0].replace(number, str(new_id(old) if match["type"] else object_oid(new_id(old))), 1)
+
+    return with_texts(table, lambda stored: _ID.sub(replaced, stored.text))
+
+
+def _id_of(match: re.Match[str]) -> int | None:
+    if match["type"]:
+        return int(match["type"])
+    return descriptor_id(int(match["oid"])) if match["oid"] and FIRST_OID <= int(match["oid"]) < OID_END else None
