@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test test-long lint model sim sim-many mutants differential regress bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo test test-long lint model sim sim-many mutants differential regress applications bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -110,6 +110,14 @@ model: $(STAMP)
 differential: $(STAMP)
 	$(BIN)/python -m tests.differential.compare_calls $(if $(SEED),--seed $(SEED))
 	$(BIN)/python -m tests.differential.compare_queries --minutes $(or $(MINUTES),5) $(if $(SEED),--seed $(SEED))
+
+# make applications [SCRIPTS="django_site polars_frames"]: programs written for PostgreSQL, beside PostgreSQL
+applications: $(VENV)/.installed-uv
+	$(BIN)/python -m tests.applications.run $(SCRIPTS)
+
+$(VENV)/.installed-uv: $(STAMP)
+	$(BIN)/python -m pip install --quiet uv
+	touch $@
 
 # make regress [SCRIPTS="date json"] [SUITE=../shared/conformance]: PostgreSQL's regression scripts, beside PostgreSQL
 regress: $(STAMP)

@@ -64,7 +64,7 @@ def run_postgres() -> Iterator[str]:
         port = _free_port()
         settings = {
             "port": port, "listen_addresses": "127.0.0.1", "unix_socket_directories": "", "fsync": "off", "TimeZone": "UTC",
-            "max_connections": 10, "shared_buffers": "16MB", "autovacuum": "off",
+            "max_connections": 50, "shared_buffers": "16MB", "autovacuum": "off",
         }  # fmt: skip
         options = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
         with (pathlib.Path(folder) / "log").open("w") as log:

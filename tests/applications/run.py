@@ -1,0 +1,127 @@
+"""`make applications`: runs programs that were written for PostgreSQL on dsdb and on PostgreSQL, and prints which of them pass.
+
+    scripts/NAME.py ─▶ an environment of its own (uv) ─▶ an empty database on PostgreSQL, then on node 3 of a cluster ─▶ a row of the table
+
+A script names its packages in its first line, takes a `postgresql://` URL, and exits with 0 if all is well.  The exit code of this module
+is 1 if a script fails on dsdb and is not in LACKING, and 2 if PostgreSQL or a script is missing.
+"""
+
+import argparse
+import contextlib
+import os
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+import psycopg
+from psycopg.conninfo import conninfo_to_dict
+
+from dsdb.cli.processes import NodeProcess
+from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
+
+ROOT = Path(__file__).resolve().parents[2]
+SCRIPTS = Path(__file__).with_name("scripts")
+RESULTS = ROOT / "build" / "applications"
+SCRIPT_S = 900
+LACKING = {
+    "dagster_runs": "NOTIFY",
+    "dbt_project": "MERGE",
+    "django_workers": "READ COMMITTED: concurrent workers get 40001",
+    "langgraph_checkpoints": "arrays of several dimensions, UPDATE in WITH",
+    "optuna_study": "READ COMMITTED: concurrent workers get 40001",
+    "pg_dump_restore": "what pg_dump queries, functions, triggers",
+    "pgbench_default": "READ COMMITTED: concurrent clients get 40001",
+    "pgvector_search": "the extension vector",
+    "procrastinate_queue": "functions, triggers, LISTEN",
+}
+"""Scripts that need a feature which dsdb lacks, with the feature."""
+NO_TELEMETRY = {"DO_NOT_TRACK": "1", "DAGSTER_DISABLE_TELEMETRY": "1", "LANGSMITH_TRACING": "false"}
+
+
+class Outcome(NamedTuple):
+    """How a script ended.  output: all that it printed."""
+
+    has_passed: bool
+    seconds: float
+    output: str
+
+    def __str__(self) -> str:
+        return f"{'passes' if self.has_passed else 'FAILS'} {self.seconds:4.0f} s"
+
+
+def environment_of(name: str) -> Path:
+    """Install the packages of a script, and return the interpreter that has them.  Raises CalledProcessError."""
+    packages = (SCRIPTS / f"{name}.py").read_text().splitlines()[0].removeprefix("# needs:").split()
+    folder, uv = RESULTS / "environments" / name, [sys.executable, "-m", "uv", "--quiet"]
+    if not folder.exists():
+        subprocess.run([*uv, "venv", "--python", sys.executable, folder], check=True)
+    subprocess.run([*uv, "pip", "install", "--compile-bytecode", "--python", folder / "bin" / "python", *packages], check=True)
+    return folder / "bin" / "python"
+
+
+def run_script(name: str, python: Path, server: str) -> Outcome:
+    """Run a script in a new database.  server: a URL without a database.  Raises NoPostgresError."""
+    with psycopg.connect(f"{server}/postgres", autocommit=True) as connection:
+        connection.execute(f"CREATE DATABASE {name}")
+    path = os.pathsep.join([str(python.parent), str(find_programs()), os.environ["PATH"]])
+    command, environment = [python, SCRIPTS / f"{name}.py", f"{server}/{name}"], {**os.environ, **NO_TELEMETRY, "PATH": path}
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="dsdb-application-") as folder:
+        try:
+            done = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=SCRIPT_S, check=False)
+        except subprocess.TimeoutExpired:
+            return Outcome(False, SCRIPT_S, f"it did not end within {SCRIPT_S} s")
+    return Outcome(done.returncode == 0, time.monotonic() - began, done.stdout + done.stderr)
+
+
+@contextlib.contextmanager
+def run_cluster() -> Iterator[str]:
+    """Run three nodes, and yield the URL of the last one."""
+    with tempfile.TemporaryDirectory(prefix="dsdb-applications-") as folder, contextlib.ExitStack() as stack:
+        nodes: list[NodeProcess] = []
+        for number in (1, 2, 3):
+            nodes.append(NodeProcess(Path(folder) / f"n{number}", join=[node.address for node in nodes]))
+            stack.callback(nodes[-1].terminate)
+            nodes[-1].start()
+        yield f"postgresql://root@{nodes[-1].address}"
+
+
+def compare(names: Sequence[str], postgres: str, cluster: str) -> int:
+    """Run scripts on both servers and print the table.  Return the exit code."""
+    print(f"{'script':24}{'PostgreSQL':16}{'dsdb':16}dsdb lacks")
+    passed = []
+    for name in names:
+        python = environment_of(name)
+        reference, found = run_script(name, python, postgres), run_script(name, python, cluster)
+        (RESULTS / f"{name}.postgres.log").write_text(reference.output)
+        (RESULTS / f"{name}.dsdb.log").write_text(found.output)
+        passed += [name] * found.has_passed
+        reason = "" if found.has_passed else LACKING.get(name, "nothing: this is a fault")
+        print(f"{name:24}{reference!s:16}{found!s:16}{reason}", flush=True)
+    print(f"{len(passed)} of {len(names)} pass on dsdb.  Their output is in {RESULTS}.")
+    return 1 if set(names) - set(passed) - LACKING.keys() else 0
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("names", nargs="*", help="scripts to run; default: all")
+    present = sorted(path.stem for path in SCRIPTS.glob("*.py"))
+    names = parser.parse_args(arguments).names or present
+    if missing := [name for name in names if name not in present]:
+        print(f"There is no script {', '.join(missing)}.  These exist: {', '.join(present)}.", file=sys.stderr)
+        return 2
+    try:
+        with run_postgres() as target, run_cluster() as cluster:
+            reference = conninfo_to_dict(target)
+            return compare(names, f"postgresql://{reference['user']}@{reference['host']}:{reference['port']}", cluster)
+    except NoPostgresError as error:
+        print(f"The applications did not run: {error}.", file=sys.stderr)
+        return 2
+
+
+if __name__ == "__main__":
+    sys.exit(main())
