@@ -2,13 +2,26 @@
 
 import re
 
-_GAP = r"(?:\s|/\*.*?(?:\*/|\Z)|--[^\n]*(?:\n|\Z))*"
-_LITERAL = r"(?:E'(?:[^'\\]|\\.|'')*(?:'|\\?\Z)|(?:U&)?'(?:[^']|'')*(?:'|\Z)|\$(\w*)\$.*?(?:\$\2\$|\Z))"
-_CLAUSE = re.compile(rf"(\bpassword)(?:{_GAP}{_LITERAL})+", re.IGNORECASE | re.DOTALL)
-"""PASSWORD '…' of CREATE and ALTER ROLE, also if the text was cut within the quotes."""
+from dsdb.sql.scanner import Kind, after_comments, part_at
+
+_KEYWORD = re.compile(r"\bpassword", re.IGNORECASE)
 _URL = re.compile(r"(//[^\s/:@'\"]*:)[^\s/'\"]*@")
 
 
 def without_passwords(text: str) -> str:
     """Replace each password in statements and URLs by stars."""
-    return _URL.sub(r"\1****@", _CLAUSE.sub(r"\1 '****'", text))
+    return _URL.sub(r"\1****@", _without_clauses(text))
+
+
+def _without_clauses(text: str) -> str:
+    """Hide the literals after PASSWORD.  The word counts within quotes too, because a message may quote a statement or a part of it."""
+    pieces: list[str] = []
+    kept = at = 0
+    while (found := _KEYWORD.search(text, at)) is not None:
+        at = found.end()
+        while (part := part_at(text, after_comments(text, at))) is not None and part.kind is Kind.STRING:
+            at = part.end
+        if at > found.end():
+            pieces += (text[kept : found.end()], " '****'")
+            kept = at
+    return "".join([*pieces, text[kept:]])

@@ -31,7 +31,7 @@ def quoted_name(name: str) -> str:
 def name_parts(text: str) -> tuple[str, ...]:
     """Split a dotted name in text as `regclass` does: parts are folded to lower case unless they are quoted."""
     parts: list[str] = []
-    for quoted, plain in re.findall(r'"((?:[^"]|"")*)"|([^."]+)', text.strip()):
+    for quoted, plain in re.findall(r'\s*(?:"((?:[^"]|"")*)"\s*|([^."]+))', text.strip()):
         parts.append(quoted.replace('""', '"') if quoted else plain.strip().lower())
     return tuple(parts) or ("",)
 

@@ -33,30 +33,28 @@ from dsdb.driver.giving import Given
 from dsdb.driver.ingest import copy_text, quoted
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
 from dsdb.driver.resumable_import import ResumableImport, committing
-from dsdb.driver.statement_text import skip_comments
+from dsdb.driver.statement_text import skip_comments, value_of
 from dsdb.driver.tables import TableSource, check_zone, time_zones
 from dsdb.sql.plurals import counted
+from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, written
 from dsdb.sql.types.sql_type import TEXT
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-_NAME = r'(?:"(?:[^"]|"")+"|[^\W\d][\w$]*)'
-_TABLE = rf"(?P<table>{_NAME}(?:\s*\.\s*{_NAME}){{0,2}})\s*(?:\((?P<columns>\s*{_NAME}(?:\s*,\s*{_NAME})*)\s*\))?"
+# These patterns search masked texts.
+_TABLE = rf"(?P<table>{MASKED_NAME}(?:\s*\.\s*{MASKED_NAME}){{0,2}})\s*(?:\((?P<columns>\s*{MASKED_NAME}(?:\s*,\s*{MASKED_NAME})*)\s*\))?"
 _COPY = re.compile(
-    rf"\s*copy\s+(?:{_TABLE}|\((?P<query>.*)\))\s*\b(?P<way>from|to)\s+(?:'(?P<file>(?:[^']|'')*)'|(?P<pipe>stdin|stdout)\b)"
-    r"\s*(?:with\b)?\s*(?P<options>.*?)\s*;?\s*",
+    rf"\s*(?:copy\b|(?P<imports>import\s+into\b))\s*(?:{_TABLE}|\((?P<query>.*)\))\s*\b(?P<way>from|to)\b\s*"
+    rf"(?:(?P<file>{MASKED_STRING})|(?P<pipe>stdin|stdout)\b)\s*(?:with\b)?\s*(?P<options>.*?)\s*;?\s*",
     re.IGNORECASE | re.DOTALL,
 )
 _COPY_WORD = re.compile(r"copy\b", re.IGNORECASE)
-_IMPORT = re.compile(rf"\s*import\s+into\s+(?={_TABLE}\s*\bfrom\b)", re.IGNORECASE)
-_TOKEN = re.compile(
-    r"\s*(?:[eE]'(?P<escaped>(?:[^'\\]|''|\\.)*)'|'(?P<text>(?:[^']|'')*)'|(?P<comma>,)|(?P<word>=|[^\s,()'=]+))\s*", re.DOTALL
-)
+_IMPORT = re.compile(rf"import\s+into\b\s*{_TABLE}\s*\bfrom\b", re.IGNORECASE)
+_TOKEN = re.compile(rf"\s*(?:(?P<text>{MASKED_STRING})|(?P<comma>,)|(?P<word>=|[^\s,()'=]+))\s*")
 _CSV_ALONE = frozenset({"quote", "escape", "delimiter"})
 _FORMAT_WORDS = frozenset({"csv", "text", "binary"})
 _TRUTH_WORDS = frozenset({"true", "on", "1", "false", "off", "0"})
-_ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "b": "\b", "f": "\f"}
 _ROW = re.compile(r"\bRow (\d+) of what was given")
 
 
@@ -99,13 +97,12 @@ class CopyConnection(Protocol):
 def is_copy(sql: str) -> bool:
     """Return whether a statement is a COPY, or an IMPORT of files."""
     text = skip_comments(sql)
-    return text[:1] in "cCiI" and (_COPY_WORD.match(text) is not None or _IMPORT.match(text) is not None)
+    return _COPY_WORD.match(text) is not None or (text[:6].lower() == "import" and _IMPORT.match(masked(text)) is not None)
 
 
 def read_copy(sql: str) -> CopyText:
     """Parse a COPY.  Raises ProgrammingError."""
-    text, imports = _IMPORT.subn("COPY ", skip_comments(sql), count=1)
-    match = _COPY.fullmatch(text)
+    match = _COPY.fullmatch(masked(sql))
     if match is None:
         raise ProgrammingError(
             "this COPY cannot be read",
@@ -117,29 +114,27 @@ def read_copy(sql: str) -> CopyText:
         raise ProgrammingError("COPY is FROM STDIN and TO STDOUT", sqlstate="42601")
     if match["query"] is not None and is_from:
         raise ProgrammingError("rows are copied FROM a file into a table, not a query", sqlstate="42601")
-    columns = re.findall(_NAME, match["columns"] or "")
+    columns = re.compile(MASKED_NAME).finditer(match.string, *match.span("columns"))
     return CopyText(
-        table=match["table"] or "",
-        columns=tuple(name[1:-1].replace('""', '"') if name[0] == '"' else name.lower() for name in columns),
-        query=match["query"] or "",
+        table=written(sql, match, "table"),
+        columns=tuple(value_of(written(sql, name)) for name in columns),
+        query=written(sql, match, "query"),
         is_from=is_from,
-        file=None if match["file"] is None else match["file"].replace("''", "'"),
-        options={**({"resumable": "true"} if imports else {}), **_options(match["options"])},
+        file=None if match["file"] is None else value_of(written(sql, match, "file")),
+        options={**({"resumable": "true"} if match["imports"] else {}), **_options(written(sql, match, "options"))},
     )
 
 
 def _options(text: str) -> dict[str, str]:
     """Parse `(FORMAT csv, HEADER)`, or the older form `DELIMITER ';' CSV HEADER`.  Raises ProgrammingError."""
-    inside = text.strip()
+    inside = masked(text)
     is_listed = inside.startswith("(") and inside.endswith(")")
-    if is_listed:
-        inside = inside[1:-1].strip()
+    at, end = (1, len(inside[:-1].rstrip())) if is_listed else (0, len(inside))
     tokens = []
-    at = 0
-    while at < len(inside):
-        match = _TOKEN.match(inside, at)
+    while at < end:
+        match = _TOKEN.match(inside, at, end)
         if match is None:
-            raise ProgrammingError(f"the options of COPY cannot be read at {inside[at : at + 20]!r}", sqlstate="42601")
+            raise ProgrammingError(f"the options of COPY cannot be read at {text[at:end][:20]!r}", sqlstate="42601")
         tokens.append(match)
         at = match.end()
     found: dict[str, str] = {}
@@ -149,30 +144,32 @@ def _options(text: str) -> dict[str, str]:
         if first["comma"] and found:
             continue
         if not name:
-            raise ProgrammingError(f"the options of COPY cannot be read at {first[0].strip()!r}", sqlstate="42601")
+            raise ProgrammingError(f"the options of COPY cannot be read at {written(text, first).strip()!r}", sqlstate="42601")
         if name in _FORMAT_WORDS and not is_listed:
             name, value = "format", name
         else:
-            value = _option_value(name, tokens)
+            value = _option_value(name, tokens, text)
         if name in found:
             raise ProgrammingError(f"the option {name.upper()} is there twice", sqlstate="42601")
         found[name] = value.lower() if name == "format" else value
     return found
 
 
-def _option_value(name: str, tokens: list[re.Match[str]]) -> str:
+def _option_value(name: str, tokens: list[re.Match[str]], text: str) -> str:
     """Take the value of an option; "true" for a switch without one.  Raises ProgrammingError."""
     if tokens and (tokens[0]["word"] or "").lower() in ("as", "="):
         tokens.pop(0)
     is_switch = name in ("header", "resumable")
-    if tokens and not tokens[0]["comma"] and (not is_switch or (tokens[0]["word"] or "").lower() in _TRUTH_WORDS):
-        token = tokens.pop(0)
-        if token["escaped"] is not None:
-            return re.sub(r"\\(.)|''", lambda match: _ESCAPED.get(match[1], match[1]) if match[1] else "'", token["escaped"])
-        return token["word"] if token["text"] is None else token["text"].replace("''", "'")
+    if tokens and not tokens[0]["comma"] and (not is_switch or _token_value(tokens[0], text).lower() in _TRUTH_WORDS):
+        return _token_value(tokens.pop(0), text)
     if not is_switch:
         raise ProgrammingError(f"the option {name.upper()} has no value", sqlstate="42601")
     return "true"
+
+
+def _token_value(token: re.Match[str], text: str) -> str:
+    word = written(text, token, "word" if token["word"] else "text")
+    return word if token["word"] and not word.endswith('"') else value_of(word)
 
 
 def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None = None) -> int:

@@ -17,6 +17,7 @@ from dsdb.driver.parameters.executemany import ROWS_MAX, run_many, with_table
 from dsdb.driver.parameters.names import Parameters, with_numbered_rows, with_numbers
 from dsdb.driver.parameters.pipelines import Runs, packed
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_rows
+from dsdb.driver.statement_text import has_returning
 from dsdb.driver.values import Description
 from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
@@ -374,7 +375,7 @@ class Cursor:
         """Run a statement that is no query, and drop the rows of its RETURNING.  Returns the number of affected rows."""
         self._check_not_cancelled()
         result = self._connection.run_statement(sql, parameters).next_result()
-        if result is None or (result.shape.columns and "returning" not in sql.lower()):
+        if result is None or (result.shape.columns and not has_returning(sql)):
             raise ProgrammingError("executemany is for statements that give no rows", hint="Use execute.")
         self._has_sent_rows = True
         return sum(batch.num_rows for batch in _batches(result)) if isinstance(result, Streamed) else result.row_count or 0

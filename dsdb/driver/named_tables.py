@@ -20,17 +20,18 @@ from dsdb.driver.files.predicate_pushdown import conditions_on, has_renamed, tab
 from dsdb.driver.files.row_files import reader_of
 from dsdb.driver.files.text_rows import inferred_source
 from dsdb.driver.giving import Given
+from dsdb.driver.statement_text import value_of
 from dsdb.driver.tables import TableSource, is_table
+from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, written
 
-_PLAIN = r"""'(?:[^']|'')*'|"(?:[^"]|"")*"|--[^\n]*|/\*.*?\*/"""
-_OPTION = r"""\s*,\s*(\w+)\s*(?:=>|:=|=)\s*(?:'((?:[^']|'')*)'|(\w+))"""
+# These patterns search masked texts.
+_OPTION = re.compile(rf"\s*,\s*(\w+)\s*(?:=>|:=|=)\s*(?:({MASKED_STRING})|(\w+))")
 _FILE_CALL = re.compile(
-    rf"(?P<plain>{_PLAIN})|\bread_(?P<format>parquet|csv|json|arrow)\s*\(\s*'(?P<name>(?:[^']|'')*)'(?P<options>(?:{_OPTION})*)\s*\)",
-    re.IGNORECASE | re.DOTALL,
+    rf"\bread_(?P<format>parquet|csv|json|arrow)\s*\(\s*(?P<name>{MASKED_STRING})(?P<options>(?:{_OPTION.pattern})*)\s*\)", re.IGNORECASE
 )
-_MAY_READ = re.compile(r"\bread_(?:parquet|csv|json|arrow)\s*\(", re.IGNORECASE)
-_AFTER_FROM = re.compile(r"""(?:\b(?:from|join|using)|,)\s*(?:"((?:[^"]|"")*)"|([^\W\d]\w*))""", re.IGNORECASE)
-_WORD = re.compile(rf"""(?P<quoted>"(?:[^"]|"")*")|{_PLAIN}|(?P<word>[^\W\d]\w*)""", re.DOTALL)
+_AFTER_FROM = re.compile(rf"(?:\b(?:from|join|using)|,)\s*({MASKED_NAME})", re.IGNORECASE)
+_NAME = re.compile(MASKED_NAME)
+_BLANKS = re.compile(r"\s+")
 _STAR = re.compile(r"(?:\b(?:select|distinct|all|natural)\b|[,.)])\s*\*|\bnatural\b", re.IGNORECASE)
 
 QUERY_CHARS_MAX = 512 * 1024
@@ -42,27 +43,31 @@ def with_files(sql: str, parameters: Sequence[Any] = ()) -> tuple[str, list[Give
 
     Raises DatabaseError.
     """
-    if "read_" not in sql.lower() or _MAY_READ.search(sql) is None:
+    if "read_" not in sql.lower():
         return sql, []
     calls: dict[str, re.Match[str]] = {}
 
     def named(match: re.Match[str]) -> str:
-        if match["plain"] is not None:
-            return match[0]
-        call = " ".join(match[0].split())
+        # Blanks within quotes stay, because they tell files apart.
+        call = substituted(_BLANKS, written(sql, match), lambda _: " ")
         calls[call] = match
         doubled = call.replace('"', '""')
         return f'"{doubled}"'
 
-    text = _FILE_CALL.sub(named, sql)
+    text = substituted(_FILE_CALL, sql, named)
+    if not calls:
+        return sql, []
     tables = tables_in(text)
     names = None if has_renamed(tables) else names_in(sql)
     given = []
     for call, match in calls.items():
-        options = {name.lower(): text or word for name, text, word in re.findall(_OPTION, match["options"])}
+        options = {
+            found[1].lower(): found[3] or value_of(written(sql, found, 2))
+            for found in _OPTION.finditer(match.string, *match.span("options"))
+        }
         aliases = {"delim": "delimiter", "sep": "delimiter", "nullstr": "null", "dateformat": "date_format", "decimal_separator": "decimal"}
         options = {aliases.get(name, name): value for name, value in options.items()}
-        path = match["name"].replace("''", "'")
+        path = value_of(written(sql, match, "name"))
         known = options_of(path, {**options, "format": match["format"].lower()})
         files = files_of(path)
         if known.format in TEXT_FORMATS:
@@ -75,10 +80,10 @@ def with_files(sql: str, parameters: Sequence[Any] = ()) -> tuple[str, list[Give
 
 def names_in(sql: str) -> list[str] | None:
     """Return all names in a statement, in lower case; None if it uses columns without naming them, for example by `*`."""
-    if _STAR.search(re.sub(_PLAIN, " x ", sql, flags=re.DOTALL)) is not None:
+    words = masked(sql)
+    if _STAR.search(words) is not None:
         return None
-    found = [name for match in _WORD.finditer(sql) if (name := match["quoted"] or match["word"])]
-    return [(name[1:-1].replace('""', '"') if name[:1] == '"' else name).lower() for name in found]
+    return [value_of(written(sql, found)).lower() for found in _NAME.finditer(words)]
 
 
 def with_variables(sql: str, known_tables: Callable[[], Iterable[str]]) -> list[Given]:
@@ -87,7 +92,7 @@ def with_variables(sql: str, known_tables: Callable[[], Iterable[str]]) -> list[
     if frame is None or len(sql) > QUERY_CHARS_MAX:
         return []
     variables = {**frame.f_globals, **frame.f_locals}
-    names = [quoted.replace('""', '"') if quoted else word for quoted, word in _AFTER_FROM.findall(sql)]
+    names = [value_of(written(sql, found, 1)) for found in _AFTER_FROM.finditer(masked(sql))]
     if not any(_is_given(variables, name) for name in names):
         return []
     wanted = {name: value for name in _tables_in(sql) if (value := _value_of(variables, name)) is not None}

@@ -6,6 +6,7 @@ from dsdb.driver.errors import DatabaseError, DataError, error_of
 from dsdb.driver.statement_text import is_read_only, may_commit
 from dsdb.driver.wire import Wire, WireClosedError
 from dsdb.protocol.messages import ErrorMessage, Execute, encode_request
+from dsdb.sql.scanner import masked
 
 UNDONE = "Nothing of the statement took effect; its rows are to be given anew."
 LOST = "The transaction is lost: nothing of it took effect.  Roll back, then run it again."
@@ -43,7 +44,7 @@ _FOREIGN_PARAMETER = re.compile(r"%s|%\(\w+\)s|(?<![:\w]):[A-Za-z_]\w*")
 def error_of_message(message: ErrorMessage, sql: str = "", *, has_parameters: bool = False) -> DatabaseError:
     """Return the exception for a node's error message."""
     hint = message.hint
-    if has_parameters and message.sqlstate in ("42601", "42P02", "42883") and (found := _FOREIGN_PARAMETER.search(sql)):
+    if has_parameters and message.sqlstate in ("42601", "42P02", "42883") and (found := _FOREIGN_PARAMETER.search(masked(sql))):
         hint = f"Write ? for a parameter, or $1, $2, …, instead of {found[0]}."
         if found[0] != "%s":
             hint += "  Or give the values as a dictionary."

@@ -6,7 +6,12 @@ Not here: the parser (`dsdb.sql.parse.parser`), which the node uses.
 import re
 from collections.abc import Sequence
 
-_FIRST_WORD = re.compile(r"(?:\s|--[^\n]*(?:\n|$)|/\*.*?\*/|\()*([a-z]+)", re.IGNORECASE | re.DOTALL)
+from dsdb.driver.errors import error_of
+from dsdb.sql.errors import SqlError
+from dsdb.sql.scanner import after_comments, masked, unquoted
+
+_WORD = re.compile(r"[a-z]*", re.IGNORECASE)
+_RETURNING = re.compile(r"(?<![\w$])returning(?![\w$])", re.IGNORECASE)
 _READING = frozenset({"select", "show", "values", "table"})
 
 _PARAMETER = r"(?:\?|\$\d+)(?:::[a-z]\w*(?:\ \w+)*(?:\(\s*\d+\s*(?:,\s*\d+\s*)?\))?(?:\[\])?)?"
@@ -21,31 +26,50 @@ _INSERT = re.compile(
 )
 _ITEM = re.compile(r"(\?|\$\d+)([^?$]*?)\s*(?:,\s*(?=[?$])|\)$)")
 
-_LEADING = re.compile(r"(?:\s+|--[^\n]*(?:\n|$)|/\*.*?\*/)*", re.DOTALL)
-
 
 def skip_comments(sql: str) -> str:
     """Return a statement without the space and the comments before it."""
     text = sql.lstrip()
     # Nearly all statements begin with a word, and this runs for each of them.
-    match = _LEADING.match(text) if text[:1] in ("-", "/") else None
-    return text if match is None else text[match.end() :]
+    return text[after_comments(text) :] if text[:1] in ("-", "/") else text
 
 
 def first_word(sql: str) -> str:
     """Return the first word of a statement in lower case, or an empty string."""
-    match = _FIRST_WORD.match(sql)
-    return match.group(1).lower() if match else ""
+    text = skip_comments(sql)
+    at = 0
+    while text.startswith("(", at):
+        at = after_comments(text, at + 1)
+    match = _WORD.match(text, at)
+    return match[0].lower() if match else ""
+
+
+def value_of(word: str) -> str:
+    """Return the value of a literal or name as it is written in a statement.  Raises DatabaseError, as a node would."""
+    try:
+        return unquoted(word)
+    except SqlError as error:
+        raise error_of(error.sqlstate, error.message, hint=error.hint) from None
+
+
+def has_several(sql: str) -> bool:
+    """Return whether something follows the first statement of a text."""
+    return ";" in sql and ";" in masked(sql).rstrip().removesuffix(";")
+
+
+def has_returning(sql: str) -> bool:
+    """Return whether a statement has a RETURNING clause."""
+    return "returning" in sql.lower() and _RETURNING.search(masked(sql)) is not None
 
 
 def is_read_only(sql: str) -> bool:
     """Return whether a statement certainly writes nothing, apart from advancing sequences."""
-    return first_word(sql) in _READING and ";" not in sql.rstrip().removesuffix(";")
+    return first_word(sql) in _READING and not has_several(sql)
 
 
 def is_setting(sql: str) -> bool:
     """Return whether a text is a single SET or RESET statement."""
-    return first_word(sql) in ("set", "reset") and ";" not in sql.rstrip().removesuffix(";")
+    return first_word(sql) in ("set", "reset") and not has_several(sql)
 
 
 _COMMITTING = frozenset({"commit", "end", "alter", ""})
@@ -54,13 +78,13 @@ _COMMITTING = frozenset({"commit", "end", "alter", ""})
 def may_commit(sql: str) -> bool:
     """Return whether a statement in a transaction may commit something: the transaction, or a change of its own (CREATE DATABASE)."""
     word = first_word(sql)
-    is_of_database = word in ("create", "drop") and "database" in sql.lower()
-    return word in _COMMITTING or is_of_database or ";" in sql.rstrip().removesuffix(";")
+    is_of_database = word in ("create", "drop") and "database" in masked(sql).lower()
+    return word in _COMMITTING or is_of_database or has_several(sql)
 
 
 def is_pipelined(sql: str) -> bool:
     """Return whether a statement can be pipelined: it changes rows and returns none."""
-    return first_word(sql) in ("insert", "update", "delete") and "returning" not in sql.lower()
+    return first_word(sql) in ("insert", "update", "delete") and not has_returning(sql)
 
 
 class InsertText:

@@ -15,17 +15,12 @@ import msgspec
 import trio
 
 from dsdb.sql.cluster_ports import StatementInfo
+from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, written
 
 ENTRIES_MAX = 1_000
 FORM_CHARS_MAX = 2_000
 """Longer texts are cut before their form is found: bulk statements differ only in their rows."""
-_CONSTANT = re.compile(
-    r"""(?P<comment>--[^\n]*|/\*.*?\*/)
-    |[Ee]'(?:[^'\\]|\\.|'')*'?|[BbXxNn]?'(?:[^']|'')*'?|\$(?P<tag>\w*)\$.*?(?:\$(?P=tag)\$|\Z)
-    |(?P<kept>"(?:[^"]|"")*"|\$\d+|[^\W\d][\w$]*)
-    |\d+(?:\.\d*)?(?:[eE][+-]?\d+)?|\.\d+""",
-    re.VERBOSE | re.DOTALL,
-)
+_CONSTANT = re.compile(rf"(?P<kept>\$\d+|{MASKED_NAME})|{MASKED_STRING}|'#*|\d+(?:\.\d*)?(?:[eE][+-]?\d+)?|\.\d+")
 _LIST = re.compile(r"\?(?:\s*,\s*\?)+")
 _ROWS = re.compile(r"(\((?:\?|\?, …)\))(?:\s*,\s*\((?:\?|\?, …)\))+")
 _SPACE = re.compile(r"\s+")
@@ -34,7 +29,7 @@ _SPACE = re.compile(r"\s+")
 @lru_cache(4 * ENTRIES_MAX)
 def form_of(text: str) -> str:
     """Return a statement without its constants, comments and line breaks."""
-    found = _CONSTANT.sub(lambda match: " " if match["comment"] else match["kept"] or "?", text[:FORM_CHARS_MAX])
+    found = _CONSTANT.sub(lambda match: written(text, match) if match["kept"] else "?", masked(text[:FORM_CHARS_MAX]))
     found = _ROWS.sub(r"\1, …", _LIST.sub("?, …", found))
     return _SPACE.sub(" ", found).strip().rstrip(";")
 

@@ -16,7 +16,7 @@ from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.sequence_options import SequenceOptions, parse_identity_options
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keyword, keywords
 
 Parse: TypeAlias = Callable[[list[Token]], exp.Expr]
 """Parses the tokens of a statement."""
@@ -212,7 +212,7 @@ def _unsupported(words: Words, kind: str) -> Exception:
     for switch in (("ENABLE",), ("DISABLE",), ("FORCE",), ("NO", "FORCE")):
         if words.take(*switch, "ROW"):
             words.expect("LEVEL", "SECURITY")
-    following = [token.text.upper() for token in words.tokens[words.index : words.index + 2]]
+    following = keywords(words.tokens[words.index : words.index + 2])
     wanted = " ".join(word for word in following if word.isalpha())
     return FeatureNotSupportedError(f"ALTER {kind} … {wanted} is not supported", position=words.tokens[words.index].start + 1)
 
@@ -234,14 +234,13 @@ def _add(words: Words, parse: Parse) -> AddElement | AddIndexConstraint:
     is_column = words.take("COLUMN")
     if_not_exists = words.take("IF", "NOT", "EXISTS")
     element = _rest_of_action(words)
-    is_constraint = not is_column and not if_not_exists and element and element[0].text.upper() in _CONSTRAINTS
-    is_constraint = is_constraint and element[0].token_type is not TokenType.IDENTIFIER
+    is_constraint = not is_column and not if_not_exists and element and keyword(element[0]) in _CONSTRAINTS
     if not is_constraint:
         return AddElement(element=_definition(element, words, parse), if_not_exists=if_not_exists)
     using = _using_index(element)
     if using is not None:
         return using
-    is_valid = [token.text.upper() for token in element[-2:]] != ["NOT", "VALID"]
+    is_valid = keywords(element[-2:]) != ["NOT", "VALID"]
     return AddElement(element=_definition(element if is_valid else element[:-2], words, parse), is_valid=is_valid)
 
 
@@ -298,7 +297,7 @@ def _alter_column(words: Words, column: str, parse: Parse) -> AlterAction:
         return _add_identity(words, column)
     if words.take("TYPE") or words.take("SET", "DATA", "TYPE"):
         rest = _rest_of_action(words)
-        using = next((at for at, token in enumerate(rest) if token.text.upper() == "USING" and not _is_quoted(token)), len(rest))
+        using = next((at for at, token in enumerate(rest) if keyword(token) == "USING"), len(rest))
         definition = _definition([begin, *rest[:using]], words, parse)
         expression = _expression(rest[using + 1 :], words, parse) if using < len(rest) else None
         if not isinstance(definition, exp.ColumnDef) or definition.kind is None or definition.args.get("constraints"):
@@ -314,10 +313,6 @@ def _add_identity(words: Words, column: str) -> AddIdentity:
         words.expect("BY", "DEFAULT")
     words.expect("AS", "IDENTITY")
     return AddIdentity(column=column, is_always=is_always, options=parse_identity_options(words))
-
-
-def _is_quoted(token: Token) -> bool:
-    return token.token_type in (TokenType.IDENTIFIER, TokenType.STRING)
 
 
 def _rest_of_action(words: Words) -> list[Token]:

@@ -53,7 +53,7 @@ def _take_options(words: Words) -> bool:
         is_analyze = words.word().startswith("analy")
         is_off = False
         if words.peek() not in (",", ")"):
-            is_off = words.peek() in ("FALSE", "OFF", "0")
+            is_off = words.peek_value() in ("FALSE", "OFF", "0")
             words.index += 1
         collects |= is_analyze and not is_off
         if not words.take(","):

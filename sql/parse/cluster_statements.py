@@ -8,9 +8,9 @@ CANCEL JOB 17                        CANCEL STATEMENT 3000000017          CANCEL
 """
 
 import msgspec
-from sqlglot.tokenizer_core import Token, TokenType
+from sqlglot.tokenizer_core import Token
 
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keyword
 
 NODE_STATES = ("active", "decommissioning", "draining")
 """States that ALTER NODE can set."""
@@ -71,7 +71,7 @@ def parse_cluster(words: Words, verb: str) -> ClusterStatement | None:
             words.expect("SCATTER")
             words.end()
             return scatter
-        if len(words.tokens) > 3 and words.tokens[-1].text.upper() == "SCATTER" and words.take("TABLE"):
+        if len(words.tokens) > 3 and keyword(words.tokens[-1]) == "SCATTER" and words.take("TABLE"):
             scatter = ScatterStatement(table=words.name())
             words.expect("SCATTER")
             words.end()
@@ -103,9 +103,9 @@ def _alter_node(words: Words) -> AlterNodeStatement:
     node_id = words.integer()
     words.expect("SET", "STATE")
     words.take("=") or words.take("TO")
-    if words.peek().lower() not in NODE_STATES:
+    if words.peek_value().lower() not in NODE_STATES:
         raise words.error()
-    state = words.peek().lower()
+    state = words.peek_value().lower()
     words.index += 1
     words.end()
     return AlterNodeStatement(node_id=node_id, state=state)
@@ -121,6 +121,6 @@ def _set(words: Words, verb: str) -> SetClusterStatement:
     rest: list[Token] = words.tokens[words.index :]
     if not rest:
         raise words.error()
-    if len(rest) == 1 and rest[0].text.upper() == "DEFAULT" and rest[0].token_type is not TokenType.STRING:
+    if len(rest) == 1 and keyword(rest[0]) == "DEFAULT":
         return SetClusterStatement(name=name, value=None)
     return SetClusterStatement(name=name, value="".join(token.text for token in rest))

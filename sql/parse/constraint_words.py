@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keyword
 
 
 class SetConstraints(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,7 +48,7 @@ def without_default_words(tokens: Sequence[Token]) -> list[Token]:
         depth += {TokenType.L_PAREN: 1, TokenType.R_PAREN: -1}.get(token.token_type, 0)
         if skipped:
             skipped -= 1
-        elif depth == 1 and following is not None and (token.text.upper(), following.text.upper()) in _PAIRS:
+        elif depth == 1 and following is not None and (keyword(token), keyword(following)) in _PAIRS:
             # In parentheses of their own, the words would belong to an expression.
             skipped = 1
         else:

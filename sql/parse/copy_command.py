@@ -13,7 +13,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, Sql
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.statement_tokens import split_statements, tokenize_statements
 from dsdb.sql.parse.token_fixes import fix_literals
-from dsdb.sql.parse.word_reader import Words
+from dsdb.sql.parse.word_reader import Words, keyword
 
 _TEXTS = frozenset({"DELIMITER", "NULL", "QUOTE", "ESCAPE", "ENCODING"})
 _SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
@@ -61,10 +61,10 @@ def split_copies(text: str) -> list[CopyCommand | str] | None:
     Raises SqlSyntaxError, InvalidParameterError, FeatureNotSupportedError.
     """
     groups = list(split_statements(fix_literals(tokenize_statements(text), text)))
-    if not any(group[0].text.upper() == "COPY" for group in groups):
+    if not any(keyword(group[0]) == "COPY" for group in groups):
         return None
     return [
-        _parse(group, text) if group[0].text.upper() == "COPY" else " " * group[0].start + text[group[0].start : group[-1].end + 1]
+        _parse(group, text) if keyword(group[0]) == "COPY" else " " * group[0].start + text[group[0].start : group[-1].end + 1]
         for group in groups
     ]
 
@@ -88,7 +88,7 @@ def _parse(tokens: list[Token], text: str) -> CopyCommand:
     is_from = not query and words.take("FROM")
     if not is_from:
         words.expect("TO")
-    if words.peek() == "PROGRAM" or (words.tokens[words.index :][:1] and words.tokens[words.index].token_type is TokenType.STRING):
+    if words.peek() == "PROGRAM" or _is_string(words):
         raise FeatureNotSupportedError("a node neither reads nor writes files for COPY", hint=_FILE_HINT)
     words.expect("STDIN" if is_from else "STDOUT")
     words.take("WITH")
@@ -106,10 +106,10 @@ def _listed_options(words: Words) -> dict[str, str | bool]:
         if name == "FORMAT":
             found[name] = words.string() if _is_string(words) else words.word()
         elif name == "HEADER":
-            found[name] = _SWITCHES.get(words.peek(), True)
-            words.index += words.peek() in _SWITCHES
+            found[name] = _SWITCHES.get(words.peek_value(), True)
+            words.index += words.peek_value() in _SWITCHES
         elif name in _TEXTS:
-            found[name] = _text(words)
+            found[name] = words.string()
         else:
             raise FeatureNotSupportedError(f"COPY does not know the option {name} here")
         if words.take(")"):
@@ -128,7 +128,7 @@ def _plain_options(words: Words) -> dict[str, str | bool]:
             found[name] = True
         elif name in _TEXTS:
             words.take("AS")
-            found[name] = _text(words)
+            found[name] = words.string()
         else:
             words.index -= 1
             raise words.error()
@@ -136,15 +136,7 @@ def _plain_options(words: Words) -> dict[str, str | bool]:
 
 
 def _is_string(words: Words) -> bool:
-    # E'\t' is a BYTE_STRING.
-    return words.index < len(words.tokens) and words.tokens[words.index].token_type in (TokenType.STRING, TokenType.BYTE_STRING)
-
-
-def _text(words: Words) -> str:
-    if not _is_string(words):
-        raise words.error()
-    words.index += 1
-    return words.tokens[words.index - 1].text
+    return words.index < len(words.tokens) and words.tokens[words.index].token_type is TokenType.STRING
 
 
 def _format(options: dict[str, str | bool]) -> CopyFormat:

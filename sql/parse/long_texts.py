@@ -6,59 +6,51 @@ interpreter can switch threads.
 
 Invariants:
 - The tokens equal those of the whole text, except that `line` is 1 and `col` is the offset in the text.
-- Pieces end only after a comma, AND, OR or THEN outside quotes and comments.
+- Pieces end only after a comma, AND, OR or THEN.
 """
 
 import re
 from collections.abc import Callable
-from typing import Any
+from typing import Any, ClassVar
 
 from sqlglot.dialects.dialect import Dialect
+from sqlglot.dialects.postgres import Postgres
 from sqlglot.tokenizer_core import Token, TokenType
 
 PIECE_CHARS = 4_096
 """Length of a piece, which the tokenizer reads in some milliseconds."""
 
 _DIALECT = Dialect.get_or_raise("postgres")
-_MARKS = re.compile(r"""[eE]'|'|"|--|/\*|\$(?:[^\W\d]\w*)?\$|,|\b(?:AND|OR|THEN)(?=\s)""", re.IGNORECASE)
-"""Matches the starts of quotes and comments, and the words after which a piece can end.  No multi-word keyword starts with these words."""
-_ENDS = {"'": "'", '"': '"', "--": "\n", "/*": "*/"}
+_PIECE_END = re.compile(r",|(?<![\w$])(?:AND|OR|THEN)(?=\s)", re.IGNORECASE)
+"""Matches the words after which a piece can end.  No multi-word keyword starts with these words."""
+
+
+class _Tokenizer(Postgres.Tokenizer):
+    """Reads a text without quotes and comments."""
+
+    # sqlglot would return all that follows SHOW, EXPLAIN and some other verbs as one string.
+    COMMANDS: ClassVar[set[TokenType]] = set()
+    # `$` and `?` are parameters whatever follows them: in `$1,$2` and `?::int`, for example.
+    HEREDOC_STRINGS: ClassVar[list[str | tuple[str, str]]] = []
+    SINGLE_TOKENS: ClassVar[dict[str, TokenType]] = {**Postgres.Tokenizer.SINGLE_TOKENS, "$": TokenType.PARAMETER}
+    KEYWORDS: ClassVar[dict[str, TokenType]] = {word: kind for word, kind in Postgres.Tokenizer.KEYWORDS.items() if "?" not in word}
 
 
 def tokenize(text: str) -> list[Token]:
-    """Split a text into tokens.  Raises TokenError."""
+    """Split a text without quotes and comments into tokens.  Raises TokenError."""
+    tokenizer = _Tokenizer(_DIALECT)
     if len(text) <= 2 * PIECE_CHARS:
-        return list(_DIALECT.tokenize(text))
+        return tokenizer.tokenize(text)
     tokens: list[Token] = []
     begin = 0
-    for end in [*_piece_ends(text), len(text)]:
-        for token in _DIALECT.tokenize(text[begin:end]):
+    while begin < len(text):
+        found = _PIECE_END.search(text, begin + PIECE_CHARS)
+        end = len(text) if found is None else found.end()
+        for token in tokenizer.tokenize(text[begin:end]):
             start = token.start + begin
             tokens.append(Token(token.token_type, token.text, 1, start, start, token.end + begin))
         begin = end
     return tokens
-
-
-def _piece_ends(text: str) -> list[int]:
-    """Return the offsets at which pieces end, about every PIECE_CHARS characters."""
-    cuts: list[int] = []
-    last = position = 0
-    while (found := _MARKS.search(text, position)) is not None:
-        mark, position = found[0], found.end()
-        if mark == "," or mark.isalpha():
-            if position - last >= PIECE_CHARS:
-                cuts.append(position)
-                last = position
-            continue
-        if mark in ("e'", "E'") or (mark == "/*" and "/*" in text[position : text.find("*/", position)]):
-            # Only the tokenizer can find the end of escape strings and nested comments, so the rest is one piece.
-            return cuts
-        # A doubled quote counts as the end of one string and the start of the next.
-        end = _ENDS.get(mark, mark)
-        position = text.find(end, position) + len(end)
-        if position < len(end):
-            return cuts
-    return cuts
 
 
 def _called_from_python(parse: Callable[..., Any]) -> Callable[..., Any]:

@@ -13,23 +13,21 @@ from sqlglot.dialects.dialect import Dialect
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.word_reader import TYPE_MARK
+from dsdb.sql.parse.word_reader import TYPE_MARK, keyword, keywords
 
 NULLS_DISTINCT = "nulls_distinct"
 """Name of the storage parameter for NULLS [NOT] DISTINCT."""
-_HEAD_TOKENS_MAX = 400
-"""OVERRIDING follows the list of columns, which is among this many tokens of an INSERT."""
+_CATALOG = ("PG_CATALOG", '"pg_catalog"')
 
 
 def without_catalog_names(tokens: list[Token]) -> list[Token]:
     """Remove `pg_catalog.` before the names of functions."""
-    if "pg_catalog" not in [token.text.lower() for token in tokens]:
+    if not any(token.token_type is TokenType.DOT for token in tokens):
         return tokens
     kept: list[Token] = []
     index = 0
     while index < len(tokens):
-        following = [token.token_type for token in tokens[index + 1 : index + 4]]
-        is_prefix = tokens[index].text.lower() == "pg_catalog" and following[:1] == [TokenType.DOT] and following[2:] == [TokenType.L_PAREN]
+        is_prefix = keyword(tokens[index]) in _CATALOG and keywords(tokens[index + 1 : index + 4 : 2]) == [".", "("]
         index += 2 if is_prefix else 0
         kept.append(tokens[index])
         index += 1
@@ -38,7 +36,7 @@ def without_catalog_names(tokens: list[Token]) -> list[Token]:
 
 def without_read_only(tokens: list[Token]) -> list[Token]:
     """Remove FOR READ ONLY from the end of a query, which has no effect."""
-    return tokens[:-3] if [token.text.upper() for token in tokens[-3:]] == ["FOR", "READ", "ONLY"] else tokens
+    return tokens[:-3] if keywords(tokens[-3:]) == ["FOR", "READ", "ONLY"] else tokens
 
 
 def with_values_in_parentheses(tokens: list[Token]) -> list[Token]:
@@ -67,7 +65,7 @@ def with_bit_types(tokens: list[Token]) -> list[Token]:
     for at, token in enumerate(tokens):
         if token.token_type is TokenType.OBJECT_IDENTIFIER and tokens[at + 1 : at + 2] and tokens[at + 1].token_type is TokenType.L_BRACKET:
             token = Token(TokenType.VAR, TYPE_MARK + token.text, token.line, token.col, token.start, token.end)
-        is_varying = kept and kept[-1].text == "bit" and kept[-1].token_type is TokenType.VAR and token.text.upper() == "VARYING"
+        is_varying = kept and kept[-1].text == "bit" and kept[-1].token_type is TokenType.VAR and keyword(token) == "VARYING"
         if is_varying or token.token_type is TokenType.BIT:
             near = kept.pop() if is_varying else token
             token = Token(TokenType.VAR, "varbit" if is_varying else "bit", near.line, near.col, near.start, token.end)
@@ -90,27 +88,18 @@ def with_array_brackets(tokens: list[Token]) -> list[Token]:
 _ENDS_TYPE = (Dialect.get_or_raise("postgres").parser_class.TYPE_TOKENS | {TokenType.R_PAREN}) - {TokenType.NULL}
 
 
-def with_arrays_of_oids(tokens: list[Token]) -> list[Token]:
-    """Name the schema of the types OID, REGCLASS and alike before `[]`, which sqlglot takes only after types that it does not know."""
-    kept: list[Token] = []
-    for at, token in enumerate(tokens):
-        if token.token_type is TokenType.OBJECT_IDENTIFIER and at + 1 < len(tokens) and tokens[at + 1].token_type is TokenType.L_BRACKET:
-            kinds = ((TokenType.VAR, "pg_catalog"), (TokenType.DOT, "."), (TokenType.VAR, token.text))
-            kept += [Token(kind, text, token.line, token.col, token.start, token.end) for kind, text in kinds]
-        else:
-            kept.append(token)
-    return kept
+def _is_index(words: list[str]) -> bool:
+    return words[1:2] == ["INDEX"] or words[1:3] == ["UNIQUE", "INDEX"]
 
 
 def with_null_treatment(tokens: list[Token]) -> list[Token]:
     """Write NULLS [NOT] DISTINCT of a CREATE INDEX as a storage parameter."""
-    words = [token.text.upper() for token in tokens]
-    if "DISTINCT" not in words or "INDEX" not in words[:3]:
+    words = keywords(tokens)
+    ends = [at for at, word in enumerate(words) if word == "DISTINCT" and words[at - 1 - (words[at - 1] == "NOT")] == "NULLS"]
+    if not ends or not _is_index(words):
         return tokens
-    end = words.index("DISTINCT")
+    end = ends[0]
     begin = end - 1 - (words[end - 1] == "NOT")
-    if words[begin] != "NULLS":
-        return tokens
     near = tokens[end]
 
     def token(kind: TokenType, text: str) -> Token:
@@ -124,8 +113,8 @@ def with_null_treatment(tokens: list[Token]) -> list[Token]:
 
 def with_method_first(tokens: list[Token]) -> list[Token]:
     """Move USING HASH of a CREATE INDEX from behind its columns, where PRIMARY KEY has it, to before them."""
-    words = [token.text.upper() for token in tokens]
-    if "INDEX" not in words[:3] or "USING" not in words or "(" not in words:
+    words = keywords(tokens)
+    if not _is_index(words) or "USING" not in words or "(" not in words:
         return tokens
     method, columns = words.index("USING"), words.index("(")
     if method < columns or words[method : method + 2] != ["USING", "HASH"]:
@@ -135,9 +124,13 @@ def with_method_first(tokens: list[Token]) -> list[Token]:
 
 def take_overriding(tokens: list[Token]) -> tuple[list[Token], bool]:
     """Remove OVERRIDING SYSTEM VALUE from an INSERT.  Return whether it was there.  Raises FeatureNotSupportedError for USER VALUE."""
-    for index, token in enumerate(tokens[:_HEAD_TOKENS_MAX]):
-        if token.text.upper() == "OVERRIDING" and [each.text.upper() for each in tokens[index + 2 : index + 3]] == ["VALUE"]:
-            if tokens[index + 1].text.upper() != "SYSTEM":
+    for index, token in enumerate(tokens):
+        if token.token_type is TokenType.VALUES or token.token_type is TokenType.SELECT:
+            break
+        if keyword(token) == "OVERRIDING":
+            following = keywords(tokens[index + 1 : index + 3])
+            if following == ["USER", "VALUE"]:
                 raise FeatureNotSupportedError("OVERRIDING USER VALUE is not supported", position=token.start + 1)
-            return [*tokens[:index], *tokens[index + 3 :]], True
+            if following == ["SYSTEM", "VALUE"]:
+                return [*tokens[:index], *tokens[index + 3 :]], True
     return tokens, False

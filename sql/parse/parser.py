@@ -35,7 +35,6 @@ from dsdb.sql.parse.feed_statements import FeedStatement, parse_feed
 from dsdb.sql.parse.missing_syntax import (
     take_overriding,
     with_array_brackets,
-    with_arrays_of_oids,
     with_bit_types,
     with_method_first,
     with_null_treatment,
@@ -71,6 +70,7 @@ from dsdb.sql.parse.session.prepared import (
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement, parse_discard, parse_set, parse_show
 from dsdb.sql.parse.sqlglot_log import without_warnings
 from dsdb.sql.parse.statement_tokens import split_statements, tokenize_statements
+from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.syntax_errors import check_lists, parse_failure
 from dsdb.sql.parse.table_statements import TableStatement, parse_table_statement
 from dsdb.sql.parse.temporary_words import mark_temporary, take_temporary
@@ -86,7 +86,7 @@ from dsdb.sql.parse.transfer.backup_statements import BACKUP_VERBS, BackupComman
 from dsdb.sql.parse.transfer.import_statement import ImportStatement, parse_import
 from dsdb.sql.parse.transfer.schedule_statements import SCHEDULE_VERBS, ScheduleStatement, parse_schedule
 from dsdb.sql.parse.view_statements import ViewStatement, parse_view
-from dsdb.sql.parse.word_reader import CALL_MARK, DESCENDING_MARK, TableName, Words, syntax_error, word_set
+from dsdb.sql.parse.word_reader import DESCENDING, NAME_MARK, TableName, Words, keyword, keywords, syntax_error, word_set
 from dsdb.storage.datum import Datum
 
 
@@ -182,6 +182,12 @@ _SPECIAL_SYNTAX = word_set(
     "UNIQUE REFERENCES DEFAULT PARTITION"
 )
 _KNOWN_CALLS = (frozenset(_PARSER.FUNCTIONS) | frozenset(_PARSER.FUNCTION_PARSERS)) - _SPECIAL_SYNTAX
+_QUOTED_SYNTAX = word_set(
+    "bool int2 int4 int8 float4 float8 numeric text varchar bpchar char name bytea uuid json jsonb date time timestamp timestamptz timetz "
+    "interval bit varbit oid regclass regtype regproc regprocedure regnamespace regrole regoper regoperator regconfig regdictionary "
+    "regcollation smallint int integer bigint real decimal boolean money inet xml point extract overlay position substring unnest"
+)
+"""Built-in types and functions that sqlglot must recognize in quotes too."""
 _ROW_VERBS = word_set("SELECT WITH VALUES INSERT UPDATE DELETE (")
 _PARSED_VERBS = _ROW_VERBS | word_set("CREATE DROP ALTER TABLE")
 
@@ -219,12 +225,17 @@ _BULK_CHARS_MIN = 1_000
 """Shortest text for the bulk parser.  The general parser reads shorter ones as fast."""
 
 
+def parse_stored(sql: str) -> ParsedStatement:
+    """Parse the stored text of a statement, such as the query of a view.  Raises as `parse_statements` does."""
+    return parse_statements(with_stored_escapes(sql))[0]
+
+
 def parse_expression(sql: str) -> exp.Expr:
     """Parse the stored text of a scalar expression, such as a DEFAULT or a CHECK.  Its meta has `stored`.
 
     Raises: SqlSyntaxError, ProgramLimitError, StatementTooComplexError.
     """
-    statement = parse_statements(f"SELECT {sql}")[0]
+    statement = parse_stored(f"SELECT {sql}")
     assert isinstance(statement.tree, exp.Select), f"not an expression: {sql}"
     expression: exp.Expr = statement.tree.expressions[0].pop()
     expression.meta["stored"] = True
@@ -257,7 +268,7 @@ def _parse_general(sql: str, *, shift_after: int | None = None, shift: int = 0) 
 
 def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
     text = sql[tokens[0].start : tokens[-1].end + 1]
-    verb = tokens[0].text.upper()
+    verb = keyword(tokens[0])
     if verb == "EXECUTE":
         tokens, parameters = _number_parameters(tokens)
         execute = parse_execute(Words(tokens), lambda rest: _parse_tree(rest, sql))
@@ -275,10 +286,11 @@ def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
         refuse_kind(tokens)
     check_lists(tokens)
     tokens, as_of = take_as_of(tokens, verb)
-    on_commit = None
+    on_commit, descending = None, set[int]()
     if verb == "CREATE":
         tokens, on_commit = take_temporary(tokens)
-        tokens = with_null_treatment(with_method_first(_with_marked_key_order(without_default_words(with_identity_options(tokens)))))
+        tokens, descending = _take_key_order(without_default_words(with_identity_options(tokens)))
+        tokens = with_null_treatment(with_method_first(tokens))
     is_overriding = False
     if verb == "INSERT":
         tokens, is_overriding = take_overriding(_without_source_parentheses(tokens))
@@ -286,27 +298,35 @@ def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
     tree = _parse_tree(tokens, sql)
     if isinstance(tree, exp.Command):
         raise refused_form(tokens)
+    if descending:
+        _mark_descending(tree, descending)
     if on_commit is not None:
         mark_temporary(tree, on_commit)
     return ParsedStatement(text=text, tree=tree, parameters=parameters, as_of=as_of, is_overriding=is_overriding)
 
 
-def _with_marked_key_order(tokens: list[Token]) -> list[Token]:
-    """Mark the descending columns of PRIMARY KEY (…) and remove ASC and DESC, which sqlglot does not accept there."""
+def _take_key_order(tokens: list[Token]) -> tuple[list[Token], set[int]]:
+    """Remove ASC and DESC from PRIMARY KEY (…), where sqlglot does not accept them.  Also return the offsets of the descending columns."""
     kept: list[Token] = []
+    descending: set[int] = set()
     is_key = False
     for index, token in enumerate(tokens):
         if token.token_type is TokenType.L_PAREN:
-            is_key = " ".join(before.text.upper() for before in tokens[max(index - 2, 0) : index]).endswith("PRIMARY KEY")
+            is_key = " ".join(keywords(tokens[max(index - 2, 0) : index])).endswith("PRIMARY KEY")
         elif token.token_type is TokenType.R_PAREN:
             is_key = False
         follows_name = is_key and kept[-1].token_type is not TokenType.L_PAREN and kept[-1].token_type is not TokenType.COMMA
         if follows_name and token.token_type is TokenType.DESC:
-            name = kept[-1]
-            kept[-1] = Token(name.token_type, DESCENDING_MARK + name.text, name.line, name.col, name.start, name.end)
+            descending.add(kept[-1].start)
         elif not follows_name or token.token_type is not TokenType.ASC:
             kept.append(token)
-    return kept
+    return kept, descending
+
+
+def _mark_descending(tree: exp.Expr, offsets: set[int]) -> None:
+    for key in tree.find_all(exp.PrimaryKey):
+        for part in key.expressions:
+            part.meta[DESCENDING] = (position_of(part) or 0) - 1 in offsets
 
 
 def _without_source_parentheses(tokens: list[Token]) -> list[Token]:
@@ -330,7 +350,7 @@ _INSERT_HEAD_TOKENS_MAX = 10
 
 def _parse_tree(tokens: list[Token], sql: str) -> exp.Expr:
     tokens = with_bit_types(with_array_brackets(with_values_in_parentheses(without_read_only(tokens))))
-    tokens = _mark_calls(with_arrays_of_oids(without_catalog_names(rewrite_typed_literals(join_negated_matches(tokens)))))
+    tokens = _mark_names(without_catalog_names(rewrite_typed_literals(join_negated_matches(tokens))))
     tokens, has_operators = (named := name_operators(tokens)), named is not tokens
     try:
         with without_warnings():
@@ -376,16 +396,20 @@ def _number_parameters(tokens: list[Token]) -> tuple[list[Token], int]:
     return numbered, highest
 
 
-def _mark_calls(tokens: list[Token]) -> list[Token]:
+def _mark_names(tokens: list[Token]) -> list[Token]:
+    """Hide from sqlglot the names to which it would give a meaning of its own: functions that it knows, and names in quotes."""
     marked = list(tokens)
-    for index in range(len(marked) - 1):
-        token = marked[index]
-        if marked[index + 1].token_type is TokenType.L_PAREN and token.token_type is not TokenType.STRING:
-            name = token.text.upper()
-            if name in _KNOWN_CALLS and marked[index - 1].token_type is not TokenType.FETCH:
-                is_quoted = token.token_type is TokenType.IDENTIFIER
-                kind, text = (token.token_type, token.text) if is_quoted else (TokenType.VAR, token.text.lower())
-                marked[index] = Token(kind, CALL_MARK + text, token.line, token.col, token.start, token.end)
+    for index, token in enumerate(tokens):
+        kind, text = token.token_type, token.text
+        if kind is TokenType.IDENTIFIER:
+            is_hidden = text not in _QUOTED_SYNTAX
+        else:
+            is_called = index + 1 < len(tokens) and tokens[index + 1].token_type is TokenType.L_PAREN
+            is_known = is_called and keyword(token) in _KNOWN_CALLS and tokens[index - 1].token_type is not TokenType.FETCH
+            is_hidden = is_known or (kind is TokenType.VAR and text.startswith(NAME_MARK))
+            kind, text = TokenType.VAR, text.lower() if is_hidden else text
+        if is_hidden:
+            marked[index] = Token(kind, NAME_MARK + text, token.line, token.col, token.start, token.end)
     return marked
 
 
@@ -393,13 +417,15 @@ def _fold(tree: exp.Expr) -> None:
     """Fold unquoted names to lower case and remove their marks, in place.  Mark subscripts as PostgreSQL's, which printing keeps then."""
     for node in tree.walk():
         if isinstance(node, exp.Identifier):
-            name = node.this.removeprefix(CALL_MARK)
+            name = node.this.removeprefix(NAME_MARK)
             node.set("this", name if node.args.get("quoted") else name.lower())
+        elif isinstance(node, exp.Var):
+            node.set("this", node.name.removeprefix(NAME_MARK))
         elif isinstance(node, exp.Bracket):
             node.set("offset", 1)
         elif isinstance(node, exp.Anonymous):
             is_quoted = isinstance(node.this, exp.Identifier)
-            name = node.name.removeprefix(CALL_MARK)
+            name = node.name.removeprefix(NAME_MARK)
             node.set("this", name if is_quoted else name.lower())
 
 
@@ -463,7 +489,7 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return found
     if verb == "ALTER" and is_configure(words):
         return parse_configure(words)
-    if verb == "ALTER" and any(token.text.upper() == "SPLIT" for token in tokens[2:9]):
+    if verb == "ALTER" and any(keyword(token) == "SPLIT" for token in tokens[2:9]):
         return _parse_split(words, sql)
     return None
 
@@ -487,8 +513,9 @@ _SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, 
 
 def _is_on(words: Words) -> bool:
     """Read the value after an option's name; an option without a value is on."""
-    value = words.peek()
-    return _SWITCHES[value] if value in _SWITCHES and words.take(value) else True
+    value = words.peek_value()
+    words.index += value in _SWITCHES
+    return _SWITCHES.get(value, True)
 
 
 def _parse_explain(words: Words, sql: str) -> ExplainStatement:
@@ -498,9 +525,10 @@ def _parse_explain(words: Words, sql: str) -> ExplainStatement:
             if words.take("ANALYZE") or words.take("ANALYSE"):
                 analyze = _is_on(words)
             elif words.take("FORMAT"):
-                is_json = words.take("JSON")
-                if not is_json and not words.take("TEXT"):
-                    raise FeatureNotSupportedError(f"EXPLAIN has the formats TEXT and JSON, not {words.peek()}")
+                is_json = words.peek_value() == "JSON"
+                if not is_json and words.peek_value() != "TEXT":
+                    raise FeatureNotSupportedError(f"EXPLAIN has the formats TEXT and JSON, not {words.peek_value()}")
+                words.index += 1
             elif not words.take(","):
                 name = words.peek()
                 if name not in _EXPLAIN_OPTIONS or (words.take(name) and _is_on(words) and not _EXPLAIN_OPTIONS[name]):
@@ -509,7 +537,7 @@ def _parse_explain(words: Words, sql: str) -> ExplainStatement:
         analyze = words.take("ANALYZE") or words.take("ANALYSE")
         words.take("VERBOSE")
     rest = words.tokens[words.index :]
-    if not rest:
+    if words.peek() in ("", "EXPLAIN", "DESCRIBE"):
         raise words.error()
     return ExplainStatement(statement=_parse_tokens(rest, sql), analyze=analyze, is_json=is_json)
 

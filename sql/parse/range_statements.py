@@ -16,7 +16,7 @@ from sqlglot.tokenizer_core import TokenType
 
 from dsdb.sql.catalog.placement_constraints import Constraints, read_constraints
 from dsdb.sql.errors import InvalidParameterError, SqlSyntaxError
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keywords
 
 _BYTES = re.compile(r"\s*(\d+)\s*([a-z]*)\s*", re.IGNORECASE)
 _UNITS = {"": 1, "b": 1, "kb": 1000, "kib": 1 << 10, "mb": 1000**2, "mib": 1 << 20, "gb": 1000**3, "gib": 1 << 30}
@@ -49,7 +49,7 @@ class ConfigureStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 def is_configure(words: Words) -> bool:
     """Return whether an ALTER has a CONFIGURE clause."""
-    following = [token.text.upper() for token in words.tokens[1:9]]
+    following = keywords(words.tokens[1:9])
     return any(("CONFIGURE", subject.value) in itertools.pairwise(following) for subject in Subject)
 
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from sqlglot.tokenizer_core import Token
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
-from dsdb.sql.parse.word_reader import syntax_error, word_set
+from dsdb.sql.parse.word_reader import keyword, keywords, syntax_error, word_set
 
 _VERBS = word_set("LISTEN NOTIFY LOCK CLUSTER CHECKPOINT CALL DO MERGE IMPORT SECURITY LOAD USE PRAGMA ATTACH DETACH")
 _MISSING_KINDS = word_set(
@@ -23,10 +23,10 @@ _HINTS = {
 
 def refuse_verb(tokens: Sequence[Token]) -> None:
     """Raise FeatureNotSupportedError if dsdb has no statements that begin like this one."""
-    verb = tokens[0].text.upper()
+    verb = keyword(tokens[0])
     if verb in _VERBS:
         raise _missing(verb, tokens[0], _HINTS.get(verb))
-    if verb in ("UPDATE", "DELETE") and [token.text.upper() for token in tokens[-4:-1]] == ["WHERE", "CURRENT", "OF"]:
+    if verb in ("UPDATE", "DELETE") and keywords(tokens[-4:-1]) == ["WHERE", "CURRENT", "OF"]:
         raise _missing("WHERE CURRENT OF", tokens[-4], "Name the row by its primary key.")
 
 
@@ -34,7 +34,7 @@ def refuse_kind(tokens: Sequence[Token]) -> None:
     """Check the word after CREATE, ALTER or DROP.  Raises FeatureNotSupportedError, SqlSyntaxError."""
     if len(tokens) == 1:
         return
-    verb, kind = tokens[0].text.upper(), tokens[1].text.upper()
+    verb, kind = keyword(tokens[0]), keyword(tokens[1])
     if kind in _MISSING_KINDS:
         raise _missing(f"{verb} {kind}", tokens[0], _HINTS.get(kind))
     if kind not in _KINDS:

@@ -11,7 +11,7 @@ from sqlglot import exp
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keyword
 
 
 class SequenceOptions(msgspec.Struct, kw_only=True, omit_defaults=True):
@@ -62,7 +62,7 @@ def with_identity_options(tokens: Sequence[Token]) -> list[Token]:
         token = tokens[words.index]
         words.index += 1
         kept.append(token)
-        if token.text.upper() == "IDENTITY" and words.peek() == "(" and kept[-2].token_type is TokenType.ALIAS:
+        if keyword(token) == "IDENTITY" and words.peek() == "(" and kept[-2].token_type is TokenType.ALIAS:
             opening = tokens[words.index]
             text = msgspec.json.encode(parse_identity_options(words)).decode()
             put = [(TokenType.L_PAREN, "("), (TokenType.VAR, "START"), (TokenType.WITH, "WITH"), (TokenType.STRING, text)]
@@ -104,7 +104,7 @@ def _option(words: Words, verb: str) -> tuple[str, object]:
         return "owner", () if words.take("NONE") else _column(words)
     if verb == "ALTER" and words.take("RESTART"):
         words.take("WITH")
-        return "restart", _integer(words) if words.peek().lstrip("-").isdecimal() or words.peek() == "-" else ""
+        return "restart", _integer(words) if words.peek_value().isdecimal() or words.peek() == "-" else ""
     raise words.error()
 
 

@@ -1,85 +1,58 @@
-"""Splits a text into tokens, and the tokens into statements, with sqlglot's tokenizer.
+"""Splits a text into tokens, and the tokens into statements.
+
+`dsdb.sql.scanner` finds the literals, quoted names and comments.  sqlglot's tokenizer reads only the text between them.
+
+Invariants:
+- Every form of string literal is one STRING token and every quoted name one IDENTIFIER token, whose text is the value.
 
 Not here: the tokenizer for long texts (`long_texts`), and changes of single tokens (`token_fixes`).
 """
 
-import re
 from collections.abc import Iterable, Sequence
 
 from sqlglot.errors import TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
+from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.long_texts import tokenize
+from dsdb.sql.scanner import Kind, Part, check_closed, replaced, value_of
 from dsdb.sql.types.sql_type import BIT
 from dsdb.sql.types.text_format import parse_text
 
+_STAND_IN = "`"
+"""Takes the place of a literal or quoted name while sqlglot reads the text.  It is always a token by itself."""
+
 
 def tokenize_statements(sql: str) -> list[Token]:
-    """Split a text into tokens.  Raises SqlSyntaxError, ProgramLimitError.
+    """Split a text into tokens.  Raises SqlSyntaxError, and the errors of literals that have no value."""
+    parts: dict[int, Part] = {}
 
-    sqlglot returns everything after SHOW, EXPLAIN and a few other verbs as one string, so that part is tokenized again by itself.
-    """
-    tokens: list[Token] = []
-    offset = 0
-    for _ in range(_COMMANDS_MAX):
-        part = _tokenize_part(sql, offset)
-        swallowed = _swallowed_index(part)
-        if swallowed is None:
-            return tokens + part
-        tokens += part[:swallowed]
-        offset = part[swallowed - 1].end + 1
-    raise ProgramLimitError(f"more than {_COMMANDS_MAX} commands in one text", hint="send them one by one")
+    def stand_in(part: Part) -> str:
+        check_closed(part)
+        parts[part.start] = part
+        return ("" if part.kind is Kind.COMMENT else _STAND_IN).ljust(part.end - part.start)
 
-
-_COMMANDS_MAX = 20
-
-
-def _swallowed_index(tokens: list[Token]) -> int | None:
-    for index in range(1, len(tokens)):
-        starts = index == 1 or tokens[index - 2].token_type in (TokenType.SEMICOLON, TokenType.BEGIN)
-        if starts and tokens[index - 1].token_type in _SWALLOWING and tokens[index].token_type is TokenType.STRING:
-            return index
-    return None
-
-
-_SWALLOWING = frozenset({TokenType.COMMAND, TokenType.EXECUTE, TokenType.FETCH, TokenType.SHOW, TokenType.RENAME})
-
-
-_JOINED_PARAMETERS = re.compile(r"\$\d[^\s$]*\$|\?[:|&?]|@\?")
-"""Parameters that sqlglot misreads: it takes `$1,$2` for the start of a dollar-quoted string, and `?::` and `?||` for JSON operators."""
-_QUOTED_OR_PARAMETER = re.compile(
-    r"""\b[eE]'(?:[^'\\]|\\.|'')*'|'(?:[^']|'')*'|"(?:[^"]|"")*"|--[^\n]*|/\*.*?\*/|\$(?:[^\W\d]\w*)?\$.*?\$(?:[^\W\d]\w*)?\$|\$(?=\d)|\?""",
-    re.DOTALL,
-)
-_BIT_STRING = re.compile(r"\b[bBxX]'[^']*'")
-_MASKS = {"$": "@", "?": "\\"}
-"""Replacements for `$` and `?` while sqlglot reads the text: it never joins these characters with their neighbours."""
-_MASKED = {(mask, sign): (TokenType.PARAMETER if sign == "$" else TokenType.PLACEHOLDER) for sign, mask in _MASKS.items()}
-
-
-def _restore_token(token: Token, text: str, offset: int) -> Token:
-    """Undo the replacement in a token.  text: the original text, which starts at `offset` of the whole."""
-    sign = text[token.start]
-    kind = _MASKED.get((token.text, sign))
-    kind, word = (token.token_type, token.text) if kind is None else (kind, sign)
-    return Token(kind, word, token.line, token.col, token.start + offset, token.end + offset)
-
-
-def _tokenize_part(sql: str, offset: int) -> list[Token]:
     try:
-        text = sql[offset:] if offset else sql
-        is_masked = _JOINED_PARAMETERS.search(text) is not None
-        read = _QUOTED_OR_PARAMETER.sub(lambda found: _MASKS.get(found[0], found[0]), text) if is_masked else text
-        tokens = tokenize(read)
-        return [_restore_token(token, text, offset) for token in tokens] if offset or is_masked else tokens
+        tokens = tokenize(replaced(sql, stand_in))
     except TokenError as error:
-        for literal in _BIT_STRING.finditer(sql):
-            parse_text(literal[0].replace("'", ""), BIT)
-        for quote, what in (("'", "string"), ('"', "identifier"), ("$$", "string")):
-            if sql.count(quote) % 2:
-                raise SqlSyntaxError(f"unterminated quoted {what}", position=sql.rfind(quote) + 1) from error
-        raise SqlSyntaxError("the text cannot be read: an unterminated string, name or comment") from error
+        raise SqlSyntaxError("syntax error: the text cannot be split into words") from error
+    if parts:
+        for index, token in enumerate(tokens):
+            if (part := parts.get(token.start)) is not None:
+                tokens[index] = _quoted_token(sql, part, token)
+                if index and tokens[index - 1].token_type is tokens[index].token_type is TokenType.STRING:
+                    # sqlglot would concatenate the two.
+                    raise SqlSyntaxError(f'syntax error at or near "{sql[part.start : part.end][:80]}"', position=part.start + 1)
+    return tokens
+
+
+def _quoted_token(sql: str, part: Part, place: Token) -> Token:
+    value = value_of(sql, part)
+    kind = TokenType.IDENTIFIER if part.kind is Kind.NAME else TokenType.STRING
+    if part.kind is Kind.BITS:
+        parse_text(part.prefix + value, BIT)
+        kind = TokenType.BIT_STRING if part.prefix == "B" else TokenType.HEX_STRING
+    return Token(kind, value, place.line, place.col, part.start, part.end - 1)
 
 
 def split_statements(tokens: Sequence[Token]) -> Iterable[list[Token]]:

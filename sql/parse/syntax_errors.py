@@ -7,7 +7,7 @@ from itertools import pairwise
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.parse.word_reader import CALL_MARK, DESCENDING_MARK, syntax_error, word_set
+from dsdb.sql.parse.word_reader import NAME_MARK, keyword, syntax_error, word_set
 
 _KEYWORDS = sorted(
     word_set(
@@ -39,9 +39,7 @@ def check_lists(tokens: Sequence[Token]) -> None:
 def parse_failure(tokens: Sequence[Token], place: Mapping[str, object]) -> SqlSyntaxError:
     """Return the error for tokens that sqlglot cannot parse.  place: where and why, as it says."""
     description = str(place.get("description") or "").rstrip(".")
-    detail = (
-        description if description.startswith("Expect") and CALL_MARK not in description and DESCENDING_MARK not in description else None
-    )
+    detail = description if description.startswith("Expect") and NAME_MARK not in description else None
     for index, token in enumerate(tokens):
         if token.line == place.get("line") and token.col == place.get("col"):
             if index + 1 == len(tokens) and (description.startswith(_MISSING) or token.token_type is TokenType.FROM or _is_open(tokens)):
@@ -62,7 +60,7 @@ def _located(tokens: Sequence[Token], index: int, detail: str | None) -> SqlSynt
     """Return the error at a token, with a hint if this one or the one before it resembles a keyword."""
     error = syntax_error(tokens[index], detail=None if detail is None or "<Token" in detail else detail)
     for token in (tokens[index], tokens[max(index - 1, 0)]):
-        word = token.text.upper()
+        word = keyword(token)
         close = difflib.get_close_matches(word, _KEYWORDS, 1, _SIMILARITY_MIN) if token.token_type is TokenType.VAR else []
         if close and close[0] != word:
             error.hint = f"did you mean {close[0]}?"

@@ -4,6 +4,7 @@ from sqlglot import exp
 from sqlglot.tokenizer_core import Token
 
 from dsdb.sql.errors import InvalidTableDefinitionError
+from dsdb.sql.parse.word_reader import keywords
 
 _ENDINGS = {("PRESERVE", "ROWS"): "", ("DELETE", "ROWS"): "delete rows", ("DROP",): "drop"}
 _MARK = "temporary"
@@ -14,7 +15,7 @@ def take_temporary(tokens: list[Token]) -> tuple[list[Token], str | None]:
 
     Raises InvalidTableDefinitionError for ON COMMIT without TEMPORARY.
     """
-    words = [token.text.upper() for token in tokens]
+    words = keywords(tokens)
     head = 2 if words[1:2] and words[1] in ("LOCAL", "GLOBAL") else 1
     is_temporary = len(words) > head + 1 and words[head] in ("TEMP", "TEMPORARY") and words[head + 1] == "TABLE"
     on_commit = ""

@@ -2,7 +2,6 @@
 
     1_000  0x1F           ─▶  1000, 31                       sqlglot splits grouped digits, and reads 0x1F as a bit string
     123abc                ─▶  an error                       sqlglot reads a number and an alias
-    'a'⏎'b'               ─▶  'ab'                           a string continues only on another line
     DATE '…'::text        ─▶  CAST('…' AS DATE)::text        sqlglot would cast the literal to text first, then to DATE
     JSON '…'              ─▶  CAST('…' AS JSON)              sqlglot reads a function
     INTERVAL '1-2' YEAR   ─▶  CAST('1 year' AS INTERVAL)     sqlglot would split the literal into a number and a unit
@@ -20,6 +19,7 @@ from sqlglot.dialects.dialect import Dialect
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import NumericOutOfRangeError, SqlError, SqlSyntaxError
+from dsdb.sql.parse.word_reader import keyword, keywords
 from dsdb.sql.types.time_format import format_interval, parse_qualified_interval
 
 _NUMBER = re.compile(
@@ -41,15 +41,10 @@ _NUMERIC_STARTS = frozenset({TokenType.NUMBER, TokenType.HEX_STRING, TokenType.B
 
 
 def fix_literals(tokens: list[Token], sql: str) -> list[Token]:
-    """Correct the numbers and strings in a token list.  sql: the text that the tokens' positions refer to.
+    """Extend each number to its end in the text, which no letter or digit can follow.  sql: the text of the tokens.
 
     Raises: SqlSyntaxError, NumericOutOfRangeError.
     """
-    return _with_joined_strings(_with_whole_numbers(tokens, sql), sql)
-
-
-def _with_whole_numbers(tokens: list[Token], sql: str) -> list[Token]:
-    """Extend each number to its end in the text, which no letter or digit can follow."""
     mended: list[Token] = []
     end = -1
     for token in tokens:
@@ -84,25 +79,6 @@ def _decimal_digits(text: str, token: Token) -> str:
     if len(text) > _BASE_CHARS_MAX:
         raise NumericOutOfRangeError("value overflows numeric format", position=token.start + 1)
     return str(int(text[2:].replace("_", ""), base))
-
-
-def _with_joined_strings(tokens: list[Token], sql: str) -> list[Token]:
-    """Join strings that are separated only by white space with a line break."""
-    mended: list[Token] = []
-    for token in tokens:
-        before = mended[-1] if mended else token
-        if token.token_type is TokenType.STRING and before.token_type in (TokenType.STRING, TokenType.BYTE_STRING) and token is not before:
-            between = sql[before.end + 1 : token.start]
-            if sql[token.start] != "'" or not _is_continuation(between):
-                raise SqlSyntaxError(f'syntax error at or near "{sql[token.start : token.end + 1][:80]}"', position=token.start + 1)
-            mended[-1] = Token(before.token_type, before.text + token.text, before.line, before.col, before.start, token.end)
-        else:
-            mended.append(token)
-    return mended
-
-
-def _is_continuation(between: str) -> bool:
-    return "\n" in between and not re.sub(r"--[^\n]*\n", "", between).strip()
 
 
 def rewrite_typed_literals(tokens: list[Token]) -> list[Token]:
@@ -140,7 +116,7 @@ def _cast(literal: Token, text: str, type_name: Sequence[Token]) -> list[Token]:
 def _type_start(before: Sequence[Token]) -> int | None:
     """Return the index at which the type name at the end of a token list starts, or None if the list does not end with one."""
     at = _before_length(before, len(before) - 1)
-    words = [token.text.upper() for token in before[max(at - 2, 0) : at + 1]]
+    words = keywords(before[max(at - 2, 0) : at + 1])
     if words[-2:] == ["TIME", "ZONE"]:
         if len(words) < 3 or words[0] not in ("WITH", "WITHOUT"):
             return None  # AT TIME ZONE '…'
@@ -181,5 +157,4 @@ def _interval_text(literal: Token, length: Sequence[Token], tokens: Sequence[Tok
 
 
 def _word(tokens: Sequence[Token], index: int) -> str:
-    is_word = index < len(tokens) and tokens[index].token_type not in (TokenType.STRING, TokenType.IDENTIFIER)
-    return tokens[index].text.upper() if is_word else ""
+    return keyword(tokens[index]) if index < len(tokens) else ""

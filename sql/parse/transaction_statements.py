@@ -13,7 +13,7 @@ import msgspec
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
-from dsdb.sql.parse.word_reader import Words, syntax_error
+from dsdb.sql.parse.word_reader import Words, keyword, keywords, syntax_error
 
 TRANSACTION_VERBS = frozenset({"BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", "SAVEPOINT", "RELEASE"})
 
@@ -150,7 +150,7 @@ def take_as_of(tokens: list[Token], verb: str) -> tuple[list[Token], str | None]
     index = 0
     while index < len(tokens):
         # SYSTEM is the rarest of the four words, so look for it first.
-        if tokens[index].text.upper() != "SYSTEM" or tuple(token.text.upper() for token in tokens[index - 2 : index + 2]) != _AS_OF:
+        if keyword(tokens[index]) != "SYSTEM" or tuple(keyword(token) for token in tokens[index - 2 : index + 2]) != _AS_OF:
             index += 1
             continue
         if verb not in _READING_VERBS:
@@ -171,7 +171,7 @@ def _as_of(tokens: list[Token], index: int) -> tuple[str, int]:
     rest = tokens[index : index + 3]
     if rest and rest[0].token_type in (TokenType.STRING, TokenType.NUMBER):
         return rest[0].text, index + 1
-    if [token.text.upper() for token in rest] == ["FOLLOWER_READ_TIMESTAMP", "(", ")"]:
+    if keywords(rest) == ["FOLLOWER_READ_TIMESTAMP", "(", ")"]:
         return "follower_read_timestamp()", index + 3
     if not rest:
         raise SqlSyntaxError("syntax error at end of input", position=tokens[-1].end + 2)

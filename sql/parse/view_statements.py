@@ -8,7 +8,7 @@ from sqlglot import exp
 from sqlglot.tokenizer_core import Token
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keywords
 
 Parse: TypeAlias = Callable[[list[Token]], exp.Expr]
 """Parses the tokens of a statement."""
@@ -74,7 +74,7 @@ def parse_view(words: Words, verb: str, parse: Parse, sql: str) -> ViewStatement
     has_data, tokens = _take_data(tokens) if is_materialized else (True, tokens)
     if not tokens:
         raise words.error()
-    if not is_materialized and [token.text.upper() for token in tokens[-2:]] == ["CHECK", "OPTION"]:
+    if not is_materialized and keywords(tokens[-2:]) == ["CHECK", "OPTION"]:
         raise FeatureNotSupportedError("WITH CHECK OPTION is not supported", hint="No row can be written through a view.")
     return CreateViewStatement(
         name=name,
@@ -92,7 +92,7 @@ def parse_view(words: Words, verb: str, parse: Parse, sql: str) -> ViewStatement
 
 def _take_data(tokens: list[Token]) -> tuple[bool, list[Token]]:
     """Remove WITH [NO] DATA from the end of a statement.  Return whether the view is to have its rows, and the other tokens."""
-    last = [token.text.upper() for token in tokens[-3:]]
+    last = keywords(tokens[-3:])
     if last == ["WITH", "NO", "DATA"]:
         return False, tokens[:-3]
     return True, tokens[:-2] if last[-2:] == ["WITH", "DATA"] else tokens

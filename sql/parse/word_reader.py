@@ -1,6 +1,7 @@
 """A cursor over tokens, with which dsdb's own statements are parsed, and the syntax errors of all statements."""
 
 import re
+from collections.abc import Iterable
 from typing import TypeAlias
 
 from sqlglot.tokenizer_core import Token, TokenType
@@ -10,12 +11,13 @@ from dsdb.sql.errors import SqlSyntaxError
 TableName: TypeAlias = tuple[str, ...]
 """The parts of a dotted name, unquoted ones in lower case: (table,), (schema, table) or (database, schema, table)."""
 
-CALL_MARK = "call$"
-"""Prefix of function names, so that sqlglot does not translate the functions it knows.  The final tree lacks it."""
+NAME_MARK = "name$"
+"""Prefix of function names and quoted names, so that sqlglot does not take them for words that it knows.  The final tree lacks it.
+A name that begins with these letters gets the prefix too, and so keeps its own."""
 TYPE_MARK = "type$"
 """Prefix of the types oid, regclass and so on before [], which sqlglot takes only after the names of other types."""
-DESCENDING_MARK = "desc$"
-"""Prefix of the columns in PRIMARY KEY (…) that are in descending order."""
+DESCENDING = "descending"
+"""Key in the `meta` of the columns in PRIMARY KEY (…) that are in descending order."""
 
 
 def word_set(text: str) -> frozenset[str]:
@@ -25,16 +27,29 @@ def word_set(text: str) -> frozenset[str]:
 
 def syntax_error(token: Token, detail: str | None = None) -> SqlSyntaxError:
     """Return the error for a token that cannot stand in its place."""
-    text = token.text.removeprefix(CALL_MARK)
+    is_marked = token.token_type is not TokenType.STRING and len(token.text) > token.end + 1 - token.start
+    text = token.text.removeprefix(NAME_MARK) if is_marked else token.text
     return SqlSyntaxError(f'syntax error at or near "{text}"', detail=detail, position=token.start + 1)
 
 
 _BEGINS_NAME = re.compile(r"[^\W\d]")
 
 
-def _keyword(token: Token) -> str:
-    """Return a token's text for comparison with keywords: upper case, but quoted names in their quotes, so that they never match."""
-    return f'"{token.text}"' if token.token_type is TokenType.IDENTIFIER else token.text.upper()
+_QUOTES = {TokenType.IDENTIFIER: '"', **dict.fromkeys((TokenType.STRING, TokenType.BIT_STRING, TokenType.HEX_STRING), "'")}
+
+
+def keyword(token: Token) -> str:
+    """Return a token's text for comparison with keywords and signs: in upper case, but a literal or quoted name in its quotes.
+
+    Compare only this, never `token.text`, or `'('` and `"using"` are taken for syntax.
+    """
+    quote = _QUOTES.get(token.token_type)
+    return token.text.upper() if quote is None else f"{quote}{token.text}{quote}"
+
+
+def keywords(tokens: Iterable[Token]) -> list[str]:
+    """Return the `keyword` of each token."""
+    return [keyword(token) for token in tokens]
 
 
 class Words:
@@ -45,17 +60,21 @@ class Words:
         self.index = 1
 
     def peek(self) -> str:
-        """Return the next word in upper case, a quoted name in its quotes, or "" at the end."""
-        return _keyword(self.tokens[self.index]) if self.index < len(self.tokens) else ""
+        """Return the next word in upper case, a literal or quoted name in its quotes, or "" at the end."""
+        return keyword(self.tokens[self.index]) if self.index < len(self.tokens) else ""
+
+    def peek_value(self) -> str:
+        """Return the next token in upper case and without quotes, or "" at the end: an option's value may be a word or a string."""
+        return self.tokens[self.index].text.upper() if self.index < len(self.tokens) else ""
 
     def after(self, count: int) -> str:
         """Return the word that follows the next `count` words, as `peek` does."""
         at = self.index + count
-        return _keyword(self.tokens[at]) if at < len(self.tokens) else ""
+        return keyword(self.tokens[at]) if at < len(self.tokens) else ""
 
     def take(self, *words: str) -> bool:
         """Step over these words if they come next.  Return whether they do."""
-        following = [_keyword(token) for token in self.tokens[self.index : self.index + len(words)]]
+        following = keywords(self.tokens[self.index : self.index + len(words)])
         if following != list(words):
             return False
         self.index += len(words)
@@ -84,14 +103,14 @@ class Words:
             raise self.error()
         token = self.tokens[self.index]
         is_quoted = token.token_type is TokenType.IDENTIFIER
-        if not is_quoted and (token.token_type in (TokenType.STRING, TokenType.NUMBER) or not _BEGINS_NAME.match(token.text)):
+        if not is_quoted and not _BEGINS_NAME.match(keyword(token)):
             raise self.error()
         self.index += 1
         return token.text if is_quoted else token.text.lower()
 
     def integer(self) -> int:
-        """Take a number without sign or fraction."""
-        if not self.peek().isdecimal():
+        """Take a number without sign or fraction, which may be in quotes."""
+        if not self.peek_value().isdecimal():
             raise self.error()
         self.index += 1
         return int(self.tokens[self.index - 1].text)

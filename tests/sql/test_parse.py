@@ -188,7 +188,7 @@ def test_errors_have_positions(sql: str, error: type[SqlError], position: int) -
         ("SELECT " + "CASE WHEN a THEN " * 5_000, StatementTooComplexError),
         ("SELECT '" + "x" * (100 << 20) + "'", ProgramLimitError),
         ("SELECT '" + "x" * (5 << 20) + "'", ProgramLimitError),
-        ("EXPLAIN " * 5_000 + "SELECT 1", ProgramLimitError),
+        ("EXPLAIN " * 5_000 + "SELECT 1", SqlSyntaxError),
     ],
     ids=["nested", "chain", "and", "not", "union", "case", "100MB", "5MB", "explain"],
 )

@@ -14,6 +14,7 @@ from dsdb.cli.shell.statement_help import OUTLINES
 from dsdb.cli.shell.statement_text import StatementSplitter
 from dsdb.driver.errors import Error
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
+from dsdb.sql.scanner import Kind, replaced
 
 TABLES_MAX = 20
 """Tables of one statement whose columns are looked up."""
@@ -39,11 +40,15 @@ _PLACES = {
     "DATABASE": "database",
 }
 """What follows a keyword."""
-_LITERALS = re.compile(r"'[^']*'|--[^\n]*|/\*.*?\*/", re.DOTALL)
 _LAST_WORD = re.compile(r"(?:(?P<qualifier>\w+)\.)?(?P<word>\w*)$")
 _TOKENS = re.compile(r"\w+|[^\w\s]")
 _USED_TABLES = re.compile(r"\b(?:FROM|JOIN|INTO|UPDATE|TABLE|,)\s+((?:\w+\.)?\w+)(?:\s+(?:AS\s+)?(\w+))?", re.IGNORECASE)
 _COMMAND = re.compile(r"\s*\\(?P<name>\S*)(?:\s+(?P<argument>.*))?$", re.DOTALL)
+
+
+def _without_literals(text: str) -> str:
+    """Return a text with each literal emptied and each comment removed."""
+    return replaced(text, lambda part: {Kind.NAME: text[part.start : part.end], Kind.COMMENT: " "}.get(part.kind, "''"))
 
 
 def _listed(text: str) -> list[str]:
@@ -126,11 +131,11 @@ class SqlCompleter(Completer):
         splitter.feed(before)
         if splitter.is_within_quotes:
             return
-        begun = _LITERALS.sub("''", splitter.take_rest() + ("" if before[-1:].strip() else " "))
+        begun = _without_literals(splitter.take_rest() + ("" if before[-1:].strip() else " "))
         last = _LAST_WORD.search(begun)
         assert last is not None  # it matches the empty word, too
         word, place = last["word"], _place(begun[: last.start()])
-        statement = begun + _LITERALS.sub("''", document.text_after_cursor).partition(";")[0]
+        statement = begun + _without_literals(document.text_after_cursor).partition(";")[0]
         if last["qualifier"] is not None:
             found: Iterator[str] = self._of_qualifier(last["qualifier"], place, statement)
         else:

@@ -5,19 +5,10 @@ from typing import NamedTuple
 
 from dsdb.driver.errors import Error
 from dsdb.sql.hidden_passwords import without_passwords
+from dsdb.sql.scanner import after_comments, first_part
 
-_OPENING = re.compile(
-    r"(?P<escape>\b[eE]')|(?P<quote>['\"])|(?P<line>--)|(?P<block>/\*)|(?P<dollar>\$(?:[A-Za-z_]\w*)?\$)|(?P<end>;)|(?P<command>\\)"
-)
-_COMMENTS = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
-"""Ignores quotes, which is enough to tell whether a text has only comments."""
-_CLOSING = {
-    "'": re.compile(r"'"),
-    '"': re.compile(r'"'),
-    "E'": re.compile(r"\\.|'", re.DOTALL),
-    "--": re.compile(r"\n"),
-    "/*": re.compile(r"/\*|\*/"),
-}
+_END = re.compile(r"[;\\]")
+"""Ends a statement, or begins a backslash command."""
 
 
 class QuitShell(Exception):
@@ -44,67 +35,38 @@ class StatementSplitter:
 
     def __init__(self) -> None:
         self._pieces: list[str] = []
-        # The construct that is open at the end of the text: a key of _CLOSING, a dollar quote, or empty.
+        # `Part.reopening` of the literal, name or comment that is open at the end of the text.
         self._inside = ""
-        self._depth = 0
 
     def feed(self, lines: str) -> list[str | BackslashCommand]:
         """Take whole lines; return the statements that they complete, without their `;`, and backslash commands."""
         found: list[str | BackslashCommand] = []
-        at = start = 0
-        while at < len(lines):
-            if self._inside:
-                at = self._skip(lines, at)
-                continue
-            match = _OPENING.search(lines, at)
-            if match is None:
-                break
-            at = match.end()
-            if match.lastgroup == "end":
-                self._pieces.append(lines[start : match.start()])
-                start = at
-                found.append(self.take_rest())
-            elif match.lastgroup == "command":
-                self._pieces.append(lines[start : match.start()])
-                at = start = len(lines) if (end := lines.find("\n", at)) < 0 else end + 1
-                found.append(BackslashCommand(lines[match.start() : at].strip(), self.take_rest()))
-            elif match.lastgroup == "escape":
-                self._inside = "E'"
-            else:
-                self._inside, self._depth = match.group(), 1
-        if self._pieces or lines[start:].strip():
-            self._pieces.append(lines[start:])
+        text, start, self._inside = self._inside + lines, len(self._inside), ""
+        at = 0
+        part = first_part(text, at)
+        while (sign := _END.search(text, at, len(text) if part is None else part.start)) is not None or part is not None:
+            if sign is not None:
+                self._pieces.append(text[start : sign.start()])
+                at = start = sign.end() if sign[0] == ";" else text.find("\n", sign.end()) + 1 or len(text)
+                statement = self.take_rest()
+                found.append(statement if sign[0] == ";" else BackslashCommand(text[sign.start() : at].strip(), statement))
+            elif part is not None:
+                at, self._inside = part.end, part.reopening
+            if part is not None and part.start < at:
+                part = first_part(text, at)
+        if self._pieces or text[start:].strip():
+            self._pieces.append(text[start:])
         return [each for each in found if each]
-
-    def _skip(self, lines: str, at: int) -> int:
-        """Return the end of the open construct, or of the lines if it stays open."""
-        if self._inside.startswith("$"):
-            found = lines.find(self._inside, at)
-            end = found + len(self._inside)
-        else:
-            match = _CLOSING[self._inside].search(lines, at)
-            found = -1 if match is None else match.start()
-            end = 0 if match is None else match.end()
-            if match is not None and match.group().startswith("\\"):
-                return end
-            if match is not None and self._inside == "/*":
-                self._depth += 1 if match.group() == "/*" else -1
-                if self._depth:
-                    return end
-        if found < 0:
-            return len(lines)
-        self._inside = ""
-        return end
 
     @property
     def is_within_quotes(self) -> bool:
         """Whether the text ends inside a literal or a quoted name."""
-        return self._inside in ("'", '"', "E'") or self._inside.startswith("$")
+        return bool(self._inside) and not self._inside.startswith("/*")
 
     @property
     def is_blank(self) -> bool:
         """Whether the incomplete statement is only space and comments."""
-        return not self._inside and not _COMMENTS.sub("", "".join(self._pieces)).strip()
+        return not self._inside and after_comments(text := "".join(self._pieces)) == len(text)
 
     @property
     def is_empty(self) -> bool:
@@ -118,7 +80,7 @@ class StatementSplitter:
     def take_rest(self) -> str:
         """Return the incomplete statement, and forget it."""
         rest = "" if self.is_blank else "".join(self._pieces).strip()
-        self._pieces, self._inside, self._depth = [], "", 0
+        self._pieces, self._inside = [], ""
         return rest
 
 

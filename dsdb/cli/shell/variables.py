@@ -2,12 +2,10 @@
 
 import re
 
-_PARTS = re.compile(
-    r"""(?P<skipped>[eE]'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/|(?P<dollar>\$\w*\$).*?(?P=dollar)|::)"""
-    r"""|:(?P<quote>['"]?)(?P<name>[A-Za-z_]\w*)(?P=quote)""",
-    re.DOTALL,
-)
-"""Literals, quoted names, comments and casts, which stay as they are, or the use of a variable."""
+from dsdb.sql.scanner import MASKED_STRING, substituted, written
+
+_USE = re.compile(rf"""::|:(?:[A-Za-z_]\w*|{MASKED_STRING}|"#+")""")
+"""In a masked text: a cast, which stays as it is, or the use of a variable."""
 
 
 def fill_in(sql: str, variables: dict[str, str]) -> str:
@@ -15,11 +13,10 @@ def fill_in(sql: str, variables: dict[str, str]) -> str:
     if not variables or ":" not in sql:
         return sql
 
-    def value(found: re.Match[str]) -> str:
-        text = variables.get(found["name"] or "")
-        if text is None:
-            return found[0]
-        quote = found["quote"]
-        return quote + text.replace(quote, quote * 2) + quote if quote else text
+    def value(found: re.Match[str]) -> str | None:
+        name = written(sql, found)[1:]
+        quote = name[0] if name[0] in "'\"" else ""
+        text = variables.get(name[1:-1] if quote else name)
+        return quote + text.replace(quote, quote * 2) + quote if quote and text is not None else text
 
-    return _PARTS.sub(value, sql)
+    return substituted(_USE, sql, value)

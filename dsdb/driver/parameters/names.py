@@ -18,12 +18,9 @@ from typing import Any, TypeAlias
 
 from dsdb.driver.errors import ProgrammingError
 from dsdb.driver.parameters.bad_rows import of_row
+from dsdb.sql.scanner import substituted
 
-_PLACEHOLDER = re.compile(
-    r"""[eE]'(?:[^'\\]|''|\\.)*'|'(?:[^']|'')*'|"(?:[^"]|"")*"|--[^\n]*|/\*.*?\*/|\$(?P<tag>\w*)\$.*?\$(?P=tag)\$
-    |(?<![:\w\])]):(?P<colon>[^\W\d]\w*)|%\((?P<percent>\w+)\)s""",
-    re.DOTALL | re.VERBOSE,
-)
+_PLACEHOLDER = re.compile(r"(?<![:\w\])]):(?P<colon>[^\W\d]\w*)|%\((?P<percent>\w+)\)s")
 _CONSTANT_TYPES = frozenset({int, float, str, bytes, bool, type(None), Decimal, date, datetime})
 """The most frequent types of values that cannot change."""
 
@@ -71,9 +68,9 @@ def _numbered(sql: str) -> tuple[str, tuple[str, ...]]:
     def number(match: re.Match[str]) -> str:
         name = match["colon"] or match["percent"]
         # Spaces keep the positions in error messages right.
-        return match[0] if name is None else f"${names.setdefault(name, len(names) + 1)}".ljust(len(match[0]))
+        return f"${names.setdefault(name, len(names) + 1)}".ljust(len(match[0]))
 
-    return _PLACEHOLDER.sub(number, sql), tuple(names)
+    return substituted(_PLACEHOLDER, sql, number), tuple(names)
 
 
 def _in_order(names: Sequence[str], values: Parameters) -> list[Any]:

@@ -21,7 +21,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import StatementTooComplexError
-from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.parse.parser import parse_stored
 
 DEPTH_MAX = 32
 """Views within views.  Each level takes some of the interpreter's stack."""
@@ -74,7 +74,7 @@ _PLACE = "place"
 @lru_cache(256)
 def _parsed(query: str) -> exp.Expr:
     """Parse the query of a view, without positions, which would be wrong in the statement that uses it."""
-    tree = parse_statements(query)[0].tree
+    tree = parse_stored(query).tree
     assert isinstance(tree, exp.Expr), query
     tables = named_tables(tree)
     for node in tree.walk():

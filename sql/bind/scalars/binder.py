@@ -186,7 +186,6 @@ _READ: dict[type[exp.Expr], frozenset[str]] = {
         exp.StrPosition: "substr",
         exp.Substring: "start length",
         exp.Trim: "position collation",
-        exp.UnicodeString: "escape",
         exp.Window: "partition_by order spec alias over first",
         exp.WindowSpec: "kind start start_side end end_side exclude",
     }.items()

@@ -71,15 +71,6 @@ def _bind_null(_: exp.Expr, __: Binder) -> exp.Expr:
     return constant(None, UNKNOWN)
 
 
-@rule(exp.ByteString, exp.RawString, exp.National, exp.UnicodeString)
-def _bind_escaped(node: exp.Expr, _: Binder) -> exp.Expr:
-    if isinstance(node, exp.UnicodeString):
-        raise FeatureNotSupportedError(
-            "strings U&'…' are not supported", hint="write the characters themselves", position=position_of(node)
-        )
-    return constant(str(node.this), UNKNOWN, position=position_of(node))
-
-
 @rule(exp.Parameter)
 def _bind_parameter(node: exp.Expr, binder: Binder) -> exp.Expr:
     if "parameter" in node.meta:

@@ -42,7 +42,7 @@ from dsdb.sql.functions.registry import OVERLOADS, Volatility
 from dsdb.sql.limits import COLUMNS_MAX
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.sequence_options import SequenceOptions, identity_options
-from dsdb.sql.parse.word_reader import DESCENDING_MARK
+from dsdb.sql.parse.word_reader import DESCENDING
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
 
 ROW_ID = "rowid"
@@ -263,8 +263,8 @@ class _Reader:
         if name is not None:
             self.plan.key_name = name
         for part in node.expressions:
-            descending = part.name.startswith(DESCENDING_MARK)
-            column_name = part.name.removeprefix(DESCENDING_MARK)
+            descending = bool(part.meta.get(DESCENDING))
+            column_name = part.name
             column = next((column for column in self.plan.columns if column.descriptor.name == column_name), None)
             known = None if self.plan.base is None else self.plan.base.column(column_name)
             if column is None and (known is None or known.hidden):

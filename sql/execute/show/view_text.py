@@ -17,7 +17,7 @@ from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.names import quoted_name
-from dsdb.sql.parse.parser import parse_expression, parse_statements
+from dsdb.sql.parse.parser import parse_expression, parse_stored
 
 
 def create_view_text(view: TableDescriptor, catalog: Catalog) -> str:
@@ -53,7 +53,7 @@ def policy_text(table: TableDescriptor, policy: PolicyDescriptor, catalog: Catal
 
 
 def _with_present_names(text: str, references: Sequence[ViewReference], catalog: Catalog) -> str:
-    tree = parse_statements(text)[0].tree
+    tree = parse_stored(text).tree
     assert isinstance(tree, exp.Expr), text
     for node, reference in reversed(list(zip(named_tables(tree), references, strict=True))):
         table = catalog.table_by_id(reference.table_id)

@@ -19,6 +19,8 @@ from sqlglot import exp
 from sqlglot.dialects.dialect import Dialect
 from sqlglot.tokenizer_core import Token, TokenType
 
+from dsdb.sql.parse.word_reader import keyword, keywords
+
 _NODES: dict[str, type[exp.Expr]] = {
     "->": exp.JSONExtract,
     "->>": exp.JSONExtractScalar,
@@ -71,7 +73,7 @@ def _operator_at(tokens: list[Token], index: int, *, is_after_value: bool) -> tu
     for length in (2, 1):
         parts = tokens[index : index + length]
         is_joined = all(left.end + 1 == right.start for left, right in pairwise(parts))
-        is_known = "".join([part.text for part in parts]) in _WITH_MARK and is_joined
+        is_known = "".join(keywords(parts)) in _WITH_MARK and is_joined
         if is_known and index + length < len(tokens) and tokens[index + length].token_type in _BEGINS_VALUE:
             return _joined(parts), index + length
     return None
@@ -88,11 +90,11 @@ def _joined(parts: list[Token]) -> Token:
 
 def name_operators(tokens: list[Token]) -> list[Token]:
     """Replace each operator by a pair that sqlglot parses as plain operators, with the name between them."""
-    if not any(token.text in _NAMES and token.token_type is not TokenType.STRING for token in tokens):
+    if not any(token.text in _NAMES and keyword(token) in _NAMES for token in tokens):
         return tokens
     named: list[Token] = []
     for token in tokens:
-        if token.text in _NAMES and token.token_type not in (TokenType.STRING, TokenType.IDENTIFIER):
+        if keyword(token) in _NAMES:
             for kind, text in ((TokenType.HASH_ARROW, "#>"), (TokenType.STRING, token.text), (TokenType.DHASH_ARROW, "#>>")):
                 named.append(Token(kind, text, token.line, token.col, token.start, token.end))
         else:

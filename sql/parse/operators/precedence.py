@@ -18,6 +18,7 @@ from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.operators.names import OPERATOR_NODES
+from dsdb.sql.parse.word_reader import keyword
 
 _SUM, _SIGN = 7, 10
 _LEVELS: dict[type[exp.Expr], int] = {
@@ -45,7 +46,7 @@ def join_negated_matches(tokens: list[Token]) -> list[Token]:
     for token in tokens:
         if token.token_type in _NEGATED_TOKENS.values():
             raise FeatureNotSupportedError(f"the operator {token.text} is not supported", position=token.start + 1)
-        if token.token_type in _NEGATED_TOKENS and joined and joined[-1].text == "!" and joined[-1].end + 1 == token.start:
+        if token.token_type in _NEGATED_TOKENS and joined and keyword(joined[-1]) == "!" and joined[-1].end + 1 == token.start:
             bang = joined.pop()
             token = Token(_NEGATED_TOKENS[token.token_type], f"!{token.text}", bang.line, bang.col, bang.start, token.end)
         joined.append(token)

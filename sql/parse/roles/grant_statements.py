@@ -8,7 +8,7 @@ import msgspec
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.roles.rights_of_everyone import EveryoneRightsStatement, parse_open_objects, wrong_right
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keywords
 
 
 class GrantedKind(enum.Enum):
@@ -126,7 +126,7 @@ def _parse_grant(words: Words, verb: str, *, is_default: bool = False) -> GrantS
     with_option = verb == "REVOKE" and words.take("GRANT", "OPTION", "FOR")
     begin = words.index
     _skip_rights(words)
-    common = parse_open_objects(words, [token.text.upper() for token in words.tokens[begin : words.index - 1]], is_default=is_default)
+    common = parse_open_objects(words, keywords(words.tokens[begin : words.index - 1]), is_default=is_default)
     kind, is_all, names = _parse_objects(words, is_default=is_default) if common is None else (GrantedKind.TABLE, False, ())
     words.expect("TO" if verb == "GRANT" else "FROM")
     roles = parse_roles(words)

@@ -7,7 +7,7 @@ import msgspec
 from dsdb.sql.catalog.policies import ALL, COMMANDS
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.parse.roles.grant_statements import parse_roles
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keyword, keywords
 
 
 class CreatePolicyStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,7 +126,7 @@ def _parse_condition(words: Words, sql: str) -> str:
 
 
 def _parse_switch(words: Words) -> RowSecurityStatement | None:
-    if [token.text.upper() for token in words.tokens[-3:]] != ["ROW", "LEVEL", "SECURITY"]:
+    if keywords(words.tokens[-3:]) != ["ROW", "LEVEL", "SECURITY"]:
         return None
     words.expect("TABLE")
     words.take("ONLY")
@@ -139,7 +139,7 @@ def _parse_switch(words: Words) -> RowSecurityStatement | None:
 
 
 def _parse_audit(words: Words) -> AuditStatement | None:
-    if not any(token.text.lower() == "audit" for token in words.tokens[-5:-1]) or words.tokens[-1].text != ")":
+    if "AUDIT" not in keywords(words.tokens[-5:-1]) or keyword(words.tokens[-1]) != ")":
         return None
     begin = words.index
     words.expect("TABLE")

@@ -6,7 +6,7 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.session.settings import SetStatement, parse_setting
-from dsdb.sql.parse.word_reader import Words
+from dsdb.sql.parse.word_reader import Words, keyword
 
 KINDS = ("ROLE", "USER", "GROUP")
 _FLAGS = {
@@ -79,7 +79,7 @@ RoleStatement: TypeAlias = CreateRoleStatement | AlterRoleStatement | DropRoleSt
 def parse_role(words: Words, verb: str) -> RoleStatement | None:
     """Parse a statement of this module; None if the statement is another one.  Raises SqlSyntaxError, FeatureNotSupportedError."""
     if verb in ("GRANT", "REVOKE"):
-        return None if any(token.text.upper() == "ON" for token in words.tokens) else _parse_membership(words, verb)
+        return None if any(keyword(token) == "ON" for token in words.tokens) else _parse_membership(words, verb)
     if verb not in ("CREATE", "ALTER", "DROP") or words.peek() not in KINDS or words.after(1) == "MAPPING":
         return None
     kind = words.word()

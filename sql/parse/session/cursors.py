@@ -113,7 +113,7 @@ def _count(words: Words) -> int | None:
     sign = -1 if words.take("-") else 1
     if sign > 0:
         words.take("+")
-    if words.peek().isdecimal():
+    if words.peek_value().isdecimal():
         return sign * words.integer()
     if sign < 0:
         raise words.error()

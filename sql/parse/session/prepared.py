@@ -11,7 +11,7 @@ from sqlglot import exp
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.word_reader import Words, syntax_error
+from dsdb.sql.parse.word_reader import Words, keyword, syntax_error
 
 T = TypeVar("T")
 _PREPARED_VERBS = frozenset({"SELECT", "WITH", "VALUES", "TABLE", "(", "INSERT", "UPDATE", "DELETE"})
@@ -75,8 +75,8 @@ def parse_execute(words: Words, parse_tree: Callable[[list[Token]], exp.Expr]) -
     rest = words.tokens[words.index :]
     if words.peek() != "(":
         raise words.error()
-    if len(rest) <= 2 or rest[-1].text != ")":
-        words.index = len(words.tokens) if rest[-1].text != ")" else words.index + 1
+    if len(rest) <= 2 or keyword(rest[-1]) != ")":
+        words.index = len(words.tokens) if keyword(rest[-1]) != ")" else words.index + 1
         raise words.error()
     first = rest[0]
     # A row of VALUES has the syntax of the arguments.

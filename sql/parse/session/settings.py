@@ -7,7 +7,7 @@ from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.parse.constraint_words import SetConstraints, parse_set_constraints
 from dsdb.sql.parse.transaction_statements import TransactionStatement, parse_set_transaction
-from dsdb.sql.parse.word_reader import TableName, Words
+from dsdb.sql.parse.word_reader import TableName, Words, keyword
 from dsdb.sql.types.calendar import HOUR_MICROSECONDS
 from dsdb.sql.types.time_format import parse_interval
 
@@ -138,15 +138,15 @@ def parse_setting(words: Words, verb: str) -> SetStatement:
     rest = words.tokens[words.index :]
     if not rest:
         raise words.error()
-    word = "" if len(rest) > 1 or rest[0].token_type is TokenType.STRING else rest[0].text.upper()
+    word = "" if len(rest) > 1 else keyword(rest[0])
     if word == "DEFAULT" or (word == "LOCAL" and name == "timezone"):
         return SetStatement(name=name, value=None)
     if name == "search_path":
         # The names are quoted again, because 'a, b' is one schema.
-        return SetStatement(name=name, value="".join(", " if token.text == "," else _path_part(token) for token in rest))
+        return SetStatement(name=name, value="".join(", " if keyword(token) == "," else _path_part(token) for token in rest))
     if name == "timezone" and words.take("INTERVAL"):
         return SetStatement(name=name, value=str(parse_interval(words.string())[2] / HOUR_MICROSECONDS))
-    return SetStatement(name=name, value="".join(f"{token.text}" if token.text != "," else ", " for token in rest))
+    return SetStatement(name=name, value="".join(token.text if keyword(token) != "," else ", " for token in rest))
 
 
 def _path_part(token: Token) -> str:
