@@ -400,6 +400,27 @@ def no_event_loop_sleeps(tree: Tree) -> Iterator[Fault]:
                 yield source.fault(node, "time.sleep", "await trio.sleep, or let the caller decide when to come again")
 
 
+_LIVE_TYPES = {"Reader", "Engine", "Blocks", "Rows"}
+_LIVE_READERS = re.compile(r"(context\.(engine|blocks|delta_rows|folded_rows)|replica\.rows|self\._engine)$")
+_NO_READS = {"snapshot", "new_batch", "write", "sync", "compact"}
+
+
+def pauses_read_snapshots(tree: Tree) -> Iterator[Fault]:
+    """A function of the store that awaits reads only engine snapshots, because the engine changes during each pause."""
+    advice = "read `context.snapshot()`, or read in a function that does not await"
+    for source in tree.sources:
+        for function in source.nodes if source.module.startswith("dsdb.store") else ():
+            nodes = list(ast.walk(function)) if isinstance(function, ast.AsyncFunctionDef) else []
+            if not any(isinstance(node, ast.Await) for node in nodes):
+                continue
+            harmless = [node.value for node in nodes if isinstance(node, ast.Attribute) and node.attr in _NO_READS]
+            for node in nodes:
+                if isinstance(node, ast.Name) and node.id in _LIVE_TYPES:
+                    yield source.fault(node, f"{node.id} may be the live engine, in a function that awaits", advice)
+                elif isinstance(node, ast.Attribute) and node not in harmless and _LIVE_READERS.search(ast.unparse(node)):
+                    yield source.fault(node, f"{ast.unparse(node)} reads the live engine in a function that awaits", advice)
+
+
 def sets_are_sorted_before_use(tree: Tree) -> Iterator[Fault]:
     """No loop, list or dict takes its order from a set, as far as the syntax shows."""
     for source in tree.sources:
@@ -542,6 +563,7 @@ RULES: tuple[Rule, ...] = (
     nothing_is_pickled,
     errors_are_caught_by_name,
     no_event_loop_sleeps,
+    pauses_read_snapshots,
     sets_are_sorted_before_use,
     text_is_finished,
     pages_name_what_is_there,

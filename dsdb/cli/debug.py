@@ -2,6 +2,7 @@
 
 check [URL]      compare replicas, and indexes with tables: SHOW CONSISTENCY FROM STRUCTURE, FROM RANGE n for each range, FROM INDEXES
 recover [URL]    bring back ranges that lost their quorum for good (`recover`)
+salvage --store  save what is readable of a stopped, damaged store (`salvage`)
 audit FILE …     check the chain of an audit log
 zip FILE         collect the state of the cluster for others to look at (`debug_zip`)
 """
@@ -20,6 +21,7 @@ from dsdb.cli.debug_zip import zip_command
 from dsdb.cli.operator_session import EXIT_INTERRUPTED, EXIT_NO_ANSWER, check_url
 from dsdb.cli.password_prompt import connect
 from dsdb.cli.recover import recover_command
+from dsdb.cli.salvage import salvage_command
 from dsdb.cli.shell.command import DEFAULT_URL
 
 if TYPE_CHECKING:
@@ -39,6 +41,7 @@ def debug_group() -> None:
 
 
 debug_group.add_command(recover_command)
+debug_group.add_command(salvage_command)
 debug_group.add_command(zip_command)
 debug_group.add_command(audit_command)
 

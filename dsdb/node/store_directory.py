@@ -1,9 +1,11 @@
 """Creates the directory of a store atomically: `db` either exists with a complete engine and identity, or does not exist.
 
     no db ─▶ new/: create the engine, write the identity, sync, close ─▶ rename to db ─▶ open
+    salvage ─▶ new/: copy of db ─▶ rename to salvaged ─▶ rename db to damaged-1 ─▶ rename salvaged to db
 
 Invariants:
 - A process killed in between leaves `new`, which was never used.  The next start removes it.
+- A process killed between the last two steps of a salvage leaves `salvaged` without `db`.  The next start renames it.
 - The directory is locked during creation.  Afterwards the engine's own lock keeps other processes out.
 - A `db` without an identity never held data.  Earlier versions created it in place and could be killed in between.
 """
@@ -12,26 +14,31 @@ import os
 import shutil
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
+from itertools import count
 from pathlib import Path
 
 from dsdb.env.open_files import store_files_max
 from dsdb.storage.encryption.encrypted_store import check_plain
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.rocksdb import RocksEngine
-from dsdb.storage.errors import StoreFormatError, StoreLockedError
+from dsdb.storage.errors import StorageError, StoreFormatError, StoreLockedError
 
 if sys.platform != "win32":
     import fcntl
 
 ENGINE = "db"
 _NEW = "new"
+_SALVAGED = "salvaged"
 
 
 def open_engine(directory: Path) -> RocksEngine | None:
     """Open the engine of a store; None if the directory has none.  Raises StorageError, OSError."""
     check_plain(directory)
     place = directory / ENGINE
+    if not place.exists() and (directory / _SALVAGED).exists():
+        with _locked(directory):
+            (directory / _SALVAGED).rename(place)
     if not place.exists():
         return None
     try:
@@ -61,6 +68,39 @@ def make_engine(directory: Path, fill: Callable[[Engine], None]) -> RocksEngine:
         new.rename(directory / ENGINE)
         _sync(directory)
         return RocksEngine.open(directory / ENGINE, create=False, open_files_max=store_files_max())
+
+
+def replace_engine(directory: Path, fill: Callable[[Engine, Engine], bool]) -> Path | None:
+    """Replace the engine of a store, and return the directory to which the old one has moved.  Raises StorageError, OSError.
+
+    fill: copies from the old engine to the new one and syncs it.  If it returns False, nothing changes, and the result is None.
+    """
+    old = open_engine(directory)
+    if old is None:
+        raise StoreFormatError("the directory holds no store")
+    new, salvaged = directory / _NEW, directory / _SALVAGED
+    with ExitStack() as stack:
+        stack.callback(_close_damaged, old)
+        stack.enter_context(_locked(directory))
+        stack.callback(shutil.rmtree, new, ignore_errors=True)
+        for left_over in (new, salvaged):
+            shutil.rmtree(left_over, ignore_errors=True)
+        new.mkdir(mode=0o700)
+        with closing(RocksEngine.open(new, create=True)) as engine:
+            if not fill(old, engine):
+                return None
+        _close_damaged(old)
+        kept = next(path for number in count(1) if not (path := directory / f"damaged-{number}").exists())
+        for source, target in ((new, salvaged), (directory / ENGINE, kept), (salvaged, directory / ENGINE)):
+            source.rename(target)
+            _sync(directory)
+        return kept
+
+
+def _close_damaged(engine: Engine) -> None:
+    """Close an engine that was only read.  It may report its damage once more."""
+    with suppress(StorageError):
+        engine.close()
 
 
 def _has_data(place: Path) -> bool:

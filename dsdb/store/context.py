@@ -1,7 +1,8 @@
 """The ports, settings and queues that all replicas of a store share."""
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, NoReturn
 
 from dsdb.env.clock import Clock
@@ -9,7 +10,7 @@ from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.intent_requests import Pusher, TxnMeta
-from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
 from dsdb.storage.engine.port import Engine, EngineSnapshot
@@ -85,7 +86,7 @@ class StoreContext:
         self.follower_reads = 0
         """Reads of the past answered without a lease, for metrics."""
         self.on_unreadable: Callable[[RangeId, StorageError], KvError] = _raise_unreadable
-        """Called with a range that could not be read.  Returns the error to answer, and quarantines the replica if its data is damaged."""
+        """Called with a range that could not be read.  Returns the error to answer, and has the replica checked for damage."""
         self.on_wake_wanted: Callable[[int], None] = _not_set_up
         """Called with a range that got a request while its replica waits to be woken; set by the ticker."""
         self.txn_pusher: TxnPusher = _NoTxnPusher()
@@ -97,12 +98,21 @@ class StoreContext:
         self.to_fold.add(range_id)
         self.to_clean_up.add(range_id)
 
-    def blocks_of(self, snapshot: EngineSnapshot, number: int | None = None) -> Blocks:
+    @contextmanager
+    def snapshot(self) -> Iterator[EngineSnapshot]:
+        """Take an engine snapshot, and release it at the end.  Whatever reads across an await reads one."""
+        snapshot = self.engine.snapshot()
+        try:
+            yield snapshot
+        finally:
+            snapshot.release()
+
+    def blocks_of(self, snapshot: EngineSnapshot, number: int | None = None) -> SnapshotBlocks:
         """Return the columnar blocks of an engine snapshot, read through the store's cache.  For the event loop only.
 
         number: the write number from before the snapshot was taken, for readers of many rows.
         """
-        return Blocks(snapshot, self.column_cache, number=number)
+        return SnapshotBlocks(snapshot, self.column_cache, number=number)
 
 
 class _NoTxnPusher:

@@ -181,9 +181,8 @@ class Store(LoopEvents):
             if state is None:
                 raise CorruptionError(f"range {range_id} has a replica without a descriptor")
             replica = Replica(self._context, own_replica_id(engine, state.descriptor, self.identity.store_id), state)
-            replica.damage = read_quarantined(engine, replica.keys)
-            if replica.damage is not None:
-                self._repairing.announce(replica)
+            if (damage := read_quarantined(engine, replica.keys)) is not None:
+                self._repairing.on_loaded_damaged(replica, damage)
             self._add(replica)
 
     def _add(self, replica: Replica) -> None:

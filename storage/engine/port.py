@@ -69,7 +69,7 @@ class WriteBatch(Protocol):
 
 
 class Reader(Protocol):
-    """Reads of the engine's current state, or of a snapshot."""
+    """Reads of the engine's current state, or of a snapshot.  Code that pauses between two reads takes an `EngineSnapshot` instead."""
 
     def get(self, family: Family, key: bytes) -> bytes | None:
         """Return the value of a key, or None."""

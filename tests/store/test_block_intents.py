@@ -312,6 +312,23 @@ def test_unpacked_it_is_an_intent_for_each_row() -> None:
     on_two_ranges(body)
 
 
+def test_two_copies_of_a_request_to_unpack_find_no_damage(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The faster copy drops the chunks of a block that the slower one has yet to read."""
+    monkeypatch.setattr("dsdb.store.requests.intent_request_server.SLICE_KEYS", 1)
+
+    async def body(desk: TxnDesk) -> None:
+        meta, ts = await laid(desk)
+        await lay_block(desk, meta, ts, (ABOVE,), sequence=2)
+        store, later = await desk.store(), Span(ABOVE, key_after(ABOVE))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(store.serve, UnpackBlocksRequest(LEFT, meta, (later,)))
+            await store.serve(UnpackBlocksRequest(LEFT, meta, (LEFT_SPAN,)))
+        assert chunks_left(desk) == open_blocks(desk) == 0
+        assert [await own(desk, meta, key, ts) for key in (*KEYS, ABOVE)] == [value(0), value(1), value(2), value(0)]
+
+    on_two_ranges(body)
+
+
 def test_the_janitor_settles_what_a_dead_gateway_has_left() -> None:
     async def body(desk: TxnDesk) -> None:
         await laid(desk)

@@ -9,7 +9,6 @@ from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import ReadRequest, SplitRequest, TransferLeaseRequest
 from dsdb.raft.messages import ReplicaId
 from dsdb.storage.engine.port import Family
-from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance.consistency_check import AT_REST, SILENCE_S, RangeCheck
@@ -167,19 +166,14 @@ def test_a_replica_that_cannot_be_read_is_made_anew() -> None:
         store = await lead(cluster, 1)
         engine = cluster.engines[StoreId(1)]
         old = replica_on(cluster, 1)
-        real = engine.first
-
-        def first(family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-            if family is Family.DELTA and start.startswith(key(5)):
-                raise CorruptionError("a block has a wrong checksum")
-            return real(family, start, end)
-
-        engine.first = first  # type: ignore[method-assign]  # a damaged disk
+        batch = engine.new_batch()
+        batch.put(Family.INDEX, key(5), b"no entry of a block")
+        engine.write(batch)
+        store._replicas[TABLES].look_for_blocks()
         with pytest.raises(KvError) as caught:
-            await store.serve(ReadRequest(TABLES, (key(5),), None))
+            await store.serve(ReadRequest(TABLES, (key(4) + b"0",), None))
         assert isinstance(caught.value.detail, DiskTrouble)
         assert caught.value.detail.damaged
-        engine.first = real  # type: ignore[method-assign]
         await wait_repaired(cluster, old, 1)
 
     simulate(3, body)

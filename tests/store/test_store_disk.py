@@ -1,9 +1,8 @@
 """A store with a busy, full or damaged disk, and crashes while it installs a Raft snapshot."""
 
 import random
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
-from typing import Any
 
 import pytest
 import trio
@@ -13,35 +12,27 @@ from dsdb.kv.errors import DiskTrouble, InvalidRequest, KvError
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import CommitRequest, ReadRequest, RefuseRequest, SplitRequest, Write
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.storage.engine.port import Family, KeysAndValues, WriteBatch
-from dsdb.storage.errors import CorruptionError, DiskError, DiskFullError, StoreFormatError, WriteStallError
-from dsdb.storage.keys import point_span
+from dsdb.storage.engine.port import Family, WriteBatch
+from dsdb.storage.errors import DiskError, DiskFullError, StoreFormatError, WriteStallError
 from dsdb.store import Store, StoreConfig, StoreIdentity, read_identity
 from dsdb.store.load.range_load import SplitCandidate, SplitKind
+from tests.sim.rotting_engine import RottingEngine
 
 TABLES = RangeId(2)
 
 
-class MoodyEngine(MemoryEngine):
+class MoodyEngine(RottingEngine):
     """Fails writes or reads on demand."""
 
     trouble: Exception | None = None
-    read_trouble: Exception | None = None
 
     def write(self, batch: WriteBatch) -> None:
         if self.trouble is not None:
             raise self.trouble
         super().write(batch)
 
-    def first(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
-        if self.read_trouble is not None and family is Family.DELTA:
-            raise self.read_trouble
-        return super().first(family, start, end)
-
-    def scan(self, family: Family, *args: Any, **options: Any) -> Iterator[KeysAndValues]:
-        if self.read_trouble is not None and family is Family.DELTA:
-            raise self.read_trouble
-        return super().scan(family, *args, **options)
+    def damage_rows(self) -> None:
+        self.rot.places = set(self.places(b"\x10", b"\xff"))
 
 
 def key(number: int) -> bytes:
@@ -146,7 +137,7 @@ def test_a_damaged_replica_is_quarantined_and_another_one_leads() -> None:
         await cluster.put(key(1), b"kept")
         await cluster.replicate(TABLES, [2, 3])
         await trio.sleep(0.5)
-        moody.read_trouble = CorruptionError("a block is broken")
+        moody.damage_rows()
         with pytest.raises(KvError) as caught:
             await cluster.store(1).serve(ReadRequest(TABLES, (key(1),), None))
         assert caught.value.detail == DiskTrouble(caught.value.detail.reason, damaged=True)  # type: ignore[union-attr]
@@ -168,9 +159,10 @@ def test_a_damaged_leader_goes_on_trying_to_give_its_lead_away() -> None:
         raft = cluster.store(1)._replicas[TABLES].raft
         transfer = raft.transfer_leadership
         raft.transfer_leadership = lambda _: False  # type: ignore[method-assign]
-        moody.read_trouble = CorruptionError("a block is broken")
+        moody.damage_rows()
         with pytest.raises(KvError):
             await cluster.store(1).serve(ReadRequest(TABLES, (key(1),), None))
+        await trio.sleep(0.1)
         raft.transfer_leadership = transfer  # type: ignore[method-assign]
         await cluster.wait_leaseholder(TABLES, but=StoreId(1), timeout_s=5)
         assert await cluster.get(key(1)) == b"kept"
@@ -178,31 +170,16 @@ def test_a_damaged_leader_goes_on_trying_to_give_its_lead_away() -> None:
     simulate(3, body)
 
 
-def test_a_snapshot_scan_that_meets_damage_takes_its_replica_out_of_service() -> None:
-    """The caller gets an error with which it reads another replica, not the error of the engine."""
-
-    async def body(cluster: Cluster) -> None:
-        await cluster.put(key(1), b"kept")
-        store = cluster.store(1)
-        with pytest.raises(KvError) as caught, await store.scan_snapshot(TABLES, point_span(key(1)), cluster.oracle.issue()):
-            raise CorruptionError("a block is broken")
-        assert isinstance(caught.value.detail, DiskTrouble)
-        assert caught.value.detail.damaged
-        assert store.statistics()["replicas_quarantined"] == 1
-
-    simulate(1, body)
-
-
 def test_damage_met_where_a_range_should_be_cut_ends_no_node() -> None:
     async def body(cluster: Cluster) -> None:
         moody = await start_moody(cluster)
         await cluster.put(key(1), b"kept")
         await cluster.replicate(TABLES, [2, 3])
-        moody.read_trouble = CorruptionError("a block is broken")
+        moody.damage_rows()
         assert (
             await cluster.store(1).loads.find_split_key(SplitCandidate(range_id=TABLES, kind=SplitKind.SIZE, reason="it is large")) is None
         )
-        assert cluster.store(1).statistics()["replicas_quarantined"] == 1
+        await cluster.eventually(lambda: cluster.store(1).statistics()["replicas_quarantined"] == 1)
 
     simulate(3, body)
 

@@ -8,6 +8,7 @@ Invariants:
 """
 
 from collections.abc import Callable
+from functools import partial
 
 import msgspec
 
@@ -21,7 +22,7 @@ from dsdb.oracle.issuer import MARK_AHEAD_MS
 from dsdb.rpc import Method, MethodKind
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.storage.errors import StorageError
-from dsdb.storage.keys import prefix_span, system_key
+from dsdb.storage.keys import Span, prefix_span, system_key
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.storage.versions import View
 from dsdb.store.maintenance.quorum_recovery import ReplicaState
@@ -81,6 +82,14 @@ RECOVER: Method[RecoverRequest, RecoverReply] = Method(
 )
 
 
+def stored_tables(read: Callable[[Span, View], list[tuple[bytes, bytes]]]) -> list[TableDescriptor]:
+    """Return the tables in a replica of the system range, whose rows `read` returns; none if it cannot be read."""
+    try:
+        return [_decode_table(value) for _, value in read(prefix_span(system_key("table")), View(MAX_TIMESTAMP))]
+    except (StorageError, msgspec.DecodeError):
+        return []
+
+
 class Recovery:
     """Serves `dsdb debug recover`.  One for each node."""
 
@@ -118,11 +127,7 @@ class Recovery:
 
     def tables(self) -> list[TableName]:
         """Return the tables in this node's replica of the system range; none without a replica, or if it cannot be read."""
-        try:
-            rows = self._store.recovering.read_stale(SYSTEM_RANGE, prefix_span(system_key("table")), View(MAX_TIMESTAMP))
-            tables = [_decode_table(value) for _, value in rows]
-        except (StorageError, msgspec.DecodeError):
-            return []
+        tables = stored_tables(partial(self._store.recovering.read_stale, SYSTEM_RANGE))
         return [TableName(table.database_id, table.table_id, table.name) for table in tables]
 
     async def serve_recover(self, request: RecoverRequest) -> RecoverReply:

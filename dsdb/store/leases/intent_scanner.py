@@ -56,23 +56,27 @@ class IntentScanner:
 
     async def _scan(self, replica: Replica) -> None:
         """Find the intents of a range in steps.  Intents written or resolved meanwhile are tracked as they are applied."""
-        engine = self._context.engine
         machine = replica.machine
-        start = replica.descriptor.start_key
-        while not machine.intents.is_complete and not replica.is_destroyed and replica.machine is machine:
+        start: bytes | None = replica.descriptor.start_key
+        while start is not None and not machine.intents.is_complete and not replica.is_destroyed and replica.machine is machine:
             if not replica.is_written:
                 await trio.sleep(self._context.config.tick_interval_s)
                 continue
-            end = replica.descriptor.end_key
-            # Each step reads the current engine.  An older view would show intents that have been resolved since.
-            keys: list[bytes] = next((keys for keys, _ in engine.scan(Family.DELTA, start, end, chunk_rows=SCAN_ROWS)), [])
-            for key in keys:
-                if key[-_SUFFIX_BYTES:] == _INTENT_SUFFIX:
-                    intent = get_intent(engine, key[:-_SUFFIX_BYTES])
-                    assert intent is not None, key
-                    machine.intents.lay(key[:-_SUFFIX_BYTES], intent.ts)
-            if not keys:
-                machine.intents.is_complete = True
-                return
-            start = key_after(keys[-1])
+            start = self._scan_some(replica, start)
             await trio.lowlevel.checkpoint()
+
+    def _scan_some(self, replica: Replica, start: bytes) -> bytes | None:
+        """Note the intents among the next versions.  Return the key to continue from, or None at the end of the range."""
+        # Each step reads the current engine.  An older view would show intents that have been resolved since.
+        engine, intents = self._context.engine, replica.machine.intents
+        end = replica.descriptor.end_key
+        keys: list[bytes] = next((keys for keys, _ in engine.scan(Family.DELTA, start, end, chunk_rows=SCAN_ROWS)), [])
+        for key in keys:
+            if key[-_SUFFIX_BYTES:] == _INTENT_SUFFIX:
+                intent = get_intent(engine, key[:-_SUFFIX_BYTES])
+                assert intent is not None, key
+                intents.lay(key[:-_SUFFIX_BYTES], intent.ts)
+        if not keys:
+            intents.is_complete = True
+            return None
+        return key_after(keys[-1])

@@ -22,6 +22,7 @@ import trio
 
 from dsdb.env.beats import sleep_to_beat
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
+from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
 from dsdb.store.context import StoreContext
@@ -232,7 +233,8 @@ class LoadWatch:
         if replica is None:
             return None
         try:
-            key = await self._look_for_key(replica, candidate.kind)
+            with self._context.snapshot() as snapshot:
+                key = await self._look_for_key(replica, candidate.kind, snapshot)
         except StorageError as error:
             self._context.on_unreadable(candidate.range_id, error)
             key = None
@@ -240,20 +242,20 @@ class LoadWatch:
             self.let_rest(candidate.range_id, VAIN_REST_S)
         return key
 
-    async def _look_for_key(self, replica: Replica, kind: SplitKind) -> bytes | None:
-        span, engine = replica.descriptor.span, self._context.engine
+    async def _look_for_key(self, replica: Replica, kind: SplitKind, snapshot: EngineSnapshot) -> bytes | None:
+        span = replica.descriptor.span
         key = None
         if kind is SplitKind.SIZE:
             size_bytes, limit = replica.machine.applied.size_bytes, self._limits.of(span).max_bytes
             laid = [(block.span, block.size_bytes) for block in replica.machine.provisional.overlapping(span)]
-            middle = await find_middle(engine, span, size_bytes=size_bytes, laid=laid)
+            middle = await find_middle(snapshot, span, size_bytes=size_bytes, laid=laid)
             # The counted size is exact; the replica's is an estimate.
             if middle is not None and middle.total_bytes > limit:
                 key = middle.key
         elif replica.sample is not None:
-            key = replica.sample.split_key(span, lambda from_key: stored_key_from(engine, Span(from_key, span.end)))
+            key = replica.sample.split_key(span, lambda from_key: stored_key_from(snapshot, Span(from_key, span.end)))
             if key is not None and not (
-                has_rows(engine, Span(span.start, key), ROWS_LEAST) and has_rows(engine, Span(key, span.end), ROWS_LEAST)
+                has_rows(snapshot, Span(span.start, key), ROWS_LEAST) and has_rows(snapshot, Span(key, span.end), ROWS_LEAST)
             ):
                 key = None
         block = None if key is None else replica.machine.provisional.at(key)

@@ -8,6 +8,7 @@ depends on it.  Only a split needs to read the data, to find the size of each si
 latch, and each replica divides its own size in that proportion.
 
 Invariants:
+- Functions that pause read an engine snapshot, because folding replaces blocks meanwhile.
 - No slice takes longer than a few milliseconds, even if rows are wide.
 - The result is a stored key or the start of a table, so always the start of a row.
 """
@@ -20,9 +21,9 @@ from operator import add
 import msgspec
 import trio
 
-from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.scans import measure
-from dsdb.storage.engine.port import Family, Reader
+from dsdb.storage.engine.port import EngineSnapshot, Family, Reader
 from dsdb.storage.errors import KeyFormatError
 from dsdb.storage.keys import Span, decode_index_prefix, table_prefix
 
@@ -47,10 +48,10 @@ class Middle(msgspec.Struct, frozen=True, kw_only=True):
     total_bytes: int
 
 
-async def count_bytes(reader: Reader, span: Span, *, is_over: Callable[[], bool]) -> int | None:
+async def count_bytes(snapshot: EngineSnapshot, span: Span, *, is_over: Callable[[], bool]) -> int | None:
     """Count the bytes of a span; None if `is_over` before the end.  A checkpoint follows every slice."""
     total = 0
-    for size in _sizes(reader, span):
+    for size in _sizes(snapshot, span):
         total += size
         await trio.lowlevel.checkpoint()
         if is_over():
@@ -58,13 +59,13 @@ async def count_bytes(reader: Reader, span: Span, *, is_over: Callable[[], bool]
     return total
 
 
-def _sizes(reader: Reader, span: Span) -> Iterator[int]:
-    yield from measure.sizes(Blocks(reader), span)
-    for keys, values in reader.scan(Family.DELTA, span.start, span.end, chunk_rows=SLICE_ROWS):
+def _sizes(snapshot: EngineSnapshot, span: Span) -> Iterator[int]:
+    yield from measure.sizes(SnapshotBlocks(snapshot), span)
+    for keys, values in snapshot.scan(Family.DELTA, span.start, span.end, chunk_rows=SLICE_ROWS):
         yield sum(map(len, keys)) + sum(map(len, values))
 
 
-async def find_middle(reader: Reader, span: Span, *, size_bytes: int, laid: Sequence[tuple[Span, int]] = ()) -> Middle | None:
+async def find_middle(snapshot: EngineSnapshot, span: Span, *, size_bytes: int, laid: Sequence[tuple[Span, int]] = ()) -> Middle | None:
     """Return the key that divides a span into halves; None if no key lies above its first one.  A checkpoint follows every slice.
 
     size_bytes: approximate size of the span.  laid: spans and sizes of its block intents, ascending; none of them is split.
@@ -72,11 +73,11 @@ async def find_middle(reader: Reader, span: Span, *, size_bytes: int, laid: Sequ
     step = max(size_bytes // SAMPLES, SAMPLE_BYTES_MIN)
     weights = [(held.start, size) for held, size in laid]
     last = max([key for key, _ in weights], default=b"")
-    for found in measure.weights(Blocks(reader), span, step):
+    for found in measure.weights(SnapshotBlocks(snapshot), span, step):
         weights += found
         await trio.lowlevel.checkpoint()
     last = max([last, *[key for key, _ in weights[-1:]]])
-    for some, behind in _delta_weights(reader, span, step):
+    for some, behind in _delta_weights(snapshot, span, step):
         weights += some
         last = max(last, behind)
         await trio.lowlevel.checkpoint()
@@ -100,10 +101,10 @@ def _is_inside(laid: Sequence[tuple[Span, int]], key: bytes) -> bool:
     return place < len(laid) and laid[place][0].start < key < laid[place][0].end
 
 
-def _delta_weights(reader: Reader, span: Span, step: int) -> Iterator[tuple[list[tuple[bytes, int]], bytes]]:
+def _delta_weights(snapshot: EngineSnapshot, span: Span, step: int) -> Iterator[tuple[list[tuple[bytes, int]], bytes]]:
     """Yield after each slice the keys at which about `step` bytes begin, with these bytes, and the last key read."""
     key, weight = b"", 0
-    for keys, values in reader.scan(Family.DELTA, span.start, span.end, chunk_rows=SLICE_ROWS):
+    for keys, values in snapshot.scan(Family.DELTA, span.start, span.end, chunk_rows=SLICE_ROWS):
         found: list[tuple[bytes, int]] = []
         for engine_key, size in zip(keys, map(add, map(len, keys), map(len, values))):
             user_key = engine_key[:-VERSION_SUFFIX_BYTES]

@@ -9,7 +9,7 @@ checks unchanged ranges, because a disk may damage data that no query reads.
 
 Invariants:
 - Reports are compared only at the same applied index.  A missing report says nothing about its replica.
-- A replica goes out of service only if a majority of all voters contradicts it, or if it cannot be read.
+- A replica goes out of service only if a majority of all voters contradicts it, or if it cannot be read twice.
 - Unchanged ranges cost nothing between these complete passes.
 - Every engine snapshot is released when its check ends, or when the store stops.
 """
@@ -207,6 +207,7 @@ class ConsistencyChecker:
             self._repairing.on_read_error(job.replica.range_id, error)
             self._report(job.replica, job.command, b"", f"it cannot be read: {error}")
         else:
+            self._repairing.on_read_through(job.replica)
             self._report(job.replica, job.command, digest, "")
 
     async def _checksum(self, job: _Job) -> bytes:

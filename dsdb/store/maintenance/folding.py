@@ -26,7 +26,7 @@ import trio
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
-from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import fold
@@ -87,7 +87,7 @@ class _Done(NamedTuple):
     resume: bytes | None
 
 
-_Work = Callable[[Blocks, WriteBatch, Timestamp, Timestamp], _Done]
+_Work = Callable[[SnapshotBlocks, WriteBatch, Timestamp, Timestamp], _Done]
 """Blocks, write batch, resolved timestamp, threshold ─▶ result.  Runs in the worker thread."""
 
 
@@ -246,7 +246,7 @@ class Folding:
     async def _fold_index(self, replica: Replica, span: Span, layouts: Mapping[int, RowLayout], *, at_rest: bool) -> None:
         regions: list[FoldRegion] = []
 
-        def count(blocks: Blocks, _: WriteBatch, resolved: Timestamp, __: Timestamp) -> _Done:
+        def count(blocks: SnapshotBlocks, _: WriteBatch, resolved: Timestamp, __: Timestamp) -> _Done:
             found, above = foldable(blocks, span, resolved)
             regions.extend(found)
             return _Done(above, 0, None)
@@ -274,7 +274,7 @@ class Folding:
 
     def _fold_some(
         self,
-        blocks: Blocks,
+        blocks: SnapshotBlocks,
         batch: WriteBatch,
         resolved: Timestamp,
         threshold: Timestamp,
@@ -309,12 +309,12 @@ class Folding:
 
     async def _sweep(self, replica: Replica, pending: _Pending, *, at_rest: bool) -> None:
         """Compact the delta of a range after many versions were folded."""
-        engine, span = self._context.engine, replica.descriptor.span
+        span = replica.descriptor.span
         enough = self._context.config.fold_sweep_versions
         if pending.unswept < (enough // REST_SWEEP_PART if at_rest else enough) or not self._may_fold(replica):
             return
         try:
-            await self.worker.run(lambda: engine.compact(Family.DELTA, span.start, span.end))
+            await self.worker.run(lambda: self._context.engine.compact(Family.DELTA, span.start, span.end))
         except DiskFullError:
             return
         pending.unswept = 0
@@ -343,7 +343,7 @@ class Folding:
             return None
         batch, snapshot, began = context.engine.new_batch(), context.engine.snapshot(), context.clock.now()
         try:
-            done = await self.worker.run(lambda: work(Blocks(snapshot, ColumnCache(CACHE_BYTES)), batch, resolved, threshold))
+            done = await self.worker.run(lambda: work(SnapshotBlocks(snapshot, ColumnCache(CACHE_BYTES)), batch, resolved, threshold))
         finally:
             snapshot.release()
         if len(batch) and not await self._write(replica, machine, stamp, batch, done.grown_bytes):
@@ -365,7 +365,7 @@ class Folding:
         context = self._context
         while self._may_fold(replica) and replica.machine is machine and _stamp(replica) == stamp:
             try:
-                machine.write_folded(context.engine, batch, grown)
+                machine.write_folded(context.engine.write, batch, grown)
             except WriteStallError:
                 await trio.sleep(context.config.stall_backoff_s)
                 continue
@@ -383,6 +383,6 @@ def _stamp(replica: Replica) -> tuple[int, int]:
     return replica.machine.fold_invalidations, replica.descriptor.generation
 
 
-def _collect_some(blocks: Blocks, batch: WriteBatch, _: Timestamp, threshold: Timestamp, *, span: Span) -> _Done:
+def _collect_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, threshold: Timestamp, *, span: Span) -> _Done:
     removed, size, resume = maintenance.collect_garbage(blocks, batch, span, threshold, blocks_max=HISTORIES_AT_ONCE)
     return _Done(removed, -size, resume)

@@ -21,14 +21,15 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.raft.messages import ReplicaId
-from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.scans.all_versions import plain_entries
-from dsdb.storage.engine.port import EngineSnapshot, Reader
+from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import prefix_end
+from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, prefix_end
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store.replica.stored_state import META, ReplicaKeys, ReplicatedState, encode, read_replicated
+from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
 
 DIGEST_BYTES = 16
 SLICE_ROWS = 1024
@@ -47,12 +48,12 @@ _lengths = struct.Struct(">BII").pack
 class RangeChecksum:
     """Computes the checksum of a range in slices."""
 
-    def __init__(self, reader: Reader, keys: ReplicaKeys) -> None:
+    def __init__(self, snapshot: EngineSnapshot, keys: ReplicaKeys) -> None:
         """Read the replicated state.  Raises CorruptionError."""
-        state = read_replicated(reader, keys)
+        state = read_replicated(snapshot, keys)
         if state is None:
             raise CorruptionError("a replica has no replicated state")
-        self._reader = reader
+        self._snapshot = snapshot
         self._keys = keys
         self._state = state
         self._hash = hashlib.blake2b(digest_size=DIGEST_BYTES)
@@ -63,13 +64,13 @@ class RangeChecksum:
         span = self._state.descriptor.span
         seen = VersionFilter(self._state.threshold)
         # The cache serves the current block only, and the chunks are compared with their own checksums.
-        blocks = Blocks(self._reader, ColumnCache(CACHE_BYTES), checks_sums=True)
+        blocks = SnapshotBlocks(self._snapshot, ColumnCache(CACHE_BYTES), checks_sums=True)
         for keys, values in plain_entries(blocks, span, chunk_rows=SLICE_ROWS):
             size = sum(map(len, keys)) + sum(map(len, values))
             yield from self._add(1, *seen.visible(keys, values))
             yield size
         for what, prefix in ((2, self._keys.outcomes), (3, self._keys.records), (4, self._keys.provisional)):
-            for keys, values in self._reader.scan(META, prefix, prefix_end(prefix), chunk_rows=SLICE_ROWS):
+            for keys, values in self._snapshot.scan(META, prefix, prefix_end(prefix), chunk_rows=SLICE_ROWS):
                 yield from self._add(what, [key[len(prefix) :] for key in keys], values)
                 yield sum(map(len, keys)) + sum(map(len, values))
 
@@ -145,6 +146,16 @@ def checksum(snapshot: EngineSnapshot, keys: ReplicaKeys) -> bytes:
     for _ in made.slices():
         pass
     return made.digest()
+
+
+def read_through(snapshot: EngineSnapshot, keys: ReplicaKeys) -> Iterator[None]:
+    """Read all data of a replica, past every cache of decoded data, and yield after each slice.  Raises CorruptionError."""
+    for _ in RangeChecksum(snapshot, keys).slices():
+        yield
+    blocks = SnapshotBlocks(snapshot)
+    for block in ProvisionalBlocks(keys.provisional, snapshot).overlapping(Span(KEY_MIN, KEY_MAX)):
+        blocks.check_chunks(block.entry())
+        yield
 
 
 class Judgement(NamedTuple):

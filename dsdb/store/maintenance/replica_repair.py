@@ -1,16 +1,21 @@
-"""Replaces damaged replicas: a damaged replica goes out of service and notifies the other members, and the leaseholder replaces it.
+"""Confirms damage and replaces damaged replicas: such a replica goes out of service, and the leaseholder makes it anew.
 
-    wrong or unreadable ─▶ quarantined: mark in META, no lease, no reads ─▶ DamageNotice to the other members, repeatedly
+    a read fails, or a store starts with a mark ─▶ read the whole replica from a new engine snapshot ─▶ sound: it serves, without a mark
+                                                        │ unreadable                └─▶ the only voter: mark in META; it serves what it can
+                                                        ▼
+    differs from the majority ─▶ quarantined: mark in META, no lease, no reads ─▶ DamageNotice to the other members, repeatedly
                                                                                     │
     leaseholder ─▶ removes it from the range (tombstone, data deleted) ─▶ adds a replica on the same store: learner, Raft snapshot, voter
 
 Invariants:
-- A quarantined replica serves no requests until it is removed, or until a Raft snapshot has replaced its data.  A restart does not end the
-  quarantine.
-- It still votes and keeps the log, which is not damaged, so quarantine costs no quorum.  If the damage appeared while a command was
-  applied, it applies no further commands.
+- One failed read quarantines nothing, unless it belonged to a command that was being applied.  Such a replica applies no further commands.
+- A quarantined replica serves no requests until it is removed, a Raft snapshot has replaced its data, or it proves readable after a
+  restart.  A replica that differed from the majority never returns, because reading it proves nothing.
+- It still votes and keeps the log, which is not damaged, so quarantine costs no quorum.
 - A leaseholder removes no replica if it is out of service itself, if it would be the last one, or if the others have no live quorum.
 - Without damage, no task runs here.
+
+Not here: saving the readable part of a damaged store (`salvage`).
 """
 
 import logging
@@ -26,10 +31,13 @@ from dsdb.raft.messages import ReplicaId
 from dsdb.storage.errors import CorruptionError, StorageError, UnknownLayoutError
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
+from dsdb.store.maintenance.range_checksum import read_through
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
+from dsdb.store.replica.stored_state import META
 from dsdb.store.requests.evaluate import EvaluationBlocked
 from dsdb.store.snapshots.replica_changes import MembershipChanges
+from dsdb.store.snapshots.throttle import give_way
 from dsdb.store.store_messages import DamageNotice, StoreFrame
 
 log = logging.getLogger("dsdb.store")
@@ -37,6 +45,11 @@ log = logging.getLogger("dsdb.store")
 NOTICE_S = 1.0
 """Interval between notices about a damaged replica.  They are repeated because messages may be lost, and leases move."""
 REASON_CHARS_MAX = 500
+UNCONFIRMED_REST_S = 1.0
+"""Pause after a second read that found nothing, so that a request that keeps failing does not keep the store reading."""
+UNREADABLE = "cannot be read on store"
+"""These words tell the mark of an unreadable replica from that of a replica that differs.  Released versions wrote them too."""
+SALVAGE_ADVICE = "restore a backup, or stop the node and run `dsdb debug salvage` to save the rest"
 
 
 class ReplicaRepair:
@@ -49,6 +62,11 @@ class ReplicaRepair:
         self._changes = changes
         self._damaged: dict[RangeId, Replica] = {}
         """Replicas of this store that are out of service."""
+        self._flawed: dict[RangeId, Replica] = {}
+        """Damaged replicas of this store that stay in service, because their ranges have no other voter."""
+        self._to_read: dict[RangeId, Replica] = {}
+        """Replicas that wait for their second read, in order of arrival."""
+        self._read_waiter: Waiter[None] | None = None
         self._to_repair: dict[tuple[RangeId, ReplicaId], str] = {}
         """Replicas on other stores that this store must replace as leaseholder, and why."""
         self._damage_waiter: Waiter[None] | None = None
@@ -59,24 +77,126 @@ class ReplicaRepair:
 
     @property
     def quarantined(self) -> int:
-        """The number of replicas of this store that are out of service."""
-        return sum(1 for replica in self._damaged.values() if replica.damage is not None and not replica.is_destroyed)
+        """The number of damaged replicas on this store."""
+        out_of_service = [replica for replica in self._damaged.values() if replica.damage is not None]
+        return len({replica.range_id for replica in (*out_of_service, *self._flawed.values()) if not replica.is_destroyed})
 
-    # ---- The store with the damaged replica ----
+    # ---- Confirming damage ----
 
     def on_read_error(self, range_id: RangeId, error: StorageError | EvaluationBlocked) -> KvError:
-        """Quarantine the replica if its data is damaged; return the error for the reader, which then tries other replicas."""
+        """Have the replica read again if its data seems damaged; return the error for the reader."""
         if isinstance(error, EvaluationBlocked):
             return KvError(Unavailable(f"a write in range {range_id} is not finished"))
-        reason = f"range {range_id} cannot be read on store {self._context.store_id}: {error}"
+        reason = self._unreadable(range_id, error)
         replica = self._replicas.get(range_id)
         is_damaged = isinstance(error, CorruptionError)
         if isinstance(error, UnknownLayoutError):
             # Readers with an outdated catalogue do not know the layouts of later rows.
             reason = f"range {range_id} has rows of a later version of their table: {error}"
         elif is_damaged and replica is not None:
-            self.quarantine(replica, reason)
+            if replica.machine.is_damaged:
+                self.quarantine(replica, f"{reason}; {SALVAGE_ADVICE}" if _is_only_voter(replica) else reason)
+            elif self._flawed.get(range_id) is replica and _is_only_voter(replica):
+                reason = f"{reason}; {SALVAGE_ADVICE}"
+            elif replica.damage is None and range_id not in self._to_read:
+                log.warning("%s; the replica is read again", reason)
+                self._read_again(replica)
+                # The second read may take seconds.  Meanwhile another replica can serve.
+                self.hand_over_leadership(replica)
         return KvError(DiskTrouble(reason, damaged=is_damaged))
+
+    def on_loaded_damaged(self, replica: Replica, reason: str) -> None:
+        """Take up a replica that has a mark of damage when the store starts."""
+        if UNREADABLE not in reason:
+            replica.damage = reason
+            self.announce(replica)
+            return
+        if _is_only_voter(replica):
+            self._flawed[replica.range_id] = replica
+        else:
+            replica.damage = reason
+        self._read_again(replica)
+
+    def on_read_through(self, replica: Replica) -> None:
+        """Note that a consistency check has read a replica.  Its damage may be gone, for instance with a dropped table."""
+        if self._flawed.get(replica.range_id) is replica:
+            self._read_again(replica)
+
+    def _unreadable(self, range_id: RangeId, error: StorageError) -> str:
+        return f"range {range_id} {UNREADABLE} {self._context.store_id}: {error}"
+
+    def _read_again(self, replica: Replica) -> None:
+        self._to_read[replica.range_id] = replica
+        if self._read_waiter is not None:
+            self._read_waiter.settle(None)
+            self._read_waiter = None
+
+    async def _run_second_reads(self) -> NoReturn:
+        while True:
+            if not self._to_read:
+                self._read_waiter = Waiter()
+                await self._read_waiter.wait()
+            range_id, replica = next(iter(self._to_read.items()))
+            if await self._context.tasks.attempt("replica repairs", f"range {range_id}, second read", self._decide, replica):
+                del self._to_read[range_id]
+            else:
+                self._to_read[range_id] = self._to_read.pop(range_id)
+                await trio.sleep(UNCONFIRMED_REST_S)
+
+    async def _decide(self, replica: Replica) -> None:
+        """Read a replica again, and act on the result."""
+        machine, damage = replica.machine, replica.damage
+        if replica.is_installing or replica.is_destroyed:
+            return
+        error = await self._find_damage(replica)
+        if replica.machine is not machine or replica.is_installing or replica.is_destroyed or replica.damage != damage:
+            # Its data was replaced or removed meanwhile, or it went out of service for another reason.
+            return
+        if error is not None:
+            self._on_confirmed(replica, self._unreadable(replica.range_id, error))
+        elif machine.is_damaged or replica.is_halted:
+            self.announce(replica)
+        elif self._flawed.pop(replica.range_id, None) is not None or damage is not None:
+            self._return_to_service(replica)
+        else:
+            log.warning("range %d: replica %d is sound, although a read has failed", replica.range_id, replica.replica_id)
+            machine.is_checked = False
+            await trio.sleep(UNCONFIRMED_REST_S)
+
+    async def _find_damage(self, replica: Replica) -> CorruptionError | None:
+        """Read all data of a replica from a new engine snapshot, with pauses.  Return the first error."""
+        clock = self._context.clock
+        try:
+            with self._context.snapshot() as snapshot:
+                began = clock.now()
+                for _ in read_through(snapshot, replica.keys):
+                    await give_way(clock, began)
+                    began = clock.now()
+        except CorruptionError as error:
+            return error
+        return None
+
+    def _on_confirmed(self, replica: Replica, reason: str) -> None:
+        if replica.damage is not None:
+            self.announce(replica)
+        elif _is_only_voter(replica):
+            log.error("%s.  No other replica has the data, so this one serves what it can: %s", reason, SALVAGE_ADVICE)
+            self._flawed[replica.range_id] = replica
+            self._mark(replica, reason)
+        else:
+            self.quarantine(replica, reason)
+
+    def _return_to_service(self, replica: Replica) -> None:
+        log.warning("range %d: replica %d was marked as damaged, but is sound, and serves", replica.range_id, replica.replica_id)
+        replica.damage = None
+        replica.recheck_lease()
+        self._context.note_applied(replica.range_id)
+        self._loop.write_soon(replica, lambda batch: batch.delete(META, replica.keys.quarantined))
+
+    def _mark(self, replica: Replica, reason: str) -> None:
+        self._loop.write_soon(replica, lambda batch: batch.put(META, replica.keys.quarantined, reason[:REASON_CHARS_MAX].encode()))
+
+    # ---- The store with the damaged replica ----
 
     def quarantine(self, replica: Replica, reason: str) -> None:
         """Take a replica of this store out of service, durably."""
@@ -86,8 +206,9 @@ class ReplicaRepair:
         log.error("range %d: replica %d is quarantined: %s", replica.range_id, replica.replica_id, reason)
         replica.damage = reason
         replica.end_lease()
+        self._flawed.pop(replica.range_id, None)
         self._context.to_report.add(replica.range_id)
-        self._loop.put_soon(replica, replica.keys.quarantined, reason.encode())
+        self._mark(replica, reason)
         self.announce(replica)
         self.hand_over_leadership(replica)
 
@@ -95,6 +216,8 @@ class ReplicaRepair:
         """Transfer leadership of a range whose replica here is damaged.  The damaged replica still votes."""
         if not replica.is_leader:
             return
+        # The replica may still hold the lease, which a transfer ends.
+        replica.recheck_lease()
         for progress in sorted(replica.raft.status().progress, key=lambda progress: (-progress.match, progress.replica)):
             if progress.is_recently_active and replica.raft.transfer_leadership(progress.replica):
                 self._loop.mark(replica.range_id)
@@ -108,8 +231,9 @@ class ReplicaRepair:
             self._damage_waiter = None
 
     async def run(self) -> None:
-        """Send notices and replace replicas, until cancelled."""
+        """Confirm damage, send notices and replace replicas, until cancelled."""
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._run_second_reads)
             nursery.start_soon(self._run_notices)
             nursery.start_soon(self._run_repairs)
 
@@ -208,3 +332,7 @@ class ReplicaRepair:
         if replica.damage is not None or member.replica_id == replica.replica_id:
             return False
         return member.kind is ReplicaKind.LEARNER or len(descriptor.voters) > 1
+
+
+def _is_only_voter(replica: Replica) -> bool:
+    return [voter.replica_id for voter in replica.descriptor.voters] == [replica.replica_id]

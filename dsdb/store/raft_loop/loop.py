@@ -315,9 +315,9 @@ class RaftLoop:
         for to, envelope in held:
             self.outbox.add(to, envelope)
 
-    def put_soon(self, replica: Replica, key: bytes, value: bytes) -> None:
-        """Write a META key of a replica with the next turn, durably."""
-        self._batch.put(META, key, value)
+    def write_soon(self, replica: Replica, fill: Callable[[WriteBatch], None]) -> None:
+        """Write changes of a replica's META keys with the next turn, durably."""
+        fill(self._batch)
         self._needs_sync = True
         self.mark(replica.range_id)
 

@@ -110,7 +110,12 @@ class RangeSplitter:
         until = clock.now() + COUNT_S
         size_bytes = replica.machine.applied.size_bytes
         left = Span(replica.descriptor.start_key, key)
-        counted = await count_bytes(self._context.engine, left, is_over=lambda: clock.now() > until)
+        with self._context.snapshot() as snapshot:
+            # Find damage in the block to be cut now.  A replica that finds it while it applies the split cannot go on.
+            blocks = self._context.blocks_of(snapshot)
+            if (entry := blocks.entry_at(key)) is not None and entry.first_key < key:
+                blocks.check_chunks(entry)
+            counted = await count_bytes(snapshot, left, is_over=lambda: clock.now() > until)
         laid = sum([block.size_bytes for block in replica.machine.provisional.overlapping(left)])
         return 0.5 if counted is None or not size_bytes else min((counted + laid) / size_bytes, 1.0)
 

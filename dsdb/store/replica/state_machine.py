@@ -12,7 +12,7 @@ Invariants:
 """
 
 import heapq
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, TypeAlias, assert_never, get_args
 
@@ -39,7 +39,7 @@ from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
-from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
+from dsdb.storage.engine.port import Family, Reader, WriteBatch
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.replica import merging
@@ -498,14 +498,14 @@ class StateMachine:
     def _shrink(self, size_bytes: int) -> None:
         self.applied = msgspec.structs.replace(self.applied, size_bytes=max(0, self.applied.size_bytes - size_bytes))
 
-    def write_folded(self, engine: Engine, batch: WriteBatch, grown_bytes: int) -> None:
+    def write_folded(self, write: Callable[[WriteBatch], None], batch: WriteBatch, grown_bytes: int) -> None:
         """Write a batch of folding, and add `grown_bytes` to the range's size.
 
         All applied entries must be written before.  Raises the errors of `Engine.write`.
         """
         applied = msgspec.structs.replace(self.applied, size_bytes=max(0, self.applied.size_bytes + grown_bytes))
         batch.put(META, self.keys.applied, encode(applied))
-        engine.write(batch)
+        write(batch)
         self.applied = applied
 
     def _apply_split(self, batch: WriteBatch, command: SplitCommand) -> Result:

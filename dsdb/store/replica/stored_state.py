@@ -5,7 +5,7 @@
                       │ 03          replicated state: descriptor, membership, floor, threshold, mark, merge
                       │ 04          start of the log: index and term of the last truncated entry
                       │ 05          installing: the switch to a Raft snapshot is done, and its data is still being copied
-                      │ 06          quarantined: why the replica is out of service, text
+                      │ 06          quarantined: the damage of the replica, text
                       │ 07          departing: replica id of a removed voter whose vote is still needed
                       │ 10 first_ts │ attempt → commit timestamp, or empty for a refusal
                       │ 11 attempt    → transaction record (`txn_records`)
@@ -241,7 +241,7 @@ def put_departing(batch: WriteBatch, keys: ReplicaKeys, replica_id: ReplicaId) -
 
 
 def read_quarantined(reader: Reader, keys: ReplicaKeys) -> str | None:
-    """Read why a replica is out of service; None if it is not."""
+    """Read the damage that was found in a replica; None if there is none."""
     stored = reader.get(META, keys.quarantined)
     return None if stored is None else stored.decode("utf-8", "replace")
 

@@ -15,7 +15,7 @@ import trio
 from dsdb.kv.change_requests import ChangesReply, ChangesRequest
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
 from dsdb.kv.intent_requests import Pusher
-from dsdb.storage.columnar.rows import Rows
+from dsdb.storage.columnar.rows import FoldedRows
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
 from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.keys import Span, key_after
@@ -65,7 +65,7 @@ class ChangeReads:
         until = 0.0
         while True:
             try:
-                return await self._read(replica, request, self._begin(replica, request))
+                return await self._read(request, self._begin(replica, request))
             except Blocked as blocked:
                 await replica.wait_applied(blocked.latch)
                 continue
@@ -85,16 +85,12 @@ class ChangeReads:
         replica.cache.note_span(request.span, request.until, None)
         return View(request.until, None, dict(replica.passable), dict(replica.committed))
 
-    async def _read(self, replica: Replica, request: ChangesRequest, view: View) -> ChangesReply:
-        snapshot = self._context.engine.snapshot()
-        try:
-            rows = replica.rows_of(snapshot)
+    async def _read(self, request: ChangesRequest, view: View) -> ChangesReply:
+        with self._context.snapshot() as snapshot:
             found, place = await self._find(snapshot, request, view)
             if not request.with_base or not found.keys:
                 return _reply(request.span, found, place)
-            return await self._add_bases(rows, request, view, found, place)
-        finally:
-            snapshot.release()
+            return await self._add_bases(snapshot, request, view, found, place)
 
     async def _find(self, snapshot: EngineSnapshot, request: ChangesRequest, view: View) -> tuple[_Found, bytes | None]:
         """Collect versions up to the limits.  Return them with the place up to which the span was read, as an engine key; None: the end.
@@ -121,9 +117,12 @@ class ChangeReads:
                 await trio.lowlevel.checkpoint()
         return found, None
 
-    async def _add_bases(self, rows: Rows, request: ChangesRequest, view: View, found: _Found, place: bytes | None) -> ChangesReply:
+    async def _add_bases(
+        self, snapshot: EngineSnapshot, request: ChangesRequest, view: View, found: _Found, place: bytes | None
+    ) -> ChangesReply:
         """Add the values at `after` of the keys that were read completely, up to the limit of bytes."""
         unfinished = None if place is None or place == _end_of(place[:-SUFFIX_BYTES]) else place[:-SUFFIX_BYTES]
+        rows = FoldedRows(self._context.blocks_of(snapshot))
         base_view = view._replace(ts=request.after)
         until = self._context.clock.now() + PIECE_S
         complete = _Found([], [], [])

@@ -294,20 +294,29 @@ class IntentRequestServer:
         return SpansReply()
 
     async def _unpack(self, replica: Replica, block: ProvisionalBlock) -> None:
-        keys = self._context.blocks.keys(block.entry()).keys()
+        if replica.machine.provisional.named(block.first_key, block.meta.attempt) is not block:
+            # The transaction was aborted, or another copy of the request was faster.  The chunks of the block are gone.
+            return
         answers: list[Waiter[Reply] | PrewriteReply] = []
-        for begin in range(0, len(keys), SLICE_KEYS):
-            part = keys[begin : begin + SLICE_KEYS]
-            values = block_intents.row_values(replica, block, begin, begin + len(part))
+        with self._context.snapshot() as snapshot:
+            blocks = self._context.blocks_of(snapshot)
+            keys = blocks.keys(block.entry()).keys()
+            for begin in range(0, len(keys), SLICE_KEYS):
+                part = keys[begin : begin + SLICE_KEYS]
+                values = block_intents.row_values(blocks, block, begin, begin + len(part))
 
-            def decide(part: list[bytes] = part, values: list[bytes] = values) -> IntentCommand | PrewriteReply:
-                return block_intents.unpack(replica, block, part, values)
+                def decide(part: list[bytes] = part, values: list[bytes] = values) -> IntentCommand | PrewriteReply:
+                    return block_intents.unpack(replica, block, part, values)
 
-            answers.append(await evaluate_latched(replica, part, decide))
-            await trio.lowlevel.checkpoint()
+                answers.append(await evaluate_latched(replica, part, decide))
+                await trio.lowlevel.checkpoint()
         for answer in answers:
             await self._answer(answer)
         await self._answer(await evaluate_latched(replica, (), lambda: block_intents.drop(replica, block), (block.span,)))
+
+    def _next_intents(self, span: Span, attempt: AttemptId) -> tuple[list[tuple[bytes, mvcc.Intent]], bytes | None]:
+        """Find an attempt's intents at the start of a span, in the current engine.  Also return the key to continue from, if any."""
+        return mvcc.intents_of(self._context.engine, span, attempt, rows_max=LOOKED_AT_ROWS)
 
     async def _over_spans(
         self, replica: Replica, spans: tuple[Span, ...], attempt: AttemptId, act: Callable[[list[bytes]], Awaitable[list[Waiter[Reply]]]]
@@ -326,7 +335,7 @@ class IntentRequestServer:
             span = rest.pop()
             keys: list[bytes] = []
             while len(keys) < SLICE_KEYS:
-                found, resume = mvcc.intents_of(self._context.engine, span, attempt, rows_max=LOOKED_AT_ROWS)
+                found, resume = self._next_intents(span, attempt)
                 keys += [key for key, _ in found]
                 rows_done += LOOKED_AT_ROWS if resume is not None else max(len(found), 1)
                 if resume is not None:

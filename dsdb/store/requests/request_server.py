@@ -12,6 +12,7 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -47,9 +48,9 @@ from dsdb.kv.requests import (
     VouchReply,
     VouchRequest,
 )
-from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.scans import measure
 from dsdb.storage.engine.port import Family
+from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
@@ -293,22 +294,20 @@ class RequestServer:
                 await replica.wait_applied(blocked.latch)
                 continue
             view = View(request.high, request.attempt, dict(replica.passable), dict(replica.committed))
-            snapshot = self._context.engine.snapshot()
-            rows = replica.rows_of(snapshot)
             met: list[tuple[bytes, Intent]] = []
             try:
                 for span in rest:
                     replica.machine.provisional.check_refresh(span, request.high, request.attempt, replica.passable)
-                while rest:
-                    for found in rows.changes(rest[0], request.low, view):
-                        if found is not None:
-                            raise KvError(Conflict(*found))
-                        await trio.lowlevel.checkpoint()
-                    del rest[0]
+                with self._context.snapshot() as snapshot:
+                    rows = replica.rows_of(snapshot)
+                    while rest:
+                        for found in rows.changes(rest[0], request.low, view):
+                            if found is not None:
+                                raise KvError(Conflict(*found))
+                            await trio.lowlevel.checkpoint()
+                        del rest[0]
             except IntentsFoundError as error:
                 met = error.intents
-            finally:
-                snapshot.release()
             if met:
                 until = until or self._clearer.deadline()
                 intents_met = IntentsMet(met, request.high, is_write=False, is_read=True)
@@ -530,9 +529,10 @@ class RequestServer:
         try:
             replica.require_lease()
             replica.require_span(request.span)
-            # The latch keeps writes out while the bytes are counted, with pauses for other tasks.
-            until = self._context.clock.now() + COUNT_S
-            counted = await count_bytes(self._context.engine, request.span, is_over=lambda: self._context.clock.now() > until)
+            # The latch keeps writes out while the bytes are counted.  Damaged data is cleared without a count.
+            until, counted = self._context.clock.now() + COUNT_S, None
+            with self._context.snapshot() as snapshot, suppress(CorruptionError):
+                counted = await count_bytes(snapshot, request.span, is_over=lambda: self._context.clock.now() > until)
             replica.require_lease()
             replica.require_span(request.span)
             command = ClearSpanCommand(replica.descriptor.generation, replica.lease_term, request.span, counted or 0)
@@ -581,7 +581,7 @@ class RequestServer:
         """Return the end of the part from `start` that one command may examine, or None for the whole rest."""
         rows_max = self._context.config.garbage_chunk_rows
         # Versions in blocks count as well, because other replicas may have them in the delta.
-        behind = measure.key_after_rows(Blocks(self._context.engine), Span(start, end), rows_max)
+        behind = measure.key_after_rows(self._context.blocks, Span(start, end), rows_max)
         rows = size = 0
         for keys, values in self._context.engine.scan(Family.DELTA, start, end, chunk_rows=rows_max):
             rows += len(keys)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from types import TracebackType
 
 from dsdb.kv.errors import KvError
-from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.blocks.directory_entry import Bounds
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
 from dsdb.storage.columnar.scans.engine_scan import scan_tables
@@ -25,10 +25,10 @@ class SnapshotScan:
 
     Later changes of the lease or the range do not affect it, because the timestamp cache has the span, and the snapshot does not change. It
     stops at an intent of another attempt.  Then call `Store.clear_intents`, and open a new scan for the rest of the span. Corrupted data
-    raises KvError, and the store takes the replica out of service.
+    raises KvError, and the store checks the replica.
     """
 
-    def __init__(self, snapshot: EngineSnapshot, span: Span, view: View, blocks: Blocks | None) -> None:
+    def __init__(self, snapshot: EngineSnapshot, span: Span, view: View, blocks: SnapshotBlocks | None) -> None:
         """blocks: the columnar blocks of the snapshot, or None if the range has none."""
         self.snapshot = snapshot
         self.span = span

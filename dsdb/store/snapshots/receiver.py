@@ -348,9 +348,7 @@ class SnapshotReceiver:
         assert incoming is not None, replica.range_id
         for number in range(incoming.chunks):
             began = context.clock.now()
-            batch = context.engine.new_batch()
-            put_staged(context.engine, batch, replica.keys, replica.range_id, number)
-            await self._write(batch, replica)
+            await self._write(self._staged_batch(replica, number), replica)
             await give_way(context.clock, began)
         batch = context.engine.new_batch()
         put_end(batch, replica.keys, replica.range_id)
@@ -360,6 +358,12 @@ class SnapshotReceiver:
             incoming.waiter.settle(None)
         else:
             self._finish(replica, incoming)
+
+    def _staged_batch(self, replica: Replica, number: int) -> WriteBatch:
+        """Return a batch that copies a staged chunk into place."""
+        batch = self._context.engine.new_batch()
+        put_staged(self._context.engine, batch, replica.keys, replica.range_id, number)
+        return batch
 
     def _finish(self, replica: Replica, incoming: StagedSnapshot) -> None:
         state = read_replicated(self._context.engine, replica.keys)

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import Pusher, RecordReply, TxnMeta
-from dsdb.storage.mvcc import get_intent
+from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
@@ -83,7 +83,7 @@ class AbandonedTxns:
             tried: tuple[Timestamp, bytes] | None = None
             while settled < RESOLVED_MAX and replica.holds_lease(self._context.clock.now()):
                 oldest = replica.machine.intents.oldest()
-                intent = None if oldest is None or oldest[0] >= below else get_intent(self._context.engine, oldest[1])
+                intent = None if oldest is None or oldest[0] >= below else self._intent_at(oldest[1])
                 if oldest is None or intent is None or oldest == tried:
                     break
                 tried = oldest
@@ -95,6 +95,9 @@ class AbandonedTxns:
                     break
                 settled += oldest != replica.machine.intents.oldest()
         return settled
+
+    def _intent_at(self, key: bytes) -> Intent | None:
+        return get_intent(self._context.engine, key)
 
     async def _resolve_oldest_blocks(self, replica: Replica, below: Timestamp) -> int:
         """Do the same for the block intents of a range."""

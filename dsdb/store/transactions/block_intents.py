@@ -17,6 +17,7 @@ import numpy as np
 
 from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest, PrewriteReply, ResolveReply
+from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
 from dsdb.storage.columnar.blocks.provisional import decode_provisional
 from dsdb.storage.engine.port import Family
@@ -112,9 +113,9 @@ def own_block_error(key: bytes) -> KvError:
 # ---- Unpacking ----
 
 
-def row_values(replica: Replica, block: ProvisionalBlock, begin: int, end: int) -> list[bytes]:
+def row_values(blocks: SnapshotBlocks, block: ProvisionalBlock, begin: int, end: int) -> list[bytes]:
     """Return the values of some rows of a block intent."""
-    return list(replica.context.blocks.row_values(block.entry(), np.arange(begin, end)))
+    return list(blocks.row_values(block.entry(), np.arange(begin, end)))
 
 
 def unpack(replica: Replica, block: ProvisionalBlock, keys: Sequence[bytes], values: Sequence[bytes]) -> PrewriteCommand | PrewriteReply:

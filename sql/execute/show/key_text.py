@@ -31,7 +31,7 @@ def bound_text(key: bytes, viewer: Viewer) -> str:
         return f"/table/{database_id}/{table_id}/{index_id}/{key[offset:].hex()}".rstrip("/")
     text = f"/table/{table.name}/{index_id}"
     try:
-        values = _spelled(table, key, offset) if len(key) > offset else []
+        values = key_values(table, key, offset) if len(key) > offset else []
     except KeyFormatError:
         return f"{text}/{key[offset:].hex()}"
     return "/".join([text, *values])
@@ -50,7 +50,7 @@ def _table_bound_text(key: bytes, catalog: Catalog) -> str:
     return f"/table/{database_id}/{table_id}" if table is None else f"/table/{table.name}"
 
 
-def _spelled(table: TableDescriptor, key: bytes, offset: int) -> list[str]:
+def key_values(table: TableDescriptor, key: bytes, offset: int) -> list[str]:
     """Return the values of a row's key as texts.  Raises KeyFormatError."""
     rows = rows_of(table)
     values = rows.key_codec.decode(key, offset + (rows.buckets is not None))
@@ -85,7 +85,7 @@ class TableNames:
         if not self._viewer.may_read(table):
             return database.name, table.name, HIDDEN
         try:
-            text = f"({', '.join(_spelled(table, key, len(rows_of(table).prefix)))})"
+            text = f"({', '.join(key_values(table, key, len(rows_of(table).prefix)))})"
         except KeyFormatError:
             text = key.hex()
         return database.name, table.name, text

@@ -5,7 +5,7 @@ Invariants:
   `checks_sums` is set.
 - Cached data is the same as the stored data.  Entries are cached by their bytes, and chunks by last key, generation and checksum.
 
-A block's entry and chunks must come from one state.  So read from an engine snapshot, or write nothing during a read.
+A block's entry and chunks must come from one state.  So a reader that pauses, or runs in another thread, takes `SnapshotBlocks`.
 """
 
 import struct
@@ -35,7 +35,7 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, as_narrow_type, batch_of, cast_array, field_name, repeated
 from dsdb.storage.encoding.row_codec import codec_for
 from dsdb.storage.encoding.row_head import HeadShape
-from dsdb.storage.engine.port import Family, Reader
+from dsdb.storage.engine.port import EngineSnapshot, Family, Reader
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, Span
 
@@ -160,6 +160,11 @@ class Blocks:
             found.update(zip(keys, values))
         return [found.get(chunk_key(entry.last_key, slot)) for slot in slots]
 
+    def check_chunks(self, entry: BlockEntry) -> None:
+        """Read all chunks of a block and compare their checksums.  Raises CorruptionError."""
+        for slot in sorted(entry.chunks):
+            check_chunk(entry, slot, self.reader.get(BLOCK, chunk_key(entry.last_key, slot)), checks_sum=True)
+
     def _stored(self, entry: BlockEntry, slot: int) -> bytes:
         return check_chunk(entry, slot, self.reader.get(BLOCK, chunk_key(entry.last_key, slot)), self._checks_sums)
 
@@ -229,6 +234,15 @@ class Blocks:
                 batch = batch_of(arrays, [field_name(column.column_id) for column in layout.columns], len(own))
                 values[own] = codec_for(layout).encode_batch(batch)
         return cast(list[bytes], values.tolist())
+
+
+class SnapshotBlocks(Blocks):
+    """The blocks of an engine snapshot.  Only these may be read across an await or in another thread, because folding replaces blocks."""
+
+    def __init__(
+        self, snapshot: EngineSnapshot, cache: ColumnCache | None = None, *, checks_sums: bool = False, number: int | None = None
+    ) -> None:
+        super().__init__(snapshot, cache, checks_sums=checks_sums, number=number)
 
 
 _interval = struct.Struct("<iiq")

@@ -1,0 +1,152 @@
+"""Copies what is readable of a stopped, damaged store into a new engine (`dsdb debug salvage`).
+
+    each family: copy the readable rows ─▶ each range: drop blocks with a missing or wrong chunk ─▶ read it through ─▶ set its mark
+
+The engine cannot rewrite a file with a bad checksum, so damage cannot be cut out in place.
+
+Invariants:
+- The damaged engine is only read.
+- A replica that has lost data serves again only if it is the only voter of its range, or if the operator accepts it.  Otherwise it stays
+  out of service, so that the range replaces it by a complete one.
+- Damage in the state of replicas or in Raft logs is not salvaged, because the store might then break its promises to others.
+"""
+
+from collections.abc import Collection, Iterator
+from typing import NamedTuple
+
+from dsdb.kv.descriptor import RangeDescriptor
+from dsdb.kv.ids import RangeId, StoreId
+from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.directory_entry import decode_entry
+from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
+from dsdb.storage.engine.readable_rows import Gap, readable_rows
+from dsdb.storage.errors import CorruptionError, StoreFormatError, WriteStallError
+from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, key_after
+from dsdb.storage.versions import SUFFIX_BYTES
+from dsdb.store.identity import read_identity
+from dsdb.store.maintenance.range_checksum import read_through
+from dsdb.store.replica.stored_state import META, ReplicaKeys, range_ids, read_quarantined, read_replicated
+from dsdb.store.snapshots.receiver import finish_installations
+from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
+
+INCOMPLETE = "it has lost data, which `dsdb debug salvage` could not read"
+"""The mark of a replica that waits for its replacement."""
+
+
+class SalvagedRange(NamedTuple):
+    """A replica that was damaged, or was marked so."""
+
+    range_id: RangeId
+    lost: list[Span]
+    """Spans in which rows may be missing or out of date."""
+    serves: bool
+    """False if it waits for its replacement."""
+
+
+class Salvaged(NamedTuple):
+    """The result of a copy."""
+
+    ranges: list[SalvagedRange]
+    gaps: int
+    """Unreadable parts of files.  Some may have held nothing that a replica needs."""
+
+
+def salvage(damaged: Reader, new: Engine, accepted: Collection[int]) -> Salvaged:
+    """Fill an empty engine from a damaged one, and sync it.  accepted: ranges whose replicas are to serve although others exist.
+
+    Raises CorruptionError if the store cannot be salvaged, and the other StorageErrors.
+    """
+    gaps = {family: list(_copy(damaged, new, family)) for family in Family}
+    identity = read_identity(new)
+    if identity is None:
+        raise StoreFormatError("the directory holds no store")
+    finish_installations(new, range_ids(new))
+    lost = [_span_of(gap, SUFFIX_BYTES) for gap in gaps[Family.DELTA]] + [_span_of(gap, 0) for gap in gaps[Family.INDEX]]
+    ranges = []
+    for range_id in range_ids(new):
+        state = read_replicated(new, ReplicaKeys(range_id))
+        if state is None:
+            raise CorruptionError(f"range {range_id} has a replica without a descriptor")
+        found = _salvage_range(new, state.descriptor, lost, identity.store_id, is_accepted=range_id in accepted)
+        if found is not None:
+            ranges.append(found)
+    new.sync()
+    return Salvaged(ranges, sum(map(len, gaps.values())))
+
+
+def _copy(damaged: Reader, new: Engine, family: Family) -> Iterator[Gap]:
+    for found in readable_rows(damaged, family):
+        if not isinstance(found, Gap):
+            batch = new.new_batch()
+            for key, value in zip(*found):
+                batch.put(family, key, value)
+            _write(new, batch)
+        elif family in (Family.META, Family.RAFT):
+            raise CorruptionError("the state of its replicas or their Raft logs are damaged")
+        else:
+            yield found
+
+
+def _span_of(gap: Gap, suffix_bytes: int) -> Span:
+    """Return the user keys of a gap, with those at its ends, whose other versions may lie in it."""
+    start = KEY_MIN if gap.after is None else gap.after[: len(gap.after) - suffix_bytes]
+    return Span(start, KEY_MAX if gap.before is None else key_after(gap.before[: len(gap.before) - suffix_bytes]))
+
+
+def _salvage_range(
+    engine: Engine, desc: RangeDescriptor, gaps: list[Span], store_id: StoreId, *, is_accepted: bool
+) -> SalvagedRange | None:
+    keys = ReplicaKeys(desc.range_id)
+    batch = engine.new_batch()
+    lost = [part for gap in gaps if not (part := gap.clipped(desc.span)).is_empty]
+    lost += [*_drop_damaged_blocks(engine, batch, desc.span), *_drop_damaged_block_intents(engine, batch, keys, desc.span)]
+    serves = is_accepted or [voter.store_id for voter in desc.voters] == [store_id]
+    if not lost and not (serves and read_quarantined(engine, keys) is not None):
+        return None
+    if serves:
+        batch.delete(META, keys.quarantined)
+    else:
+        batch.put(META, keys.quarantined, INCOMPLETE.encode())
+    _write(engine, batch)
+    snapshot = engine.snapshot()
+    try:
+        for _ in read_through(snapshot, keys):
+            pass
+    finally:
+        snapshot.release()
+    return SalvagedRange(desc.range_id, sorted(lost), serves)
+
+
+def _drop_damaged_blocks(reader: Reader, batch: WriteBatch, span: Span) -> Iterator[Span]:
+    """Remove the blocks that cannot be read, and yield their spans.  Their chunks stay; nothing names them any more."""
+    start = span.start
+    for last_keys, entries in reader.scan(Family.INDEX, span.start, span.end):
+        for last_key, stored in zip(last_keys, entries):
+            try:
+                entry = decode_entry(last_key, stored)
+                start = entry.first_key
+                Blocks(reader).check_chunks(entry)
+            except CorruptionError:
+                batch.delete(Family.INDEX, last_key)
+                yield Span(start, key_after(last_key))
+            start = key_after(last_key)
+
+
+def _drop_damaged_block_intents(reader: Reader, batch: WriteBatch, keys: ReplicaKeys, span: Span) -> Iterator[Span]:
+    provisional = ProvisionalBlocks(keys.provisional, reader)
+    for block in provisional.overlapping(span):
+        try:
+            Blocks(reader).check_chunks(block.entry())
+        except CorruptionError:
+            provisional.end(batch, block.first_key, block.meta.attempt, None)
+            yield block.span
+
+
+def _write(engine: Engine, batch: WriteBatch) -> None:
+    """Write a batch.  If the engine is behind with its files, let it catch up first."""
+    while True:
+        try:
+            return engine.write(batch)
+        except WriteStallError:
+            for family in Family:
+                engine.compact(family, KEY_MIN, KEY_MAX)
