@@ -38,6 +38,8 @@ UNCOUNTED_ROWS = 100
 """So few rows of Python values are not counted."""
 ROW_TIMES = 3
 """A statement takes so many times the memory of the rows that it changes: also for the changed ones, and for those that it returns."""
+ITEM_BYTES = 100
+"""Memory of an item of an array parameter: as a Python value, as Arrow, and in the engine."""
 SAMPLED_ROWS = 50
 """Rows whose size is determined, of each part."""
 
@@ -173,6 +175,13 @@ class Holding:
             self._account.budget.give_back(self._account, size)
 
     __del__ = close
+
+
+def hold_items(count: int) -> Holding:
+    """Take the memory for so many items of array parameters.  Raises OutOfMemoryError."""
+    holding = Holding()
+    holding.cover_or_fail(count * ITEM_BYTES, "the arrays among the parameters need")
+    return holding
 
 
 def tied(rows: T, owner: object) -> T:

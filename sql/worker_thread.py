@@ -18,6 +18,8 @@ import trio
 
 VALUES_MAX = 256
 """Most parameters of a light statement."""
+ITEMS_MAX = 1_000
+"""Longest array that a light statement has as a parameter."""
 BYTES_MAX = 64 << 10
 """Largest value that a light statement has as a parameter, or reads."""
 THREADS_MAX = 2
@@ -34,6 +36,8 @@ def are_heavy(values: Sequence[object]) -> bool:
     """Tell whether a statement with these parameters is heavy."""
     for value in values:
         if (type(value) is str or type(value) is bytes) and len(value) > BYTES_MAX:
+            return True
+        if (type(value) is tuple or type(value) is list) and len(value) > ITEMS_MAX:
             return True
     return len(values) > VALUES_MAX
 

@@ -56,9 +56,15 @@ def parameter_datums(types: Sequence[SqlType], values: Sequence[Any]) -> list[Da
 
 def column_datums(sql_type: SqlType, values: list[Any]) -> Sequence[Datum]:
     """Check many values of one parameter and return them as datums.  Raises as `parameter_datums` does."""
-    if sql_type.kind is Kind.INT and set(map(type, values)) == {int} and min(values) >= INT64_MIN and max(values) <= INT64_MAX:
+    kind, classes = sql_type.kind, set(map(type, values))
+    if classes == {int} and kind in (Kind.INT, Kind.TIMESTAMP) and min(values) >= INT64_MIN and max(values) <= INT64_MAX:
         return values
-    return [_parameter(sql_type, value) for value in values]
+    if classes == {float} and kind is Kind.FLOAT:
+        return values
+    if classes == {str} and kind is Kind.TEXT and not sql_type.is_json and "\0" not in "".join(values):
+        return values
+    check = _PARAMETER_FORMS[sql_type.name] if sql_type.element is None else functools.partial(_parameter, sql_type)
+    return [None if value is None else check(value) for value in values]
 
 
 def _parameter(sql_type: SqlType, value: Any) -> Datum:
@@ -68,8 +74,7 @@ def _parameter(sql_type: SqlType, value: Any) -> Datum:
         return _PARAMETER_FORMS[sql_type.name](value)
     if type(value) is not list:
         raise ProtocolError(f"a parameter holds {type(value).__name__} where an array is expected")
-    check = _PARAMETER_FORMS[sql_type.element.name]
-    return tuple([None if item is None else check(item) for item in value])
+    return tuple(column_datums(sql_type.element, value))
 
 
 def row_datums(columns: Sequence[Column], rows: list[tuple[Any, ...]]) -> list[tuple[Datum, ...]]:

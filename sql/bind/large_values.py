@@ -1,7 +1,7 @@
 """Passes large parameter values to the engine as tables, not as text in the SQL.
 
     length($1)      ─▶  length((SELECT v FROM value_1))      and     value_1: [15 MiB]
-    id = ANY ($1)   ─▶  id IN (SELECT v FROM value_1)        and     value_1: [1, 2, 5, …]
+    unnest($1)      ─▶  unnest((SELECT v FROM value_1_ints)) and     value_1_ints: [[1, 2, 5, …]]
 
 This happens only inside `with large_values_as_tables()`, for callers that can pass the tables to the engine.  Elsewhere the SQL contains
 the values.
@@ -10,18 +10,21 @@ the values.
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any
 
 import pyarrow as pa
 
+from dsdb.sql.bind.engine_casts import engine_type
+from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import datums_to_arrow
+from dsdb.storage.errors import ValueRangeError
 
 LARGE_VALUE_MIN = 64 << 10
 """Length of the shortest value that gets a table, in characters or bytes.  Shorter ones cost less in the text."""
 
 LONG_LIST_MIN = 200
-"""Length of the shortest array whose items get a table."""
+"""Length of the shortest array that gets a table."""
 
 _tables: ContextVar[dict[str, pa.Table] | None] = ContextVar("tables of large values", default=None)
 
@@ -37,23 +40,38 @@ def large_values_as_tables() -> Iterator[dict[str, pa.Table]]:
         _tables.reset(token)
 
 
-def move_to_table(number: int, value: Datum) -> str | None:
+@contextmanager
+def large_values_in_text() -> Iterator[None]:
+    """Make `render` print all values in the text, for places where the engine takes no sub-query."""
+    token = _tables.set(None)
+    try:
+        yield
+    finally:
+        _tables.reset(token)
+
+
+def move_to_table(number: int, value: Datum, type_: SqlType) -> str | None:
     """Put a parameter's value into a table.  Return the SQL that reads it, or None if the value belongs in the text."""
-    tables = _tables.get()
-    if tables is None or not isinstance(value, str | bytes) or len(value) < LARGE_VALUE_MIN:
+    tables, name = _tables.get(), _name(number)
+    if tables is None:
         return None
-    name = _name(number)
-    tables[name] = pa.table({"v": pa.array([value])})
-    return f"(SELECT v FROM {name})"
+    if isinstance(value, str | bytes) and len(value) >= LARGE_VALUE_MIN:
+        tables[name] = pa.table({"v": pa.array([value])})
+        return f"(SELECT v FROM {name})"
+    if type_.element is None or not isinstance(value, tuple) or not _is_large(value):
+        return None
+    name = f"{name}_{type_.element.name.name.lower()}s"
+    if name not in tables:
+        try:
+            items = datums_to_arrow(layout_column(0, type_.element), value)
+        except ValueRangeError:
+            return None  # the engine reads it from the text, or names the error
+        tables[name] = pa.table({"v": pa.ListArray.from_arrays([0, len(items)], items)})
+    return f"(SELECT CAST(v AS {engine_type(type_)}) FROM {name})"
 
 
-def move_items_to_table(number: int, items: Any, type_: SqlType) -> str | None:
-    """Put the items of an array parameter into a table.  Return the SQL that reads them, or None if they belong in the text."""
-    tables = _tables.get()
-    if tables is None or len(items) < LONG_LIST_MIN or not (type_.is_integer or type_.is_text):
-        return None
-    tables[_name(number)] = pa.table({"v": pa.array(list(items), pa.int64() if type_.is_integer else pa.string())})
-    return f"(SELECT v FROM {_name(number)})"
+def _is_large(items: tuple[object, ...]) -> bool:
+    return len(items) >= LONG_LIST_MIN or sum([len(item) for item in items if isinstance(item, str | bytes)]) >= LARGE_VALUE_MIN
 
 
 def _name(number: int) -> str:

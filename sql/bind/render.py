@@ -11,6 +11,7 @@ Invariants:
 
 import math
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from decimal import Decimal
 from typing import Any
 
@@ -19,7 +20,7 @@ from sqlglot.dialects.dialect import Dialect
 
 from dsdb.sql.bind.bound import call_of, constant, constant_of, decimal_type, is_constant, mark, type_of
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
-from dsdb.sql.bind.large_values import move_items_to_table, move_to_table
+from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
@@ -133,7 +134,7 @@ def render(node: exp.Expr) -> str:
     """Print one bound scalar."""
     if is_constant(node):
         number = node.meta.get("parameter")
-        table_sql = None if number is None else move_to_table(number, constant_of(node))
+        table_sql = None if number is None else move_to_table(number, constant_of(node), type_of(node))
         return table_sql or render_constant(constant_of(node), type_of(node))
     if call_of(node) is not None:
         return _render_call(node, "")
@@ -248,13 +249,8 @@ def _render_call(node: exp.Expr, clause: str) -> str:
     assert key is not None
     overload = OVERLOADS[key]
     nodes = arguments_of(node)
-    if key in _LISTS and is_constant(nodes[1]) and (items := constant_of(nodes[1])) is not None:
-        # The engine looks a value up in a long IN list, but searches an array item by item.
-        number, is_negated = nodes[1].meta.get("parameter"), key.startswith("<>")
-        listed = None if number is None else move_items_to_table(number, items, type_of(nodes[0]))
-        if listed is not None:
-            return f"({render(nodes[0])} {'NOT IN' if is_negated else 'IN'} {listed})"
-        return _render_in_items(nodes[0], items, is_negated=is_negated)
+    if key in _LISTS and (listed := _render_in_array(nodes[0], nodes[1], is_negated=key.startswith("<>"))) is not None:
+        return listed
     types = [type_of(argument) for argument in nodes]
     if overload.plain_function is not None and NUMERIC in (*types, type_of(node)):
         if all(map(is_constant, nodes)):
@@ -266,7 +262,7 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         return f"{overload.plain_function}({', '.join(values)})"
     if overload.engine is None or (overload.reads_catalog and all(map(is_constant, nodes))):
         return _render_folded(node, nodes)
-    arguments = [render(argument) for argument in nodes]
+    arguments = _render_arguments(overload.name, nodes, is_template=isinstance(overload.engine, str))
     if node.meta.get("distinct") and types[0].has_spellings and overload.name != "string_agg":
         if overload.name in ("sum", "avg"):
             return engine_distinct(overload.name, arguments[0], clause)
@@ -289,6 +285,17 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         fields |= {"d": distinct, "o": "" if order is None else f" ORDER BY {_render_order(order)}", "c": clause}
         fields["t"] = engine_type(type_of(node))
     return template.format(*arguments, **fields)
+
+
+def _render_arguments(name: str, nodes: Sequence[exp.Expr], *, is_template: bool) -> list[str]:
+    """Print the arguments of a call.  Fractions of percentiles must be constants, and items beside an array may end up in a lambda."""
+    has_lambda = not is_template and any(type_of(node).is_array for node in nodes)
+    printed = []
+    for node in nodes:
+        is_in_text = name.lower().startswith("percentile") if type_of(node).is_array else has_lambda
+        with large_values_in_text() if is_in_text else nullcontext():
+            printed.append(render(node))
+    return printed
 
 
 def _render_folded(node: exp.Expr, arguments: Sequence[exp.Expr]) -> str:
@@ -414,6 +421,23 @@ def _render_in(node: exp.Expr) -> str:
 
 
 _LISTS = frozenset({"=ANY(any,anyarray)", "<>ALL(any,anyarray)"})
+
+
+def _render_in_array(operand: exp.Expr, array: exp.Expr, *, is_negated: bool) -> str | None:
+    """Print whether a value is among the items of an array that is the same for all rows; None for other arrays.
+
+    The engine looks a value up in the list or sub-query of IN, but searches an array item by item.
+    """
+    given = array
+    while isinstance(given, exp.Cast | exp.Paren) and not is_constant(given):
+        given = given.this
+    if not is_constant(given) or not type_of(given).is_array or (items := constant_of(given)) is None:
+        return None
+    number = given.meta.get("parameter")
+    if number is None or move_to_table(number, items, type_of(given)) is None:
+        return _render_in_items(operand, items, is_negated=is_negated) if given is array else None
+    value, item = _comparable(operand, mark(exp.Var(this="v"), type_of(array).element or type_of(operand)))
+    return f"({value} {'NOT IN' if is_negated else 'IN'} (SELECT {item} FROM (SELECT unnest({render(array)}) AS v)))"
 
 
 def _render_in_items(operand: exp.Expr, items: Any, *, is_negated: bool) -> str:

@@ -14,6 +14,8 @@ from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, check_unfenced
 from dsdb.sql.execute.result import Parameter, Result, value_of_parameter
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.transactions.as_of import check_rows_stayed, is_of_past
+from dsdb.sql.functions.arrays import forget_hashed_arrays
+from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import DeadlineExceededError, TransactionRetryError
 from dsdb.sql.worker_thread import are_heavy, mark_statement, run_in_thread
@@ -36,7 +38,7 @@ async def run_attempt(
     SqlErrors.
     """
     catalog, session, audit = execution.catalog, execution.session, execution.services.audit
-    execution.text = statement.text
+    execution.text, arrays = statement.text, None
     try:
         cached = await planner.plan_in_thread(session, statement, parameters, catalog)
         plan = cached.plan
@@ -49,6 +51,7 @@ async def run_attempt(
         session.caller.reader = StatementReader(execution)
         if is_heavy:
             execution.parameters = await run_in_thread(cached.values, parameters, now, number)
+            arrays = hold_items(sum([len(value) for value in execution.parameters if type(value) is tuple]))
         else:
             execution.parameters = cached.values(parameters, now, number)
         if session.next_runs and execution.is_in_block and may_run_together(statement, execution.services):
@@ -79,6 +82,9 @@ async def run_attempt(
             note_failure(audit, execution, statement, error)
         raise
     finally:
+        if arrays is not None:
+            arrays.close()
+            forget_hashed_arrays()
         if not execution.is_in_block and (execution.txn.has_flushed or execution.has_locked):
             await execution.txn.rollback()
         # A schema change waits until no statement holds an older version.

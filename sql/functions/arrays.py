@@ -9,6 +9,7 @@ Invariants:
 
 import json
 from collections.abc import Callable, Sequence
+from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
@@ -19,6 +20,7 @@ from dsdb.sql.functions.decimals import canonical
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.regex import all_matches, matches, regexp_match, regexp_split
 from dsdb.sql.functions.registry import FunctionKind, define
+from dsdb.sql.functions.result_length import RESULT_ITEMS_MAX, TOO_MANY_ITEMS, check_items, check_length
 from dsdb.sql.functions.sort_keys import engine_sort_key
 from dsdb.sql.functions.strings import like
 from dsdb.sql.types.json_text import canonical_numbers
@@ -100,6 +102,7 @@ def _with_slice(items: Items | None, first: int | None, last: int | None, new: I
         raise ArraySubscriptError("source array too small")
     if first < 1 or (not old and first > 1):
         raise FeatureNotSupportedError(f"an array that begins at subscript {first} is not supported", hint="Arrays begin at 1.")
+    check_items(first)
     before = old[: first - 1]
     return (*before, *[None] * (first - 1 - len(before)), *new[: max(last - first + 1, 0)], *old[max(last, first - 1) :])
 
@@ -112,8 +115,9 @@ def _engine_with_slice(arguments: Sequence[str], _: Types, result: SqlType) -> s
         f"(CASE WHEN {first} IS NULL OR {last} IS NULL THEN error('[22004] array subscript in assignment must not be null') "
         f"WHEN {new} IS NULL THEN {old} WHEN len({new}) < {last} - {first} + 1 THEN error('[2202E] source array too small') "
         f"WHEN {begins} THEN error('[0A000] an array that begins at subscript ' || {first} || ' is not supported') "
-        f"ELSE list_concat(list_concat("
-        f"list_resize(list_slice({old}, 1, {first} - 1), {first} - 1), list_slice({new}, 1, greatest({last} - {first} + 1, 0))), "
+        f"WHEN {first} > {RESULT_ITEMS_MAX} THEN error('[54000] {TOO_MANY_ITEMS}') "
+        f"ELSE list_concat(list_concat(list_resize(list_slice({old}, 1, {first} - 1), least({first}, {RESULT_ITEMS_MAX}) - 1), "
+        f"list_slice({new}, 1, greatest({last} - {first} + 1, 0))), "
         f"list_slice({old}, greatest({last}, {first} - 1) + 1, len({old}))) END)"
     )
 
@@ -277,11 +281,33 @@ _COMPARE: dict[str, Callable[[Any, Any], bool]] = {
 }
 
 
+_HASHED_ITEMS_MIN = 200
+_hashed: ContextVar[tuple[tuple[Items, object, frozenset[Any]], ...]] = ContextVar("hashed arrays", default=())
+_HASHED_MAX = 4
+
+
+def _keys_of(items: Items, key: Callable[[Any], Any]) -> frozenset[Any]:
+    """Return the keys of an array's items as a set.  The task keeps its latest ones, because each row is compared with the same array."""
+    known = _hashed.get()
+    found = next((keys for array, made_by, keys in known if array is items and made_by is key), None)
+    if found is None:
+        found = frozenset([None if item is None else key(item) for item in items])
+        _hashed.set(((items, key, found), *known[: _HASHED_MAX - 1]))
+    return found
+
+
+def forget_hashed_arrays() -> None:
+    """Free the sets of `_keys_of`, at the end of a statement."""
+    _hashed.set(())
+
+
 def _quantified(compare: Callable[[Any, Any], bool], *, is_all: bool) -> Callable[[Types, SqlType], Callable[..., Any]]:
     def make(types: Types, _: SqlType) -> Callable[..., Any]:
         own_key = comparison_key(types[0])
         key = own_key or (lambda item: item)
         may_ask = compare is _COMPARE["="] and not is_all and own_key is None
+
+        is_membership = compare is _COMPARE["<>" if is_all else "="] and not (types[0].is_float or types[0].is_array)
 
         def evaluate(value: Any, items: Items | None) -> bool | None:
             if may_ask and isinstance(items, AskedItems):
@@ -291,6 +317,9 @@ def _quantified(compare: Callable[[Any, Any], bool], *, is_all: bool) -> Callabl
             if value is None:
                 return None
             wanted = key(value)
+            if is_membership and type(items) is tuple and len(items) >= _HASHED_ITEMS_MIN:
+                keys = _keys_of(items, key)
+                return not is_all if wanted in keys else None if None in keys else is_all
             if any(item is not None and compare(wanted, key(item)) is not is_all for item in items):
                 return not is_all
             return None if None in items else is_all
@@ -348,7 +377,9 @@ def _to_string(types: Types, _: SqlType) -> Callable[..., str | None]:
         if items is None or separator is None:
             return None
         texts = [null if item is None else format_text(item, element) for item in items]
-        return separator.join([text for text in texts if text is not None])
+        found = [text for text in texts if text is not None]
+        check_length(sum(map(len, found)) + len(separator) * (len(found) - 1))
+        return separator.join(found)
 
     return evaluate
 
@@ -356,6 +387,7 @@ def _to_string(types: Types, _: SqlType) -> Callable[..., str | None]:
 def _split(text: str | None, separator: str | None, null: str | None = None) -> Items | None:
     if text is None:
         return None
+    check_items(len(text) if separator is None else text.count(separator) if separator else 1)
     parts = list(text) if separator is None else [] if not text else text.split(separator) if separator else [text]
     return tuple([None if part == null else part for part in parts])
 

@@ -223,13 +223,11 @@ def like(ignore_case: bool) -> Callable[..., bool]:
 
 _INLINE_CHARS_MAX = 16_384
 """Longest result that the engine's own repeat, lpad and replace build, for 2,048 rows at a time.  Longer ones use the Python UDF, which
-checks limits."""
-_REPEAT = f"(CASE WHEN strlen({{0}}) * CAST({{1}} AS BIGINT) <= {_INLINE_CHARS_MAX} THEN repeat({{0}}, {{1}}) ELSE {{udf}} END)"
-_REPLACE = (
-    "(CASE WHEN {1} = '' AND {2} IS NOT NULL THEN {0} "
-    f"WHEN strlen({{2}}) > strlen({{1}}) AND strlen({{0}}) * strlen({{2}}) > {_INLINE_CHARS_MAX} THEN {{udf}} "
-    "ELSE replace({0}, {1}, {2}) END)"
-)
+checks limits.  The engine also computes branches of CASE that are not taken if they are constant, so they must be harmless too."""
+_IS_SHORT = f"strlen({{0}}) * CAST({{1}} AS BIGINT) <= {_INLINE_CHARS_MAX}"
+_REPEAT = f"(CASE WHEN {_IS_SHORT} THEN repeat({{0}}, CASE WHEN {_IS_SHORT} THEN {{1}} END) ELSE {{udf}} END)"
+_GROWS = f"strlen({{2}}) > strlen({{1}}) AND strlen({{0}}) * strlen({{2}}) > {_INLINE_CHARS_MAX}"
+_REPLACE = f"(CASE WHEN {{1}} = '' OR {_GROWS} THEN {{udf}} ELSE replace({{0}}, {{1}}, CASE WHEN NOT ({_GROWS}) THEN {{2}} END) END)"
 
 
 def _define_measures() -> None:
@@ -270,15 +268,15 @@ def _define_changes() -> None:
         )
     define("trim(text) -> text", engine="trim({0}, ' ')", evaluate=lambda text: text.strip(" "))
     for name, left in (("lpad", True), ("rpad", False)):
-        is_short = f"{{1}} BETWEEN 0 AND {_INLINE_CHARS_MAX}"
+        is_short, short = f"{{1}} BETWEEN 0 AND {_INLINE_CHARS_MAX}", f"least({{1}}, {_INLINE_CHARS_MAX})"
         define(
             f"{name}(text, int4) -> text",
-            engine=f"(CASE WHEN {is_short} THEN {name}({{0}}, {{1}}, ' ') ELSE {{udf}} END)",
+            engine=f"(CASE WHEN {is_short} THEN {name}({{0}}, {short}, ' ') ELSE {{udf}} END)",
             evaluate=lambda text, length, left=left: _pad(text, length, " ", left=left),
         )
         define(
             f"{name}(text, int4, text) -> text",
-            engine=f"(CASE WHEN {is_short} AND {{2}} <> '' THEN {name}({{0}}, {{1}}, {{2}}) ELSE {{udf}} END)",
+            engine=f"(CASE WHEN {is_short} AND {{2}} <> '' THEN {name}({{0}}, {short}, {{2}}) ELSE {{udf}} END)",
             evaluate=lambda text, length, fill, left=left: _pad(text, length, fill, left=left),
         )
 

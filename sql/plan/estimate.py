@@ -34,6 +34,7 @@ from dsdb.sql.plan.select import LeafPlan
 from dsdb.sql.plan.spans import NULL_VALUE, values_for
 from dsdb.sql.statistics.table import COMMON_LEAST, ColumnStatistics, TableStatistics
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.worker_thread import is_statement_heavy
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import field_name
 
@@ -337,9 +338,9 @@ def estimate_leaf(leaf: LeafPlan, parameters: Sequence[Datum], statistics: Table
     """Estimate a leaf; cached, so that a repeated statement costs some microseconds.
 
     seen_rows: as of `LeafEstimate`, for a table without statistics.
-    The cache's key leaves out the statement's time, because statistics change before it matters.
+    The cache's key leaves out the statement's time, because statistics change before it matters.  It must not keep large values.
     """
-    if statistics is None or leaf.access.found is not None:
+    if statistics is None or leaf.access.found is not None or is_statement_heavy():
         return LeafEstimate(leaf, parameters, statistics, seen_rows)
     key = (id(leaf), *parameters[: len(parameters) - len(STATEMENT_VALUES)])
     kept = statistics.estimates.get(key)

@@ -101,6 +101,11 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
         chosen = tuple([_constant(value) for value in values])
         return msgspec.structs.replace(self, equal=(*self.equal, chosen))
 
+    def between(self, least: Datum, most: Datum, condition: exp.Expr) -> "KeyAccess":
+        """Bound the last pinned column instead of pinning it.  condition: the one that pinned it, which then remains."""
+        lower, upper = (_Limit(_constant(least), inclusive=True),), (_Limit(_constant(most), inclusive=True),)
+        return msgspec.structs.replace(self, equal=self.equal[:-1], lower=lower, upper=upper, residual=(*self.residual, condition))
+
     def prefixes(self, parameters: Sequence[Datum]) -> list[tuple[Datum, ...]]:
         """Return the combinations of the pinned columns' values, without NULLs but those of IS NULL; in no order, perhaps repeated."""
         choices = [
@@ -194,6 +199,7 @@ class Items(msgspec.Struct, frozen=True):
     """The items of an array parameter, as in `a = ANY ($1)`, among the values of a condition."""
 
     array: Value
+    condition: exp.Expr
 
     def __call__(self, row: Sequence[Datum], parameters: Sequence[Datum]) -> Datum:
         """Return the array."""
@@ -351,7 +357,7 @@ def _condition(conjunct: exp.Expr, table: TableDescriptor, columns: Mapping[str,
         column, array = conjunct.expressions
         position, element = _column_position(column, columns), type_of(array).element
         if position is not None and element is not None and element.kind is table.columns[position].type.kind and _is_value(array):
-            return _Condition(position, "=", (Items(compile_scalar(array, {})),))
+            return _Condition(position, "=", (Items(compile_scalar(array, {}), conjunct),))
         return None
     if isinstance(conjunct, exp.Is) and isinstance(conjunct.expression, exp.Null):
         position = _column_position(conjunct.this, columns)

@@ -178,7 +178,7 @@ def parted_stage(leaf: LeafPlan, parameters: Sequence[Datum]) -> ExchangeStage:
     partitioning, rows = leaf.partial.partitioning, msgspec.structs.replace(leaf, partial=None, texts={})
     stage, schema = leaf_stage(rows, parameters), leaf_schema(rows)
     own = PartitionedLeaf(leaf.input_name, stage, partitioning.columns[0], schema, keeps_null=True, order=partitioning.order)
-    return ExchangeStage((own,), _partial_outputs(leaf.partial, parameters).sql(dialect="duckdb"))
+    return _exchange_of((own,), leaf.partial, parameters, NO_TABLES)
 
 
 def exchange_stage(
@@ -193,8 +193,15 @@ def exchange_stage(
     edge, rows = leaf.partial.hash_join, msgspec.structs.replace(leaf, partial=None, texts={})
     own = PartitionedLeaf(leaf.input_name, leaf_stage(rows, parameters), edge.target_column, leaf_schema(rows))
     theirs = PartitionedLeaf(other.input_name, stage, edge.source_column, leaf_schema(other))
-    sides = tuple(SideTable(name, streamed(table)) for name, table in beside.items())
-    return ExchangeStage((own, theirs), _partial_outputs(leaf.partial, parameters).sql(dialect="duckdb"), sides)
+    return _exchange_of((own, theirs), leaf.partial, parameters, beside)
+
+
+def _exchange_of(
+    leaves: tuple[PartitionedLeaf, ...], partial: PartialQuery, parameters: Sequence[Datum], beside: Mapping[str, pa.Table]
+) -> ExchangeStage:
+    with large_values_as_tables() as large_values:
+        sql = _partial_outputs(partial, parameters).sql(dialect="duckdb")
+    return ExchangeStage(leaves, sql, tuple(SideTable(name, streamed(table)) for name, table in {**beside, **large_values}.items()))
 
 
 def _partial_outputs(partial: PartialQuery, parameters: Sequence[Datum]) -> exp.Select:

@@ -19,6 +19,9 @@ _ITEM = re.compile(
     )?{_BLANK}(?P<end>[,{{}}"]|$)""",
     re.DOTALL | re.VERBOSE | re.ASCII,
 )
+_USUAL_ITEM = re.compile(r'"[^"\\]*+(?:\\.[^"\\]*+)*+"|NULL(?=[,}])|(?![nN][uU][lL][lL][,}])[^"\\{},\s]++', re.DOTALL)
+_USUAL = re.compile(rf"\{{(?:{_USUAL_ITEM.pattern})(?:,(?:{_USUAL_ITEM.pattern}))*+\}}", re.DOTALL)
+"""An array as programs write it, without blanks or escapes outside of quotes.  It is split without a step for each item."""
 _ESCAPED = re.compile(r"\\(.)", re.DOTALL)
 _QUOTED = re.compile(r'[\s"\\{},]|\A\Z|\Anull\Z', re.IGNORECASE | re.ASCII)
 
@@ -43,6 +46,11 @@ def items_of_text(text: str) -> list[str | None]:
 
     Raises: InvalidTextError; FeatureNotSupportedError for several dimensions, and for a first subscript other than 1.
     """
+    if _USUAL.fullmatch(text):
+        if '"' not in text:
+            return [None if item == "NULL" else item for item in text[1:-1].split(",")]
+        found_items = _USUAL_ITEM.findall(text)
+        return [None if item == "NULL" else _unquoted(item) if item[0] == '"' else item for item in found_items]
     bounds = _BOUNDS.match(text)
     at = bounds.end() if bounds else len(text) - len(text.lstrip())
     if text[at : at + 1] != "{":
@@ -74,6 +82,10 @@ def items_of_text(text: str) -> list[str | None]:
     if bounds:
         _check_bounds(text, bounds[1], len(items))
     return items
+
+
+def _unquoted(item: str) -> str:
+    return _ESCAPED.sub(r"\1", item[1:-1]) if "\\" in item else item[1:-1]
 
 
 def _trimmed(plain: str) -> str:

@@ -18,6 +18,8 @@ from decimal import Decimal
 from functools import partial
 from typing import Any
 
+import numpy as np
+
 from dsdb.protocol.postgres.errors import InvalidBinaryError
 from dsdb.protocol.postgres.frames import decode_value
 from dsdb.protocol.postgres.messages import ColumnDescription
@@ -28,6 +30,7 @@ from dsdb.sql.functions.strings import escaped
 from dsdb.sql.functions.time_zones import text_in_zone
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.array_format import other_first_subscript, several_dimensions, text_of_items
+from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import JSON, JSONB, OBJECT_NAMES, TIMESTAMPTZ, UNKNOWN, VECTORS, SqlType, TypeName, array_of
 from dsdb.sql.types.text_format import fit_decimal, format_text, parse_text
 from dsdb.sql.types.type_ids import ENTRIES, TYPE_IDS, entry_of, type_modifier
@@ -44,6 +47,21 @@ _JSONB_VERSION = b"\x01"
 """First byte of a JSONB, before its text."""
 _NEGATIVE, _NAN = 0x4000, 0xC000
 _XML_ID, _UNKNOWN_ID = 142, 705
+_LENGTH = struct.Struct(">i")
+_ARRAY_HEAD_BYTES = 20
+_BULK_ITEMS_MIN = 32
+"""For shorter arrays the calls of NumPy cost more than they save."""
+_NUMBER_FORMS = {
+    TypeName.SMALLINT: (">i2", 0),
+    TypeName.INT: (">i4", 0),
+    TypeName.BIGINT: (">i8", 0),
+    TypeName.REAL: (">f4", 0),
+    TypeName.DOUBLE: (">f8", 0),
+    TypeName.DATE: (">i4", DAYS_TO_2000),
+    TypeName.TIMESTAMP: (">i8", _MICROSECONDS_TO_2000),
+    TypeName.TIMESTAMPTZ: (">i8", _MICROSECONDS_TO_2000),
+}
+"""NumPy's type of binary values, and the number to add to them."""
 
 
 def sql_type(type_id: int) -> SqlType:
@@ -188,6 +206,8 @@ def decode_parameter(data: bytes, type_: SqlType, formats: Formats, *, is_binary
     """Decode a parameter.  Raises InvalidBinaryError, and the errors of `parse_text`.  number: of the parameter, for errors."""
     if not is_binary:
         text = decode_value(data)
+        if type_.element is not None and (items := parse_long_array(text, type_)) is not None:
+            return items
         if TIMESTAMPTZ in (type_, type_.element):
             with in_formats(formats):
                 return text_parser(type_)(text)
@@ -245,8 +265,11 @@ def _decode_array(element: SqlType, decode: Callable[[bytes], Datum], data: byte
         count, first, at = (*struct.unpack_from(">ii", data, 12), 20) if dimensions else (0, 1, 12)
         if first != 1:
             raise other_first_subscript(first)
+        if (numbers := _decode_numbers(element, data, count)) is not None:
+            return numbers
+        read_length = _LENGTH.unpack_from
         for _ in range(count):
-            (length,) = struct.unpack_from(">i", data, at)
+            (length,) = read_length(data, at)
             at += 4
             items.append(None if length < 0 else decode(data[at : at + length]))
             at += max(length, 0)
@@ -255,6 +278,26 @@ def _decode_array(element: SqlType, decode: Callable[[bytes], Datum], data: byte
     if at != len(data):
         raise InvalidBinaryError("incorrect binary data format for an array")
     return tuple(items)
+
+
+def _decode_numbers(element: SqlType, data: bytes, count: int) -> Datum:
+    """Decode a long array of numbers or times in bulk.  Return None if it has a NULL, or an item that needs a closer look."""
+    form, shift = _NUMBER_FORMS.get(element.name, ("", 0))
+    if not form or count < _BULK_ITEMS_MIN:
+        return None
+    layout = np.dtype([("length", ">i4"), ("value", form)])
+    if len(data) != _ARRAY_HEAD_BYTES + count * layout.itemsize:
+        return None
+    items = np.frombuffer(data, layout, offset=_ARRAY_HEAD_BYTES)
+    values = items["value"]
+    if (items["length"] != values.itemsize).any():
+        return None
+    if shift:
+        least, most = CALENDAR_BOUNDS[element.kind]
+        if int(values.min()) + shift < least or int(values.max()) + shift > most:
+            return None
+        values = values + shift
+    return tuple(values.tolist())
 
 
 def _check_item_type(item_id: int, element: SqlType) -> None:

@@ -75,7 +75,7 @@ from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.sql.types.sql_type import UNKNOWN
-from dsdb.sql.worker_thread import run_in_thread
+from dsdb.sql.worker_thread import are_heavy, run_in_thread
 
 REPORTED = {
     name.lower(): name
@@ -377,9 +377,15 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if any(message.formats) and (len(prepared.declared) < prepared.parameters or UNKNOWN in prepared.declared):
             await self._described(prepared)
         await self._close_portal(message.portal)
-        self._portals[message.portal] = Portal(
-            prepared=prepared, parameters=bound_parameters(message, prepared, self._state.settings), binary=message.result_formats
-        )
+        if are_heavy(message.values):
+            # Decoding counts as a statement, so that the time limit and a cancel request stop it.
+            self.session.begin_statement(_EXTENDED, prepared.text)
+            parameters = await run_in_thread(bound_parameters, message, prepared, self._state.settings)
+            self.session.count_next_runs(-1)
+            self.session.end_statement(is_recorded=False)
+        else:
+            parameters = bound_parameters(message, prepared, self._state.settings)
+        self._portals[message.portal] = Portal(prepared=prepared, parameters=parameters, binary=message.result_formats)
         self.queue(BIND_COMPLETE)
 
     def _portal(self, name: str) -> Portal:

@@ -17,10 +17,12 @@ from dsdb.sql.bind.scalars.session_formats import Formats, formats_of
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN
+from dsdb.sql.worker_thread import BYTES_MAX
 
 PORTALS_MAX = 1_000
 """Portals of one session."""
@@ -160,7 +162,7 @@ def bound_parameters(message: Bind, prepared: Prepared, settings: Any) -> tuple[
             f'bind message supplies {len(message.values)} parameters, but prepared statement "{message.statement}" requires '
             f"{prepared.parameters}"
         )
-    formats, found = formats_of(settings), []
+    formats, found, arrays = formats_of(settings), [], []
     for at, data in enumerate(message.values):
         binary = is_binary(message.formats, at, len(message.values))
         type_ = prepared.declared[at] if at < len(prepared.declared) else UNKNOWN
@@ -168,6 +170,8 @@ def bound_parameters(message: Bind, prepared: Prepared, settings: Any) -> tuple[
             type_ = prepared.described.types[at]
             if data is not None and at < len(prepared.type_ids):
                 check_binary_type(prepared.type_ids[at], type_, number=at + 1)
+        if data is not None and type_.is_array and len(data) > BYTES_MAX:
+            arrays.append(hold_items(min(len(data) // 4, int.from_bytes(data[12:16])) if binary else data.count(b",")))
         value = None if data is None else decode_parameter(data, type_, formats, is_binary=binary, number=at + 1)
         found.append(Parameter(type_, value))
     return tuple(found)

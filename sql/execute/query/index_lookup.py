@@ -17,6 +17,7 @@ from dsdb.sql.execute.query.lookup_joins import follow_joins
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.plan.index_choice import IndexChoice, choose_index
 from dsdb.sql.plan.index_paths import IndexPath
+from dsdb.sql.plan.long_lists import scan_long_lists
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.keys import Span, point_span
@@ -31,6 +32,11 @@ class IndexedQuery(NamedTuple):
 
 async def use_indexes(query: SelectPlan, execution: Execution) -> IndexedQuery:
     """Find the rows of a query's leaves by indexes where that costs less.  Raises SqlErrors about a parameter's value, PortError."""
+    query, choices = await _choose(query, execution)
+    return IndexedQuery(scan_long_lists(query, execution.parameters, execution.services.statistics.of), choices)
+
+
+async def _choose(query: SelectPlan, execution: Execution) -> IndexedQuery:
     choices: dict[str, IndexChoice] = {}
     if not any(leaf.indexes for leaf in query.leaves) or not await execution.may_use_indexes():
         return IndexedQuery(query, choices)
