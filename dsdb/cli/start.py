@@ -2,6 +2,7 @@
 
 first signal: stop taking sessions, let statements finish, hand leases over, end; while the node still opens its store or joins, end at once
 second signal: end at once
+an event loop that stands still: end after --stall-limit, or soon after a signal (`dsdb.env.watchdog`)
 SIGHUP: with certificates, read their files again now; without them, as SIGTERM, since the terminal is gone
 
 Invariants:
@@ -23,7 +24,7 @@ import sys
 import threading
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NoReturn
+from typing import NoReturn, TextIO
 
 import click
 import msgspec
@@ -35,6 +36,7 @@ from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.env import Address, memory_bytes, parse_address
 from dsdb.env.clock import LoopClock
 from dsdb.env.poller import install_poller
+from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
 from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
@@ -150,6 +152,14 @@ def _check_loopback(address: Address) -> None:
     metavar="MIB",
     help="Memory for the query engine, and for the rows that a query collects; beyond it they go to files.",
 )
+@click.option(
+    "--stall-limit",
+    type=click.FloatRange(min=0.0),
+    default=STALL_LIMIT_S,
+    show_default=True,
+    metavar="SECONDS",
+    help="End the node if its event loop stands still for so long; 0: never.",
+)
 @click.option("--insecure", is_flag=True, help="No TLS, also at addresses that other machines can reach.")
 def start_command(
     store: Path,
@@ -165,6 +175,7 @@ def start_command(
     dead_after: float,
     cache: int | None,
     query_memory: int,
+    stall_limit: float,
     insecure: bool,
 ) -> None:
     """Start a node: found a cluster, restart the store's own, or (--join) join one."""
@@ -202,7 +213,7 @@ def start_command(
     # The objects made while the node opens stay, so collections would find nothing, and take a third of the time.
     gc.disable()
     try:
-        trio.run(_serve, config, clock=LoopClock())
+        trio.run(_serve, config, Watchdog(limit_s=stall_limit, end=_end_stalled), clock=LoopClock())
     except BaseException as error:  # the root of the process: log every error
         _fail(error)
     _leave(0)
@@ -245,6 +256,16 @@ def _fail_soon(error: Exception) -> None:
     timer = threading.Timer(FAILED_STOP_S, _fail, [error])
     timer.daemon = True
     timer.start()
+
+
+def _end_stalled(reason: str | None) -> NoReturn:
+    """End the process, whose event loop stands still.  reason: None if a signal ends its start, which is no error."""
+    with _failing:
+        if reason is None:
+            _leave(0)
+        with contextlib.suppress(OSError):  # the terminal may be gone
+            click.echo(f"dsdb: the node ends, because {reason}; its log has the stack.", err=True)
+        _leave(EXIT_UNEXPECTED)
 
 
 def _told(error: BaseException) -> int:
@@ -298,7 +319,7 @@ def _leave_after(seconds: float) -> None:
     timer.start()
 
 
-async def _serve(config: NodeConfig) -> None:
+async def _serve(config: NodeConfig, watchdog: Watchdog) -> None:
     install_poller()
     node = Node(config)
     if config.join:
@@ -306,10 +327,12 @@ async def _serve(config: NodeConfig) -> None:
     node.on_store_failure = _fail_soon
     async with trio.open_nursery() as nursery:
         names = ENDING_SIGNALS if config.certs_dir is not None else (*ENDING_SIGNALS, "SIGHUP")
-        nursery.start_soon(_obey_signals, node, names, nursery.cancel_scope)
+        nursery.start_soon(watchdog.run)
+        await nursery.start(_obey_signals, node, names, nursery.cancel_scope, watchdog, _log_path(config))
         if config.certs_dir is not None and hasattr(signal, "SIGHUP"):
             nursery.start_soon(_read_certificates_on_hangup, node)
         await nursery.start(node.run)
+        watchdog.is_serving = True
         nursery.start_soon(SettledHeap(node.announce_pause).run)
         gc.enable()
         where = "in memory" if config.store is None else f"in {config.store}"
@@ -329,15 +352,25 @@ async def _read_certificates_on_hangup(node: Node) -> None:
             node.refresh_certificates()
 
 
-async def _obey_signals(node: Node, names: Sequence[str], scope: trio.CancelScope) -> None:
+async def _obey_signals(
+    node: Node,
+    names: Sequence[str],
+    scope: trio.CancelScope,
+    watchdog: Watchdog,
+    log_path: Path | None,
+    *,
+    task_status: trio.TaskStatus[None],
+) -> None:
     """Stop at the first of these signals, and at once at the second.  Signals that the system lacks are left out.
 
-    scope: everything that runs, also the start of the node.
+    scope: everything that runs, also the start of the node.  watchdog: obeys the signals if the loop stands still.
     """
     numbers = [getattr(signal, name) for name in names if hasattr(signal, name)]
-    with trio.open_signal_receiver(*numbers) as signals:
+    with trio.open_signal_receiver(*numbers) as signals, watchdog.obeying(numbers, log_path):
+        task_status.started()
         count = 0
         async for number in signals:
+            watchdog.beat()
             count += 1
             log.info("%s: the node is to stop%s", signal.Signals(number).name, " at once" if count > 1 else "")
             if count > 1 or node.parts is None:
@@ -368,7 +401,7 @@ class _LogFile(logging.handlers.RotatingFileHandler):
                 raise
             except OSError:
                 pass  # some network file systems have no locks
-        faulthandler.enable(stream)
+        _log_faults_to(stream)
         return stream
 
     def handleError(self, record: logging.LogRecord) -> None:
@@ -380,16 +413,26 @@ class _LogFile(logging.handlers.RotatingFileHandler):
             super().handleError(record)
 
 
+def _log_faults_to(stream: TextIO) -> None:
+    """Have the stacks of all threads written to a stream at a fatal error, and at SIGUSR2."""
+    faulthandler.enable(stream)
+    if sys.platform != "win32":
+        faulthandler.register(signal.SIGUSR2, stream)
+
+
+def _log_path(config: NodeConfig) -> Path | None:
+    return None if config.store is None else config.store / "dsdb.log"
+
+
 def _log_to(config: NodeConfig) -> None:
     """Send log lines to the store's file, or to the terminal for a node in memory."""
     handler: logging.Handler = logging.StreamHandler()
     left = None
-    if config.store is None:
-        faulthandler.enable()
+    if (path := _log_path(config)) is None:
+        _log_faults_to(sys.stderr)
     else:
-        path = config.store / "dsdb.log"
         try:
-            config.store.mkdir(mode=0o700, parents=True, exist_ok=True)
+            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             handler = _LogFile(path, maxBytes=LOG_BYTES_MAX, backupCount=LOG_FILES)
             left = _last_line(path)
         except BlockingIOError:

@@ -7,6 +7,7 @@ Invariants:
 - Opening a directory that another process has open is an error.
 - When the process exits, every node stops within EXIT_S.  The node changes one setting of the process: it raises the limit of open files.
 - If a node stops or has ended on its own, the next connection to its directory waits for its end and starts a new one.
+- A node whose event loop stands still logs its stack, and never ends the process.
 - `close` never waits for a node to start.  The finalizer of a connection calls it in any thread, also in that of a starting node.
 """
 
@@ -20,6 +21,7 @@ import trio
 
 from dsdb.env import Address
 from dsdb.env.poller import install_poller
+from dsdb.env.watchdog import Watchdog
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig, StartError
 
@@ -131,7 +133,11 @@ class EmbeddedNode:
             await nursery.start(node.run)
             self.address = (node.address.host, node.address.port)
             self._started.set()
+            watchdog = Watchdog()
+            watchdog.is_serving = True
+            nursery.start_soon(watchdog.run)
             await node.ended.wait()
+            nursery.cancel_scope.cancel()
 
 
 def open_embedded(path: str | None) -> EmbeddedNode:

@@ -27,6 +27,7 @@ from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
 from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
+from dsdb.store import StoreConfig
 
 LAYOUT = RowLayout(layout_id=7, columns=(LayoutColumn(column_id=1, kind=Kind.INT, width=8),))
 KEYS = (b"\x10b", b"\x10d", b"\x10f")
@@ -326,7 +327,7 @@ def test_two_copies_of_a_request_to_unpack_find_no_damage(monkeypatch: pytest.Mo
         assert chunks_left(desk) == open_blocks(desk) == 0
         assert [await own(desk, meta, key, ts) for key in (*KEYS, ABOVE)] == [value(0), value(1), value(2), value(0)]
 
-    on_two_ranges(body)
+    on_two_ranges(body, config=StoreConfig(column_cache_bytes=1))
 
 
 def test_the_janitor_settles_what_a_dead_gateway_has_left() -> None:

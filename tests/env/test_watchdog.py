@@ -1,0 +1,104 @@
+"""A node whose event loop stands still logs its stack and ends; a node that is only stopped does not.
+
+The processes wait for seconds without using a processor, so each test runs its cases at the same time.
+"""
+
+import logging
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+import dsdb
+from dsdb.cli.start import EXIT_UNEXPECTED, LAST_WORDS
+from dsdb.env import watchdog
+from dsdb.node.embedded import open_embedded
+
+PATIENCE_S = 120
+PLANTED_NODE = """
+import sys, time
+from dsdb.cli.main import main
+from dsdb.node.node import Node
+
+def planted_loop(node):
+    while True:
+        time.sleep(0.01)
+
+Node.stop = planted_loop
+main(sys.argv[1:])
+"""
+
+
+@contextmanager
+def started(*arguments: object) -> Iterator["subprocess.Popen[str]"]:
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen([sys.executable, *map(str, arguments)], text=True, **pipes) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def test_a_node_in_an_endless_loop_logs_its_stack_and_ends(tmp_path: Path) -> None:
+    options = ("--store", tmp_path, "--listen", "127.0.0.1:0", "--http", "off", "--stall-limit", 1.5)
+    with started("-c", PLANTED_NODE, "start", *options) as node:
+        assert "serves at" in node.stdout.readline()
+        node.terminate()
+        assert node.wait(PATIENCE_S) == EXIT_UNEXPECTED
+        assert "its event loop has stood still" in node.stderr.read()
+    log = (tmp_path / "dsdb.log").read_text()
+    assert "in planted_loop" in log
+    assert LAST_WORDS in log.splitlines()[-1]
+
+
+def test_signals_and_the_limit_end_a_stuck_process_but_not_a_stopped_one() -> None:
+    cases = (
+        ("planted_loop", 0, signal.SIGINT, 70),
+        ("planted_library", 0, signal.SIGTERM, -signal.SIGKILL),
+        ("planted_library", 1.5, None, -signal.SIGKILL),
+    )
+    program = Path(__file__).with_name("stalling.py")
+    with ExitStack() as stack:
+        stopped, *stuck = [stack.enter_context(started(program, limit_s)) for limit_s in (1.5, *(case[1] for case in cases))]
+        assert stopped.stdout.readline() == "runs\n"
+        stopped.send_signal(signal.SIGSTOP)
+        for process, (how, _, number, _) in zip(stuck, cases):
+            print(how, file=process.stdin, flush=True)
+            assert [process.stdout.readline(), process.stdout.readline()] == ["runs\n", "stalls\n"]
+            if number is not None:
+                process.send_signal(number)
+        for process, (how, _, _, code) in zip(stuck, cases):
+            assert process.wait(PATIENCE_S) == code
+            assert f"in {how}" in process.stderr.read()
+        # It was stopped for longer than the last one, which has the same limit, stood still.
+        stopped.send_signal(signal.SIGCONT)
+        time.sleep(2 * watchdog.LOOK_S)
+        assert stopped.communicate("\n", PATIENCE_S) == ("", "")
+        assert stopped.returncode == 0
+
+
+def test_an_embedded_node_only_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watchdog, "WARN_S", 0.5)
+    is_logged = threading.Event()
+
+    def note(record: logging.LogRecord) -> bool:
+        if "in planted_wait" in record.getMessage():
+            is_logged.set()
+        return True
+
+    def planted_wait() -> None:
+        is_logged.wait(PATIENCE_S)
+
+    monkeypatch.setattr(watchdog.log, "filters", [note])
+    with dsdb.connect(str(tmp_path)) as connection:
+        node = open_embedded(str(tmp_path))
+        node._token.run_sync_soon(planted_wait)
+        node.close()
+        assert is_logged.wait(PATIENCE_S)
+        assert connection.execute("SELECT 1").fetchall() == [(1,)]
