@@ -37,6 +37,11 @@ class CatalogEditor:
         """Whether there is a new version; if not, nothing is written."""
         return bool(self.changes or self.fences)
 
+    def clear(self) -> None:
+        """Forget the changes of descriptors and sequences so far."""
+        for collected in (self.changes, self.discarded, self.restarted, self.excused):
+            collected.clear()
+
     def missing_listings(self) -> Changes:
         """Return changes of parent tables that must be published before the others: each then lists the tables that refer to it.
 
@@ -120,6 +125,10 @@ class CatalogEditor:
         first = self.changes.get(("table", new.table_id), (old, new))[0]
         self.changes["table", new.table_id] = (first, new)
         self._discard_indexes(old, new)
+        self.remove_columns_sequences(old, new)
+
+    def remove_columns_sequences(self, old: TableDescriptor, new: TableDescriptor) -> None:
+        """Remove the sequences that belong to columns which one version of a table has and another lacks."""
         left = {column.column_id for column in new.columns}
         self._remove_own_sequences(old, [column for column in old.columns if column.column_id not in left])
 

@@ -10,6 +10,7 @@ Not here: which changes may happen while statements use the table (`compatibilit
 
 import enum
 import re
+from collections.abc import Sequence
 
 import msgspec
 
@@ -57,6 +58,13 @@ class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     comment: str | None = None
     conversion: str | None = None
     """While its table changes: SQL text of its values, over the other columns.  It will replace a column of its name and another type."""
+    statistics_target: int = -1
+    """SET STATISTICS.  Like the next three fields, it is kept for clients, and has no effect."""
+    storage: str = ""
+    """SET STORAGE, in lower case; "" for the type's own."""
+    compression: str = ""
+    parameters: tuple[str, ...] = ()
+    """As of `TableDescriptor`."""
 
 
 class IndexColumn(msgspec.Struct, frozen=True, array_like=True):
@@ -126,6 +134,14 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Id of the index that holds the table's rows.  Only `index_table` sets it."""
     hashed: int = 0
     """Number of first columns that decide on the bucket; 0: all.  Only `index_table` sets it."""
+    parameters: tuple[str, ...] = ()
+    """As of `TableDescriptor`."""
+    operator_classes: tuple[str, ...] = ()
+    """Name for each column of the key, "" for its type's default; none if all have the default.  They have no effect."""
+    is_clustered: bool = False
+    """Whether CLUSTER ON names it, which has no effect."""
+    is_replica_identity: bool = False
+    """Whether REPLICA IDENTITY USING INDEX names it."""
 
 
 class CheckDescriptor(msgspec.Struct, frozen=True, kw_only=True):
@@ -170,6 +186,16 @@ class ForeignKeyDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     comment: str | None = None
     is_full: bool = False
     """Whether either all or none of the columns must be NULL (MATCH FULL)."""
+    delete_columns: tuple[int, ...] = ()
+    """Ids of the columns that ON DELETE SET NULL or SET DEFAULT names; none if it sets all."""
+
+
+class JobStatement(msgspec.Struct, frozen=True, kw_only=True):
+    """An ALTER TABLE that a job runs in one transaction, with what any node needs of its session."""
+
+    text: str
+    user: str
+    settings: tuple[tuple[str, str], ...]
 
 
 class PendingChange(msgspec.Struct, frozen=True, kw_only=True):
@@ -183,6 +209,8 @@ class PendingChange(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it failed or was cancelled, and is being undone."""
     first: bytes = b""
     """The version of the table before it, encoded, to which undoing leads."""
+    whole: JobStatement | None = None
+    """The statement, if the change has no steps.  `target` is then the same as `first`."""
 
 
 class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
@@ -233,6 +261,11 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether this holds for the owner, too."""
     audited: tuple[str, ...] = ()
     """`read` and `write`, if the audit log has statements that do that."""
+    parameters: tuple[str, ...] = ()
+    """Storage parameters, each as `name=value`.  Like the next two fields, they are kept for clients, and have no effect."""
+    is_unlogged: bool = False
+    replica_identity: str = "d"
+    """As in pg_class.relreplident."""
 
     @property
     def is_view(self) -> bool:
@@ -252,6 +285,18 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     def index(self, index_id: int) -> IndexDescriptor | None:
         """Find an index by id, the primary one too."""
         return next((index for index in (self.primary, *self.indexes) if index.index_id == index_id), None)
+
+    def referenced_index(self, column_ids: Sequence[int]) -> IndexDescriptor | None:
+        """Return the unique index on some columns, in any order, that a foreign key can refer to; None if there is none."""
+        for index in (self.primary, *self.indexes):
+            is_whole = index.unique and index.predicate is None and not index.expressions and index.state is IndexState.PUBLIC
+            if is_whole and sorted(part.column_id for part in index.columns) == sorted(column_ids):
+                return index
+        return None
+
+    def can_enforce(self, key: ForeignKeyDescriptor) -> bool:
+        """Whether a foreign key of the table has its index: one to the table itself may be added or dropped together with it."""
+        return key.parent_id != self.table_id or self.referenced_index(key.parent_columns) is not None
 
     def has_hidden_key(self, index: IndexDescriptor) -> bool:
         """Whether an index is the primary one of a table without a primary key."""

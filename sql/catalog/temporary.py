@@ -122,6 +122,12 @@ def split_draft(draft: CatalogDraft) -> tuple[CatalogDraft, CatalogDraft]:
     )
 
 
+def has_temporary(changes: Changes, catalog: Catalog) -> bool:
+    """Tell whether some changes are of the temporary objects in a session's catalogue."""
+    schema_id = catalog.temporary_schema_id
+    return schema_id is not None and any(_is_own(change, schema_id) for change in changes.values())
+
+
 def _is_own(change: tuple[Any, Any], schema_id: int) -> bool:
     described = change[1] or change[0]
     if isinstance(described, SchemaDescriptor | SequenceDescriptor | TableDescriptor):

@@ -8,6 +8,7 @@ table back to its first version.
     column        known layout ▸ hidden ▸ [fill] ▸ visible, perhaps in place of another one
     index         ABSENT ▸ [load] ▸ DELETE_ONLY ▸ WRITE_ONLY ▸ [fill] ▸ ENFORCED, if unique ▸ [validate] ▸ PUBLIC
     constraint    not valid ▸ [validate] ▸ valid            NOT NULL: by a CHECK in between
+                  a foreign key to the table itself exists only while the index that it refers to is PUBLIC
 
 All parts of a change move at once: first everything new, and its work, then what is removed.  Users see the result in the last step.
 
@@ -50,6 +51,8 @@ class WorkKind(enum.StrEnum):
     VALIDATE_INDEX = "validate index"
     VALIDATE_CHECK = "validate check"
     VALIDATE_FOREIGN_KEY = "validate foreign key"
+    RUN_STATEMENT = "run statement"
+    """All of a change that has no steps."""
 
 
 class Work(msgspec.Struct, frozen=True):
@@ -97,9 +100,11 @@ def _with_additions(current: TableDescriptor, target: TableDescriptor, work: lis
 def _with_removals(current: TableDescriptor, target: TableDescriptor) -> TableDescriptor:
     """Lead everything that the target lacks one step towards its end."""
     left = {column.column_id for column in target.columns}
+    indexes = tuple([found for index in current.indexes if (found := _lowered(index, target)) is not None])
+    lowered = _replace(current, indexes=indexes)
     return _replace(
-        current,
-        indexes=tuple([found for index in current.indexes if (found := _lowered(index, target)) is not None]),
+        lowered,
+        foreign_keys=tuple([key for key in current.foreign_keys if lowered.can_enforce(key)]),
         checks=tuple([check for check in current.checks if _is_kept(check, current, target)]),
         # Older statements would find NULL in columns that newer ones no longer store.
         columns=tuple([_replace(column, nullable=column.nullable or column.column_id not in left) for column in current.columns]),
@@ -118,6 +123,8 @@ def has_work(current: TableDescriptor, target: TableDescriptor) -> bool:
 def completed(table: TableDescriptor) -> TableDescriptor:
     """Return a table that has no rows with its unfinished change at its end."""
     for pending in table.pending:
+        if pending.whole is not None:
+            break  # its job runs the statement on the empty table
         target = decode_target(pending.first if pending.is_reverting else pending.target)
         return _replace(_last(table, target), version=table.version, pending=())
     return table
@@ -277,13 +284,15 @@ def _not_null_checks(current: TableDescriptor, target: TableDescriptor) -> list[
 def _moved_foreign_keys(current: TableDescriptor, target: TableDescriptor, work: list[Work]) -> tuple[ForeignKeyDescriptor, ...]:
     wanted = {key.name: key for key in target.foreign_keys}
     moved: list[ForeignKeyDescriptor] = []
-    for key in current.foreign_keys:
+    # Version 86c58855 added a foreign key before its index.  Such a key is removed here, and added again later.
+    for key in filter(current.can_enforce, current.foreign_keys):
         goal = wanted.pop(key.name, key)
         if goal.is_valid and not key.is_valid:
             work.append(Work(WorkKind.VALIDATE_FOREIGN_KEY, key.name))
             key = _replace(key, is_valid=True)
         moved.append(key)
-    return (*moved, *(_replace(key, is_valid=False) for key in wanted.values() if _has_columns(current, key.columns)))
+    ready = [key for key in wanted.values() if _has_columns(current, key.columns) and current.can_enforce(key)]
+    return (*moved, *(_replace(key, is_valid=False) for key in ready))
 
 
 # ---- In catalogues ----

@@ -65,6 +65,7 @@ class StatementExecutor:
         self._services = services
         self._planner = StatementPlanner()
         self._transactions = SessionTransactions(services, self._planner)
+        services.run_alone = self._transactions.run_alone
         self._direct = DirectRuns(services, self._planner)
         self._direct_in_blocks = DirectBlockRuns(services, self._planner, self._transactions)
         self.direct_statement = self._planner.direct_statement

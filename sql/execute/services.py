@@ -26,9 +26,10 @@ from dsdb.sql.cluster_ports import ClusterSteering, ClusterView
 from dsdb.sql.errors import InvalidCatalogNameError, SqlError, WrongObjectTypeError
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.engine.query_engine import QueryEngine
-from dsdb.sql.execute.result import Notice, Result
+from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.sequences.value_blocks import OwnSequences, SequenceCache
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupCommand
 from dsdb.sql.ports import DeadlineExceededError, RowWait, SingleRequests, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
@@ -129,6 +130,19 @@ class BackupService(Protocol):
         """
 
 
+class TransactionJob(Protocol):
+    """A job whose work is one statement in a transaction of its own (implemented by `ddl.whole_change`)."""
+
+    def begin(self, execution: "Execution") -> None:
+        """Prepare an attempt at the statement.  Raises SqlErrors if it must not run."""
+
+    def note(self, rows: int, /) -> None:
+        """Count rows that were read, for SHOW JOBS."""
+
+    def end(self, txn: Transaction) -> None:
+        """Write the result of the job, just before the transaction commits."""
+
+
 class Services:
     """The services that a node's statements share."""
 
@@ -174,6 +188,8 @@ class Services:
         self.full_disks = full_disks
         """Sentences that name the nodes whose disks take no writes; None if none is known."""
         self.sequences = SequenceCache(begin)
+        self.run_alone: Callable[[SessionState, ParsedStatement, Sequence[Parameter], TransactionJob], Awaitable[Result]] | None = None
+        """Runs the statement of a job.  The executor sets it."""
         self.is_stopping = False
         """Whether the node is about to end, so that others should continue its schema changes."""
         self.temporary_schemas: set[int] = set()
@@ -353,6 +369,12 @@ class Execution:
         """Note that the statement has changed rows of a table, and count them for its statistics."""
         self.written.add(table.table_id)
         self.services.statistics.note_changes(table.table_id, rows)
+
+    def note_job_rows(self, rows: int) -> None:
+        """Count rows that were read, if a job runs the statement."""
+        transaction = self.session.transaction
+        if transaction is not None and transaction.job is not None:
+            transaction.job.note(rows)
 
     async def next_values(self, sequence: SequenceDescriptor, count: int) -> list[int]:
         """Take the next `count` values of a sequence."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from decimal import Decimal
 from typing import Any, NamedTuple, Protocol
 
-from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexDescriptor, IndexState, TableDescriptor
+from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexState, TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
@@ -29,15 +29,6 @@ class TableLookup(Protocol):
         """Return a table; None if there is none of this id."""
 
 
-def referenced_index(parent: TableDescriptor, column_ids: Sequence[int]) -> IndexDescriptor | None:
-    """Return the unique index on some columns, in any order, that a foreign key can refer to; None if there is none."""
-    for index in (parent.primary, *parent.indexes):
-        is_whole = index.unique and index.predicate is None and not index.expressions and index.state is IndexState.PUBLIC
-        if is_whole and sorted(part.column_id for part in index.columns) == sorted(column_ids):
-            return index
-    return None
-
-
 class Reference:
     """A foreign key, compiled for one version of both tables.  parent_rows: of the parent's index that it refers to."""
 
@@ -45,7 +36,7 @@ class Reference:
         self.child = child
         self.foreign_key = foreign_key
         self.parent = parent
-        index = referenced_index(parent, foreign_key.parent_columns)
+        index = parent.referenced_index(foreign_key.parent_columns)
         assert index is not None, f"foreign key {foreign_key.name} refers to a unique index"
         self.parent_rows = rows_of(parent) if index is parent.primary else rows_of(index_table(parent, index))
         child_positions = {column.column_id: position for position, column in enumerate(child.columns)}
@@ -174,7 +165,9 @@ class TableReferences:
     """The foreign keys of a table, and those that refer to it, for one version of the catalogue."""
 
     def __init__(self, table: TableDescriptor, tables: TableLookup) -> None:
-        self._parents = [Reference(table, key, _found(key.parent_id, table, tables)) for key in table.foreign_keys]
+        self._parents = [
+            Reference(table, key, _found(key.parent_id, table, tables)) for key in table.foreign_keys if table.can_enforce(key)
+        ]
         children = [tables.table_by_id(table_id) for table_id in table.referenced_by if table_id != table.table_id]
         self._has_unknown_children = None in children
         self._children = [
@@ -182,7 +175,7 @@ class TableReferences:
             for child in (table, *children)
             if child is not None
             for key in child.foreign_keys
-            if key.parent_id == table.table_id
+            if key.parent_id == table.table_id and child.can_enforce(key)
         ]
 
     def note_inserted(self, rows: Sequence[Row], changed: ChangedKeys) -> None:

@@ -40,6 +40,7 @@ CHANGES = [
     "ALTER TABLE t ALTER gone TYPE TEXT, ADD CHECK (a > -1), ADD c INT GENERATED ALWAYS AS (a * 2) STORED",
     "ALTER TABLE t RENAME gone TO here",
     "ALTER TABLE t ADD CONSTRAINT k CHECK (a >= 0), DROP CONSTRAINT old_check",
+    "ALTER TABLE t ADD boss TEXT REFERENCES t (code), ADD code TEXT UNIQUE",
 ]
 
 
@@ -219,6 +220,7 @@ def test_a_change_whose_node_stops_goes_on_at_another_one() -> None:
         ("ALTER TABLE t ADD c INT, ADD CHECK (id <> 50)", "23514", 'check constraint "t_id_check" of relation "t" is violated by some row'),
         ("ALTER TABLE t ALTER gone TYPE TEXT USING (gone / (id - 50))::TEXT", "22012", "division by zero"),
         ("ALTER TABLE t ALTER gone TYPE TEXT USING nullif(id, 50)::TEXT", "23502", 'column "gone" of relation "t" contains null values'),
+        ("ALTER TABLE t ALTER a TYPE NUMERIC USING 1 / (id - 50)", "22012", "division by zero"),
         ("ALTER TABLE t DROP gone, ADD c INT NOT NULL", "23502", 'column "c" of relation "t" contains null values'),
     ],
 )

@@ -46,7 +46,7 @@ from dsdb.sql.execute.services import find_table, table_parts
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.table.references import referenced_index
+from dsdb.sql.types.sql_type import SqlType, TypeName
 
 
 def add_constraint(
@@ -59,7 +59,7 @@ def add_constraint(
     if (
         name is not None
         and name in constraint_names(table)
-        and not (isinstance(node, exp.UniqueColumnConstraint) and catalog.is_relation(schema_of(table), name))
+        and not (isinstance(node, exp.UniqueColumnConstraint) and is_relation(table, name, catalog))
     ):
         raise DuplicateObjectError(f'constraint "{name}" for relation "{table.name}" already exists')
     match node:
@@ -79,6 +79,14 @@ def constraint_names(table: TableDescriptor) -> set[str]:
     """Return the names of all constraints of a table."""
     indexes = [index.name for index in table.indexes if index.is_constraint]
     return {table.primary.name, *indexes, *(check.name for check in table.checks), *(key.name for key in table.foreign_keys)}
+
+
+def is_relation(table: TableDescriptor, name: str, catalog: Catalog) -> bool:
+    """Tell whether a relation in a table's schema has a name.  table: may have other indexes than its version in the catalogue."""
+    if name in (table.name, *(index.name for index in (table.primary, *table.indexes))):
+        return True
+    found = catalog.index(schema_of(table), name)
+    return catalog.is_relation(schema_of(table), name) if found is None else found[0].table_id != table.table_id
 
 
 def is_same_key(table: TableDescriptor, node: exp.Expr) -> bool:
@@ -129,8 +137,7 @@ def _with_unique(table: TableDescriptor, name: str | None, node: exp.UniqueColum
     stored = _key_columns(table, (parameters.args.get("include") if parameters is not None else None) or (), "unique")
 
     def is_taken(wanted: str) -> bool:
-        own = (table.name, *(index.name for index in (table.primary, *table.indexes)))
-        return wanted in own or wanted in constraint_names(table) or catalog.is_relation(schema_of(table), wanted)
+        return wanted in constraint_names(table) or is_relation(table, wanted, catalog)
 
     if name is None:
         name = _free_name(table, [table.column_by_id(column_id).name for column_id in columns], "key", is_taken)
@@ -215,7 +222,7 @@ def _referenced_columns(parent: TableDescriptor, named: Sequence[exp.Expr], coun
             raise UndefinedObjectError(f'there is no primary key for referenced table "{parent.name}"', position=position_of(node))
     if len(found) != count:
         raise InvalidForeignKeyError("number of referencing and referenced columns for foreign key disagree", position=position_of(node))
-    if len(set(found)) < len(found) or referenced_index(parent, found) is None:
+    if len(set(found)) < len(found) or parent.referenced_index(found) is None:
         raise InvalidForeignKeyError(
             f'there is no unique constraint matching given keys for referenced table "{parent.name}"', position=position_of(node)
         )
@@ -226,11 +233,9 @@ def check_key_types(name: str, columns: Sequence[ColumnDescriptor], parent_colum
     """Check that columns can refer to others by a foreign key.  Raises DatatypeMismatchError, FeatureNotSupportedError."""
     for column, other in zip(columns, parent_columns):
         context = cast_context(column.type, other.type)
-        if (
-            column.type.name is not other.type.name
-            and context is not CastContext.IMPLICIT
-            and not (column.type.is_integer and other.type.is_integer)
-        ):
+        is_same = column.type.name is other.type.name and _base_of(column.type) == _base_of(other.type)
+        is_cast = column.type.name is not other.type.name and context is CastContext.IMPLICIT
+        if not is_same and not is_cast and not (column.type.is_integer and other.type.is_integer):
             types = f"{column.type.plain} and {other.type.plain}"
             raise DatatypeMismatchError(
                 f'foreign key constraint "{name}" cannot be implemented',
@@ -238,6 +243,12 @@ def check_key_types(name: str, columns: Sequence[ColumnDescriptor], parent_colum
             )
         if column.type.kind is not other.type.kind and not (column.type.is_numeric and other.type.is_numeric):
             raise FeatureNotSupportedError(f"a foreign key from {column.type} to {other.type} is not supported", hint="Use the same type.")
+
+
+def _base_of(type_: SqlType) -> tuple[TypeName, int]:
+    """Return the name of a type, or of its elements, and the id if that is an enum."""
+    base = type_.element or type_
+    return base.name, 0 if base.labels is None else base.labels.type_id
 
 
 class _ReferenceOptions:
@@ -273,4 +284,4 @@ class _ReferenceOptions:
         return None
 
 
-__all__ = ["add_constraint", "check_key_types", "constraint_names", "is_same_key"]
+__all__ = ["add_constraint", "check_key_types", "constraint_names", "is_relation", "is_same_key"]

@@ -6,11 +6,11 @@
 
 Invariants:
 - The catalogue says how far the change has come.  So any node can continue it, and two that do so at the same time do no harm.
-- A failure that may pass, as when a range has no leader, only repeats the work.  A change that fails otherwise is undone whole.  Once no
-  work is left, it does not fail any more, and only goes on to its end.
+- A failure that may pass, as when a range has no leader, only repeats the work.  A change that fails otherwise, also by a bug, is
+  undone whole.  Once no work is left, it cannot be cancelled any more.
 - While the node lives, the job's row gets a heartbeat every BEAT_S (`dsdb.jobs.schema_changes` takes over silent jobs).
 
-Not here: which steps a change has (`catalog.transition`), and their work (`table_work`).
+Not here: which steps a change has (`catalog.transition`), their work (`table_work`), and changes without steps (`whole_change`).
 """
 
 import logging
@@ -24,12 +24,16 @@ import trio
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist
-from dsdb.sql.catalog.descriptors import PendingChange, TableDescriptor
+from dsdb.sql.catalog.descriptors import JobStatement, PendingChange, TableDescriptor
+from dsdb.sql.catalog.key_types import check_key_types
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import ROOT
 from dsdb.sql.catalog.schema_jobs import STATEMENT_CHARS_MAX, JobState, SchemaJob, encode_job, put_job, schema_job
-from dsdb.sql.catalog.transition import Step, Work, decode_target, encode_target, has_work, next_step
+from dsdb.sql.catalog.transition import Step, Work, WorkKind, decode_target, encode_target, has_work, next_step
 from dsdb.sql.errors import (
     CannotConnectNowError,
     DiskFullError,
+    InternalError,
     QueryCanceledError,
     SerializationError,
     SqlError,
@@ -37,6 +41,7 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
 )
 from dsdb.sql.execute.ddl.table_work import TableWork
+from dsdb.sql.execute.ddl.whole_change import WholeChange, reopen
 from dsdb.sql.execute.ddl.work_parts import ChangeGoneError, OnlineParts
 from dsdb.sql.execute.port_failures import to_sql_error
 from dsdb.sql.execute.services import Services
@@ -68,17 +73,31 @@ def begin_change(editor: CatalogEditor, old: TableDescriptor, new: TableDescript
     if step.is_last and not step.work and can_coexist(old, step.table):
         editor.replace_table(old, step.table)
         return None
+    check_key_types(new)
+    job = _new_job(editor, old, text, services)
+    pending = PendingChange(job_id=job.job_id, statement=job.statement, target=encode_target(new), first=encode_target(old))
+    table = step.table if not step.work and not step.is_last else msgspec.structs.replace(old, version=old.version + 1)
+    editor.replace_table(old, msgspec.structs.replace(table, pending=(pending,)))
+    return job
+
+
+def begin_whole_change(editor: CatalogEditor, table: TableDescriptor, statement: JobStatement, services: Services) -> SchemaJob:
+    """Put the begin of a change without steps into the editor, and return its job."""
+    job, encoded = _new_job(editor, table, statement.text, services), encode_target(table)
+    pending = PendingChange(job_id=job.job_id, statement=job.statement, target=encoded, first=encoded, whole=statement)
+    editor.replace_table(table, msgspec.structs.replace(table, version=table.version + 1, pending=(pending,)))
+    return job
+
+
+def _new_job(editor: CatalogEditor, table: TableDescriptor, text: str, services: Services) -> SchemaJob:
     job = SchemaJob(
         job_id=editor.catalog.version + 1,
-        table_id=old.table_id,
+        table_id=table.table_id,
         statement=text[:STATEMENT_CHARS_MAX],
         node_id=services.catalogs.node_id,
         began_us=services.now(),
         beat=MIN_TIMESTAMP,
     )
-    pending = PendingChange(job_id=job.job_id, statement=job.statement, target=encode_target(new), first=encode_target(old))
-    table = step.table if not step.work and not step.is_last else msgspec.structs.replace(old, version=old.version + 1)
-    editor.replace_table(old, msgspec.structs.replace(table, pending=(pending,)))
     editor.rows[job.key] = encode_job(job)
     return job
 
@@ -116,6 +135,8 @@ class OnlineChange:
         """Why the change goes on elsewhere, without this node or its client."""
         self._is_lost = False
         """Whether another node has taken over the job."""
+        self._is_stuck = False
+        """Whether the next version cannot be published, so that the change is undone although no work is left."""
         self._done: set[Work] = set()
         self._progressed_at = trio.current_time()
         self._working = trio.CancelScope()
@@ -196,6 +217,8 @@ class OnlineChange:
                     self._job = msgspec.structs.replace(self._job, rows=0)
                     await trio.sleep(_PAUSE_S)  # the next round does the work again
                 else:
+                    if self._failure is not None:
+                        await trio.sleep(_PAUSE_S)
                     self._failure = self._failure or error
         if not self._is_ending:
             await self._learn_outcome(position.table)
@@ -221,6 +244,10 @@ class OnlineChange:
                     )
                     self._is_ending = True
                     return _Position(None, is_over=True)
+            except Exception as error:  # the root of a job, which would otherwise be taken over again and again
+                if self._is_stuck or isinstance(error, PortError):
+                    raise
+                self._is_stuck, self._failure = True, self._failure or self._as_failure(error)
             await trio.sleep(_PAUSE_S)
 
     async def _edit(self, editor: CatalogEditor) -> _Position:
@@ -230,7 +257,7 @@ class OnlineChange:
         if table is None or pending is None:
             return _Position(table, is_over=True)
         if self._failure is not None and not pending.is_reverting:
-            if has_work(table, decode_target(pending.target)):
+            if self._is_stuck or pending.whole is not None or has_work(table, decode_target(pending.target)):
                 pending = msgspec.structs.replace(pending, is_reverting=True)
                 editor.rows[self._job.key] = encode_job(self._described(JobState.REVERTING))
             else:
@@ -238,7 +265,7 @@ class OnlineChange:
         elif self._is_lost:
             return _Position(table)
         step = _next_step(table, pending)
-        if step is not None and not self._done.issuperset(step.work):
+        if step is not None and (pending.whole is not None or not self._done.issuperset(step.work)):
             return _Position(table, step.work)
         new = msgspec.structs.replace(table, version=table.version + 1) if step is None else step.table
         if not can_coexist(table, new) and table.table_id not in editor.catalog.fences:
@@ -247,6 +274,9 @@ class OnlineChange:
         new = msgspec.structs.replace(new, pending=() if self._is_ending else (pending,))
         editor.replace_table(table, new)
         if self._is_ending:
+            if pending.is_reverting:
+                # The sequences of new columns came with the first version, and the columns themselves perhaps never.
+                editor.remove_columns_sequences(decode_target(pending.target), new)
             state = self._result() if pending.is_reverting else JobState.SUCCEEDED
             editor.rows[self._job.key] = encode_job(self._described(state)) if self._has_row else None
             return _Position(new, is_over=True)
@@ -277,7 +307,6 @@ class OnlineChange:
         self._catalogs.release(catalog)
         database = catalog.descriptor("database", table.database_id)
         assert database is not None, "a table is in a database"
-        binder = StatementBinder(catalog, SessionState(database=database.name), (), 0)
 
         def is_due(present: Catalog) -> bool:
             found = present.table_by_id(table.table_id)
@@ -286,10 +315,28 @@ class OnlineChange:
             return step is not None and work in step.work
 
         try:
-            parts = OnlineParts(self._services, is_due, self._note, self._job.began_us)
-            await TableWork(table, binder, self._services, parts).do(work)
+            whole = table.pending[0].whole
+            if whole is None:
+                binder = StatementBinder(catalog, SessionState(database=database.name), (), 0)
+                parts = OnlineParts(self._services, is_due, self._note, self._job.began_us)
+                await TableWork(table, binder, self._services, parts).do(work)
+                return
+            if not self._is_own:
+                await reopen(table, self._services)
+            await WholeChange(self._job, whole, lambda: self._described(JobState.SUCCEEDED), self._note).run(database.name, self._services)
         except (PortError, CorruptionError) as error:
-            raise to_sql_error(error, catalog, binder.access) from error
+            raise to_sql_error(error, catalog, Access(catalog, ROOT.name, ROOT)) from error
+        except (SqlError, ChangeGoneError):
+            raise
+        except Exception as error:
+            raise self._as_failure(error) from error
+
+    def _as_failure(self, error: Exception) -> SqlError:
+        """Return the error for which the change is undone.  Log one that is a bug."""
+        if isinstance(error, SqlError):
+            return error
+        log.error("internal error in schema change %d", self._job.job_id, exc_info=error)
+        return InternalError("internal error", hint=f"The log of the node has more, under job {self._job.job_id}; please report it.")
 
     def _note(self, rows: int) -> None:
         self._job = msgspec.structs.replace(self._job, rows=self._job.rows + rows)
@@ -376,6 +423,8 @@ def _pending(table: TableDescriptor, job_id: int) -> PendingChange | None:
 
 def _next_step(table: TableDescriptor, pending: PendingChange) -> Step | None:
     """Return the next step of a change, or of its way back."""
+    if pending.whole is not None:
+        return None if pending.is_reverting else Step((Work(WorkKind.RUN_STATEMENT, pending.job_id),), table, is_last=True)
     return next_step(table, decode_target(pending.first if pending.is_reverting else pending.target))
 
 

@@ -2,6 +2,7 @@
 
     edit(catalogue) ─▶ old and new version of the table ─┬─ in a block:  the draft gets the new version, the work is done in the transaction
                                                          └─ else:        online, in steps that other statements survive (`transition`)
+                                                                         or whole, by a job (`whole_change`)
 
 Invariants:
 - The statement returns when every node uses the new version, and all its work is done.
@@ -13,28 +14,39 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.schema_jobs import SchemaJob
+from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.catalog.transition import Work, next_step
-from dsdb.sql.errors import NotNullViolationError, UnknownOutcomeError
-from dsdb.sql.execute.ddl.online_change import OnlineChange, begin_change, is_cancelled
+from dsdb.sql.errors import FeatureNotSupportedError, NotNullViolationError, UnknownOutcomeError
+from dsdb.sql.execute.ddl.online_change import OnlineChange, begin_change, begin_whole_change, is_cancelled
 from dsdb.sql.execute.ddl.table_work import TableWork
 from dsdb.sql.execute.ddl.unfinished_changes import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
+from dsdb.sql.execute.ddl.whole_change import statement_of
 from dsdb.sql.execute.ddl.work_parts import BlockParts
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes, checked
 from dsdb.sql.execute.services import BlockNeededError, Execution, Services
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.storage import formats
 
 
 class TableChange(msgspec.Struct, frozen=True):
-    """A change of one table.  old, new: its versions, the same if there is nothing to do; new has the version number of old."""
+    """A change of one table.  old, new: its versions, the same if there is nothing to do; new has the version number of old.
+
+    reduced: the version at which a block begins its work, if not `old`: it lacks what is dropped, and has the new types.  is_whole: a job
+    is to run the statement in one transaction, and nothing else counts.
+    """
 
     old: TableDescriptor
     new: TableDescriptor
     notices: tuple[Notice, ...] = ()
+    reduced: TableDescriptor | None = None
+    is_whole: bool = False
 
 
 TableEdit: TypeAlias = Callable[[CatalogEditor], Awaitable[TableChange | tuple[Notice, ...]]]
@@ -60,8 +72,10 @@ class TableChangePlan:
         if execution.is_in_block:
             return await self._run_in_block(execution)
         if execution.catalog.temporary_schema_id is not None:
-            found = await self._edit(CatalogEditor(execution.catalog, execution.services.catalogs.take_id))
-            if isinstance(found, TableChange) and found.old.schema_id == execution.catalog.temporary_schema_id:
+            editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+            found = await self._edit(editor)
+            is_temporary = isinstance(found, TableChange) and found.old.schema_id == execution.catalog.temporary_schema_id
+            if is_temporary or has_temporary(editor.changes, execution.catalog):
                 raise BlockNeededError
         execution.release_catalog()
         return await self._run_online(execution)
@@ -95,7 +109,11 @@ class TableChangePlan:
             nonlocal notices, found
             found = None
             change = await edit_idle(self._edit, editor)
-            if isinstance(change, TableChange):
+            if isinstance(change, TableChange) and change.is_whole:
+                await _check_job_is_possible(execution, editor.catalog)
+                editor.clear()
+                notices, found = change.notices, begin_whole_change(editor, change.old, statement_of(execution), services)
+            elif isinstance(change, TableChange):
                 await _check_new_columns(change, services)
                 notices, found = change.notices, begin_change(editor, change.old, change.new, execution.text, services)
             else:
@@ -123,6 +141,17 @@ class TableChangePlan:
         return Result(self._tag, notices=notices)
 
 
+async def _check_job_is_possible(execution: Execution, catalog: Catalog) -> None:
+    """Raise BlockNeededError if another node could not run the statement: it has parameters, or nodes of older versions do not know how."""
+    if len(execution.parameters) > len(STATEMENT_VALUES):
+        raise BlockNeededError
+    if catalog.format < formats.CLUSTER:
+        try:
+            await execution.services.catalogs.check_versions("such a job is")
+        except FeatureNotSupportedError:
+            raise BlockNeededError from None
+
+
 async def _check_new_columns(change: TableChange, services: Services) -> None:
     """Raise NotNullViolationError if rows would lack a value in a new column, before others have to give one."""
     known = {column.column_id for column in change.old.columns}
@@ -138,7 +167,7 @@ async def _check_new_columns(change: TableChange, services: Services) -> None:
 def _all_work(change: TableChange) -> tuple[list[tuple[TableDescriptor, Work]], list[TableDescriptor]]:
     """Return all work of a change, each with the version of the table that it works on, and the versions."""
     found: list[tuple[TableDescriptor, Work]] = []
-    versions = [change.old]
+    versions = [change.reduced or change.old]
     while (step := next_step(versions[-1], change.new)) is not None:
         found += [(versions[-1], work) for work in step.work]
         versions.append(step.table)

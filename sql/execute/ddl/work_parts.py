@@ -56,6 +56,7 @@ class BlockParts:
         self._execution = execution
         self.values = execution.parameters
         self.next_values = execution.next_values
+        self.note = execution.note_job_rows
 
     async def run(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with the transaction."""
@@ -63,9 +64,6 @@ class BlockParts:
         if self._execution.txn.is_full:
             await self._execution.flush()
         return found
-
-    def note(self, rows: int) -> None:
-        """Do nothing: a statement in a block is no job."""
 
 
 class ChangeGoneError(Exception):

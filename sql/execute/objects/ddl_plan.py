@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.execute.ddl.unfinished_changes import busy_table, wait_idle
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import checked
@@ -35,8 +36,7 @@ class DdlPlan:
         """Change the catalogue, or the open transaction's draft of it."""
         catalogs = execution.services.catalogs
         if not execution.is_in_block and execution.catalog.temporary_schema_id is not None and not must_be_alone(self._tag):
-            # It may be about temporary objects, which only the draft of a transaction has.
-            raise BlockNeededError
+            await self._check_is_shared(execution)
         edit = self._edit(execution)
         if execution.is_in_block:
             editor = CatalogEditor(execution.catalog, catalogs.take_id)
@@ -49,3 +49,15 @@ class DdlPlan:
             execution.release_catalog()
             notices = await catalogs.change(checked(edit, execution.session), committed=execution.session.note_commit)
         return Result(self._tag, notices=notices)
+
+    async def _check_is_shared(self, execution: Execution) -> None:
+        """Raise BlockNeededError if the statement may be about temporary objects, which only the draft of a transaction has.
+
+        DROP and TRUNCATE of other objects stay outside a block, because only there they end an unfinished change without waiting for it.
+        """
+        if not self._tag.startswith(("DROP", "TRUNCATE")):
+            raise BlockNeededError
+        trial = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+        await self._edit(execution)(trial)
+        if has_temporary(trial.changes, execution.catalog):
+            raise BlockNeededError

@@ -13,6 +13,7 @@ Not here: running the statements (`session_transaction`).
 """
 
 from collections.abc import Mapping, Set
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -28,6 +29,9 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import Transaction
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.transaction_status import TransactionStatus
+
+if TYPE_CHECKING:
+    from dsdb.sql.execute.services import TransactionJob
 
 STATEMENTS_KEPT_MAX = 32
 
@@ -63,6 +67,7 @@ class OpenTransaction:
         "is_alone",
         "is_historical",
         "is_implicit",
+        "job",
         "may_wait",
         "now",
         "own_sequences",
@@ -120,6 +125,8 @@ class OpenTransaction:
         """Whether its statements wait for rows that others have locked."""
         self.is_alone = False
         """Whether it is the transaction of a single statement."""
+        self.job: TransactionJob | None = None
+        """The job whose work that statement is."""
         self.savepoints: list[Savepoint] = []
         self.statements: list[ParsedStatement] = []
         """Some of its statements, to name their tables in errors."""

@@ -47,7 +47,7 @@ from dsdb.sql.execute.port_failures import (
     to_sql_error,
 )
 from dsdb.sql.execute.result import Notice, Parameter, Result
-from dsdb.sql.execute.services import Execution, Plan, Services
+from dsdb.sql.execute.services import Execution, Plan, Services, TransactionJob
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.statement_kinds import catalog_change, check_reads_only, must_be_alone
 from dsdb.sql.execute.transactions.as_of import past_timestamp
@@ -119,7 +119,9 @@ class SessionTransactions:
             raise
         return Result("COMMIT")
 
-    async def run_alone(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
+    async def run_alone(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], job: TransactionJob | None = None
+    ) -> Result:
         """Run a statement that both changes the catalogue and writes rows in a transaction of its own.  Raises SqlErrors.
 
         If others disturb it, the next attempt first closes the tables that it changes, so that it cannot fail again and again.
@@ -127,13 +129,15 @@ class SessionTransactions:
         closed: Sequence[TableDescriptor] = ()
         for attempt in range(1, FIRST_ATTEMPTS_MAX + 1):
             transaction = self.begin(session, is_implicit=False)
-            transaction.is_alone = True
+            transaction.is_alone, transaction.job = True, job
             # The fence belongs to this transaction, so the statement must not be repeated in another one.
             transaction.has_run = bool(closed)
             try:
                 async with closed_tables(closed, transaction.txn.describe().attempt, self._services.catalogs):
                     result = await self._run_within(session, statement, parameters)
                     assert result is not None, "nothing that must be alone"
+                    if job is not None:
+                        job.end(transaction.txn)
                     await self._commit(session)
                 return result
             except SerializationError:
@@ -282,6 +286,12 @@ class SessionTransactions:
             own_sequences=transaction.own_sequences,
         )
         execution.is_alone, execution.may_wait = transaction.is_alone, transaction.may_wait
+        if transaction.job is not None:
+            try:
+                transaction.job.begin(execution)
+            except SqlError:
+                execution.release_catalog()
+                raise
         cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, keep_catalog)
         if result.batches is not None:
             result.batches = waiting = self._services.waiting(result.batches, result.columns)

@@ -2,29 +2,33 @@
 
     ALTER TABLE t ADD a int, DROP b  ─▶  DROP b ▸ ADD a  ─▶  TableChange(t, its new descriptor)  ─▶  `table_change` leads the table there
 
-Actions run in PostgreSQL's order: first those that remove something, then types, new columns, new constraints and the rest.
+Actions run in PostgreSQL's order: first those that remove something, then types, new columns, new constraints and the rest (`_Pass`).
 
-Not here: reading definitions of columns and constraints (`create_table`), and changing rows (`table_work`).
+Not here: reading definitions of columns and constraints (`create_table`), whether a change has steps (`ways`), and changing rows
+(`table_work`).
 """
 
+import enum
+from collections.abc import Sequence
 from functools import partial
 from typing import assert_never
 
+from sqlglot import exp
+
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.compatibility import can_coexist
-from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.transition import Work, WorkKind, next_step
+from dsdb.sql.catalog.transition import Work, WorkKind
 from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, NotNullViolationError, UndefinedTableError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.column_types import check_foreign_keys, set_type
-from dsdb.sql.execute.ddl.alter.columns import add_element, drop_column, set_default, set_not_null
+from dsdb.sql.execute.ddl.alter.columns import add_column, add_constraints, drop_column, set_default, set_not_null
 from dsdb.sql.execute.ddl.alter.constraints import add_index_constraint, drop_constraint, validate_constraint
-from dsdb.sql.execute.ddl.alter.conversion import with_new_columns
+from dsdb.sql.execute.ddl.alter.dependents import keep_listed
 from dsdb.sql.execute.ddl.alter.generated import add_identity, drop_generated, set_identity
 from dsdb.sql.execute.ddl.alter.indexes import plan_rename_index
 from dsdb.sql.execute.ddl.alter.places import set_schema
 from dsdb.sql.execute.ddl.alter.renames import rename
-from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError, error_of_old_row, rewrite_table, with_new_indexes
+from dsdb.sql.execute.ddl.alter.rewrite import error_of_old_row, rewrite_table
+from dsdb.sql.execute.ddl.alter.ways import change_outside_block, is_rewritten_in_block
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
 from dsdb.sql.execute.ddl.table_work import TableWork
 from dsdb.sql.execute.ddl.unfinished_changes import wait_idle
@@ -53,8 +57,20 @@ from dsdb.sql.parse.alter_statements import (
     ValidateConstraint,
 )
 
-_ORDER: dict[type, int] = {DropColumn: 0, DropConstraint: 0, SetType: 1}
-"""PostgreSQL's order of actions; others come later, in the order of the statement."""
+
+class _Pass(enum.IntEnum):
+    """PostgreSQL's order of actions.  Those of one pass run in the order of the statement."""
+
+    DROP = enum.auto()
+    TYPE = enum.auto()
+    ADD_COLUMN = enum.auto()
+    NOT_NULL = enum.auto()
+    """An identity needs it."""
+    ADOPT_INDEX = enum.auto()
+    ADD_KEY = enum.auto()
+    """A foreign key may refer to it."""
+    ADD_OTHER = enum.auto()
+    REST = enum.auto()
 
 
 def plan_alter(statement: AlterStatement, binder: StatementBinder) -> "AlterTablePlan | DdlPlan | TableChangePlan":
@@ -84,7 +100,7 @@ class AlterTablePlan:
             find_table(statement.name, binder.catalog, binder.session)
 
     async def run(self, execution: Execution) -> Result:
-        """Change the table.  Raises BlockNeededError outside a transaction block if rows must be written again."""
+        """Change the table.  Raises BlockNeededError outside a transaction block if the change needs one, and no job."""
         tag = f"ALTER {self._statement.kind}"
         plan = TableChangePlan(tag, partial(self._edit, execution), self._binder)
         try:
@@ -95,14 +111,11 @@ class AlterTablePlan:
             alteration = error.alteration
         except (NotNullViolationError, CheckViolationError) as error:
             raise error_of_old_row(error) from error
-        if not execution.is_in_block:
-            raise BlockNeededError
         await wait_idle(alteration.first, execution)
         # Writing all rows may take long, and must not delay other schema changes.
         await execution.check_and_release_catalog()
         self.is_writing = True
-        new = with_new_indexes(alteration.table)
-        await rewrite_table(alteration.first, new, alteration.values, alteration.editor, self._binder, execution)
+        await rewrite_table(alteration, self._binder, execution)
         binder = self._binder.for_catalog(execution.catalog)
         for table_id, name in check_foreign_keys(alteration):
             child = execution.catalog.table_by_id(table_id)
@@ -119,35 +132,14 @@ class AlterTablePlan:
                 raise
             return (Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),)
         alteration = Alteration(table, editor, execution, self._binder.for_catalog(editor.catalog))
-        for action in sorted(statement.actions, key=lambda action: _ORDER.get(type(action), 2)):
-            await _apply(action, alteration)
+        await _apply_all(statement.actions, alteration)
+        keep_listed(alteration)
         check_foreign_keys(alteration)
-        # While the table changes, it would have two columns of that name, and stored expressions could mean either.
-        known = {column.column_id for column in alteration.table.columns}
-        dropped = {column.name for column in table.columns if column.column_id not in known}
-        alteration.is_rewritten |= any(
-            column.name in dropped for column in alteration.table.columns if column.column_id >= table.next_column_id
-        )
-        if alteration.converted and not alteration.is_rewritten:
-            new = None if execution.is_in_block else with_new_columns(alteration)
-            if new is not None:
-                return TableChange(table, new, tuple(alteration.notices))
-            alteration.is_rewritten = True
-        # In a block, all rows belong to one transaction anyway.
-        if alteration.is_rewritten or (execution.is_in_block and any(column.is_filling for column in alteration.table.columns)):
+        if not execution.is_in_block:
+            return change_outside_block(alteration)
+        if is_rewritten_in_block(alteration):
             raise _RewriteError(alteration)
-        if not execution.is_in_block and not _is_online(table, alteration.table):
-            raise BlockNeededError
-        return TableChange(table, alteration.table, tuple(alteration.notices))
-
-
-def _is_online(table: TableDescriptor, target: TableDescriptor) -> bool:
-    """Tell whether statements can go on while the table changes.  If not, the COMMIT of a transaction fences it."""
-    while (step := next_step(table, target)) is not None:
-        if not can_coexist(table, step.table):
-            return False
-        table = step.table
-    return True
+        return TableChange(table, alteration.table, tuple(alteration.notices), reduced=alteration.reduced)
 
 
 class _RewriteError(Exception):
@@ -158,10 +150,42 @@ class _RewriteError(Exception):
         self.alteration = alteration
 
 
+def _pass_of(action: AlterAction) -> _Pass:
+    match action:
+        case DropColumn() | DropConstraint() | DropGenerated() | SetDefault(expression=None) | SetNotNull(is_required=False):
+            return _Pass.DROP
+        case SetType():
+            return _Pass.TYPE
+        case AddElement(element=exp.ColumnDef()):
+            return _Pass.ADD_COLUMN
+        case SetNotNull():
+            return _Pass.NOT_NULL
+        case AddIndexConstraint():
+            return _Pass.ADOPT_INDEX
+        case AddElement() if action.element.find(exp.PrimaryKey, exp.UniqueColumnConstraint):
+            return _Pass.ADD_KEY
+        case AddElement() | SetDefault() | AddIdentity():
+            return _Pass.ADD_OTHER
+    return _Pass.REST
+
+
+async def _apply_all(actions: Sequence[AlterAction], alteration: Alteration) -> None:
+    # PostgreSQL adds the constraints in the definitions of columns before the others.
+    of_columns: list[AlterAction] = []
+    for current in _Pass:
+        for action in [action for action in (*of_columns, *actions) if _pass_of(action) is current]:
+            if isinstance(action, AddElement) and isinstance(action.element, exp.ColumnDef):
+                of_columns += await add_column(action.element, alteration, if_not_exists=action.if_not_exists)
+            else:
+                await _apply(action, alteration)
+        if current is _Pass.TYPE:
+            alteration.reduced = alteration.table
+
+
 async def _apply(action: AlterAction, alteration: Alteration) -> None:
     match action:
         case AddElement():
-            await add_element(action, alteration)
+            add_constraints(action, alteration)
         case DropColumn():
             await drop_column(action, alteration)
         case SetOwner():

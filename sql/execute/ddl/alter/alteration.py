@@ -32,6 +32,10 @@ class Alteration:
         """Ids of columns that get another type and other stored values."""
         self.values: dict[int, exp.Expr] = {}
         """Expressions over the columns of `first` that compute other values for older rows, by column id."""
+        self.added: dict[int, ColumnDescriptor] = {}
+        """New columns as they were defined, by id.  Older rows get this default, also if a later action sets another one."""
+        self.reduced = table
+        """The table after the actions that drop something or change types, and before those that add something."""
 
     def column(self, name: str) -> ColumnDescriptor:
         """Return a visible column.  Raises UndefinedColumnError."""

@@ -33,6 +33,9 @@ _VARYING = (TypeName.TEXT, TypeName.VARCHAR)
 def set_type(action: SetType, alteration: Alteration) -> None:
     """Change the type of a column, and cast its values, or compute them by USING."""
     column, binder = alteration.column(action.column), alteration.binder
+    if column.type != alteration.first.column_by_id(column.column_id).type:
+        raise FeatureNotSupportedError(f'cannot alter type of column "{column.name}" twice')
+    alteration.values.pop(column.column_id, None)
     _check_unused(column, alteration.table)
     check_no_view_uses(alteration, column)
     new_type = binder.type_named(action.type)

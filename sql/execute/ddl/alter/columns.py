@@ -24,7 +24,8 @@ from dsdb.sql.execute.ddl.alter.dependents import CASCADE_HINT, drop_foreign_key
 from dsdb.sql.execute.ddl.alter.primary_key import add_primary_key, drop_primary_key
 from dsdb.sql.execute.ddl.alter.renames import free_hidden_name
 from dsdb.sql.execute.ddl.alter.stored_expressions import check_uses_column, columns_in, uses_column
-from dsdb.sql.execute.ddl.create_table import read_additions
+from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key
+from dsdb.sql.execute.ddl.create_table import TablePlan, read_additions
 from dsdb.sql.execute.ddl.volatility import is_volatile
 from dsdb.sql.execute.objects.new_place import add_own_sequences
 from dsdb.sql.execute.result import Notice
@@ -35,25 +36,38 @@ from dsdb.storage.encoding.row_codec import encode_datum
 _replace = msgspec.structs.replace
 
 
-async def add_element(action: AddElement, alteration: Alteration) -> None:
-    """Add a column or a constraint."""
-    node, table = action.element, alteration.table
-    if isinstance(node, exp.ColumnDef):
-        known = table.column(node.name)
-        if known is not None and not known.hidden and action.if_not_exists:
-            message = f'column "{node.name}" of relation "{table.name}" already exists, skipping'
-            alteration.notices.append(Notice(message, DuplicateColumnError.sqlstate))
-            return
-        free_hidden_name(alteration, node.name)
+async def add_column(node: exp.ColumnDef, alteration: Alteration, *, if_not_exists: bool) -> list[AddElement]:
+    """Add a column.  Return the actions that add its constraints, which may need what later actions add."""
+    known = alteration.table.column(node.name)
+    if known is not None and not known.hidden and if_not_exists:
+        message = f'column "{node.name}" of relation "{alteration.table.name}" already exists, skipping'
+        alteration.notices.append(Notice(message, DuplicateColumnError.sqlstate))
+        return []
+    free_hidden_name(alteration, node.name)
     table = alteration.table
     plan = read_additions(table, [node], alteration.binder)
     new = plan.extended(await add_own_sequences(plan, alteration.editor, table.table_id, table.database_id, table.schema_id))
-    new = plan.constrained(new, alteration.editor.catalog)
-    if not action.is_valid:
-        new = _not_validated(new, table)
-    known_ids = {column.column_id for column in table.columns}
-    columns = [column if column.column_id in known_ids else _with_initial(column, alteration) for column in new.columns]
-    alteration.table = with_columns(_replace(new, columns=table.columns), columns)
+    column = alteration.added[new.columns[-1].column_id] = _with_initial(new.columns[-1], alteration)
+    alteration.table = with_columns(_replace(new, columns=table.columns), [*table.columns, column])
+    _add_key(plan, alteration)
+    return [
+        AddElement(element=found if name is None else exp.Constraint(this=exp.to_identifier(name, quoted=True), expressions=[found.copy()]))
+        for name, found in plan.constraints
+        if name is not None or not is_same_key(alteration.table, found)
+    ]
+
+
+def add_constraints(action: AddElement, alteration: Alteration) -> None:
+    """Add a constraint."""
+    new = table = alteration.table
+    plan = read_additions(table, [action.element], alteration.binder)
+    for name, node in plan.constraints:
+        new = add_constraint(new, name, node, alteration.editor.catalog, alteration.binder)
+    alteration.table = new if action.is_valid else _not_validated(new, table)
+    _add_key(plan, alteration)
+
+
+def _add_key(plan: TablePlan, alteration: Alteration) -> None:
     if plan.key:
         add_primary_key(alteration, plan.key_name, plan.key, plan.buckets)
 

@@ -47,6 +47,15 @@ def drop_foreign_key(alteration: Alteration, child: TableDescriptor, key: Foreig
         alteration.replace_other(_replace(parent, referenced_by=tuple([each for each in parent.referenced_by if each != child.table_id])))
 
 
+def keep_listed(alteration: Alteration) -> None:
+    """Let parents that the statement changes list the table, which may have lost one foreign key to them and got another."""
+    table = alteration.table
+    for parent_id in sorted({key.parent_id for key in table.foreign_keys} - {table.table_id}):
+        parent = alteration.other(parent_id)
+        if ("table", parent_id) in alteration.editor.changes and table.table_id not in parent.referenced_by:
+            alteration.replace_other(_replace(parent, referenced_by=(*parent.referenced_by, table.table_id)))
+
+
 def _children(alteration: Alteration) -> list[TableDescriptor]:
     return [alteration.other(table_id) for table_id in sorted({*alteration.table.referenced_by, alteration.table.table_id})]
 

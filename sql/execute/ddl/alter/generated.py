@@ -27,7 +27,8 @@ async def add_identity(action: AddIdentity, alteration: Alteration) -> None:
         raise ObjectNotInStateError(f"{what} already has a default value")
     base = action.options.name[-1] if action.options.name else f"{table.name}_{column.name}_seq"
     name, number = base, 0
-    while editor.catalog.is_relation(schema_of(table), name):
+    dropped = {old.name for (kind, _), (old, new) in editor.changes.items() if kind == "sequence" and old is not None and new is None}
+    while editor.catalog.is_relation(schema_of(table), name) and name not in dropped:
         number += 1
         name = f"{base}{number}"
     sequence_id = await editor.new_id()
@@ -72,6 +73,8 @@ def drop_generated(action: DropGenerated, alteration: Alteration) -> None:
 
 
 def _owned(identity: IdentityKind, alteration: Alteration) -> SequenceDescriptor | None:
-    """Return the sequence of an identity column or SERIAL; None if the column only uses the sequence of another."""
-    sequence = alteration.editor.catalog.sequence_by_id(identity.sequence_id)
-    return sequence if sequence is not None and sequence.owner_table_id == alteration.table.table_id else None
+    """Return the sequence of an identity column, as the statement has left it so far; None for a default that calls nextval."""
+    editor = alteration.editor
+    _, found = editor.changes.get(("sequence", identity.sequence_id), (None, editor.catalog.sequence_by_id(identity.sequence_id)))
+    is_own = isinstance(found, SequenceDescriptor) and found.owner_table_id == alteration.table.table_id and not identity.is_default
+    return found if isinstance(found, SequenceDescriptor) and is_own else None

@@ -12,6 +12,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, IndexCo
 from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.errors import DuplicateTableError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
+from dsdb.sql.execute.ddl.constraints import is_relation
 from dsdb.sql.execute.ddl.create_table import ROW_ID
 from dsdb.sql.execute.sequences.options import column_sequence
 from dsdb.sql.types.sql_type import BIGINT
@@ -22,9 +23,13 @@ _replace = msgspec.structs.replace
 def add_primary_key(alteration: Alteration, name: str, key: Sequence[tuple[str, bool]], buckets: int = 0) -> None:
     """Give a table with a hidden key a primary key.  key: name of each column, and whether it is descending; buckets: of USING HASH."""
     table, editor = alteration.table, alteration.editor
-    if name != table.primary.name and editor.catalog.is_relation(schema_of(table), name):
+    if name != table.primary.name and is_relation(table, name, editor.catalog):
         raise DuplicateTableError(f'relation "{name}" already exists')
     hidden = {part.column_id for part in table.primary.columns}
+    for column in map(table.column_by_id, sorted(hidden)):
+        if column.identity is not None and column.column_id >= alteration.first.next_column_id:
+            # This statement has also dropped the old key.
+            del editor.changes["sequence", column.identity.sequence_id]
     names = [column for column, _ in key]
     columns = [_replace(column, nullable=column.nullable and column.name not in names) for column in table.columns]
     columns = [column for column in columns if column.column_id not in hidden]

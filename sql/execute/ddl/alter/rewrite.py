@@ -2,7 +2,8 @@
 
     old rows ─▶ SELECT with the new values ─▶ NOT NULL, CHECK ─▶ rows and entries of new indexes      the old indexes become garbage
 
-It happens within one transaction, and its COMMIT fences the table (`catalog.leases`).
+It happens within one transaction, and its COMMIT fences the table (`catalog.leases`).  Outside a block, a job runs that
+transaction (`ddl.whole_change`).
 
 Invariants:
 - The new version has no index of the old one, and no older layouts.
@@ -15,12 +16,12 @@ from collections.abc import Mapping
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import CheckViolationError, NotNullViolationError, SqlError, UniqueViolationError
 from dsdb.sql.execute.copy.ingest import write_new
+from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.dml.target_table import Target, bind_writer
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.roles.ownership import check_changes
@@ -50,19 +51,12 @@ def with_new_indexes(table: TableDescriptor) -> TableDescriptor:
     )
 
 
-async def rewrite_table(
-    old: TableDescriptor,
-    new: TableDescriptor,
-    values: Mapping[int, exp.Expr],
-    editor: CatalogEditor,
-    binder: StatementBinder,
-    execution: Execution,
-) -> None:
-    """Replace a table by a version with new indexes, and copy its rows.
+async def rewrite_table(alteration: Alteration, binder: StatementBinder, execution: Execution) -> None:
+    """Replace a table by its altered version, with new indexes, and copy its rows.  Raises SqlErrors about the first row that is wrong.
 
-    values: expressions over the old columns, by column id; other columns keep their values, and new ones get their defaults.
-    editor: has all other changes of the statement.  Raises SqlErrors about the first row that is wrong.
+    Columns without an expression in `alteration.values` keep their values, and new ones get their defaults.
     """
+    old, new, values, editor = alteration.first, with_new_indexes(alteration.table), alteration.values, alteration.editor
     known = {column.column_id: exp.to_identifier(with_hidden_named(column).name, quoted=True) for column in old.columns}
     copied = [column for column in new.columns if column.column_id in known or column.column_id in values]
     schema = schema_name(execution.catalog, old)
@@ -71,19 +65,31 @@ async def rewrite_table(
     query = binder.for_catalog(execution.catalog).as_root().plan_query(select, unhide=old)
     types = [stored_type(column.type) for column in query.columns]
     found = await binder.query_table(query, execution)
+    execution.note_job_rows(found.num_rows)
     editor.replace_table(old, _replace(new, version=old.version + 1))
     check_changes(editor, execution.session)
     execution.note_edited(editor)
     table = execution.catalog.table_by_id(old.table_id)
     assert table is not None, "replaced above"
     binder = binder.for_catalog(execution.catalog).as_root()
-    target = Target(table, binder.database.name)
+    target = Target(_for_old_rows(table, alteration.added), binder.database.name)
     whole = WholeRows(target, [new.columns.index(column) for column in copied], types, binder, binder.sequence)
     try:
         await write_new(found, whole, bind_writer(target, binder), execution)
     except SqlError as error:
         raise error_of_old_row(error) from error
     execution.note_changed(table, found.num_rows)
+
+
+def _for_old_rows(table: TableDescriptor, added: Mapping[int, ColumnDescriptor]) -> TableDescriptor:
+    """Return a table with the rules for rows that were stored before: no NOT VALID constraints, and the first defaults of new columns."""
+    first = [added.get(column.column_id, column) for column in table.columns]
+    return _replace(
+        table,
+        columns=tuple([_replace(column, default=was.default, identity=was.identity) for column, was in zip(table.columns, first)]),
+        checks=tuple([check for check in table.checks if check.is_valid]),
+        foreign_keys=tuple([key for key in table.foreign_keys if key.is_valid]),
+    )
 
 
 def _source(column: ColumnDescriptor, values: Mapping[int, exp.Expr], known: Mapping[int, exp.Identifier]) -> exp.Expr:

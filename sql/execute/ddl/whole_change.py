@@ -1,0 +1,79 @@
+"""Runs an ALTER TABLE that has no steps as the work of a job: in one transaction, at any node.
+
+    the table gets a PendingChange with the statement ─▶ BEGIN ▸ remove the PendingChange ▸ the statement ▸ the job's result ▸ COMMIT
+
+Invariants:
+- The statement takes effect once at most, however many nodes run it: its COMMIT fails unless the table still has the PendingChange.
+- Until then the table is as it was, so undoing the change only removes the PendingChange.
+- The statement runs with the user and the settings of its session, and the user's present rights.
+
+Not here: heartbeats, cancelling and undoing (`online_change`), and closing a table that others keep writing to (`run_alone`).
+"""
+
+from collections.abc import Callable
+
+import msgspec
+
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import JobStatement, TableDescriptor
+from dsdb.sql.catalog.schema_jobs import SchemaJob, put_job
+from dsdb.sql.errors import QueryCanceledError, UndefinedTableError
+from dsdb.sql.execute.services import Execution, Services, find_table
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.setting_values import Settings
+from dsdb.sql.parse.alter_statements import AlterStatement
+from dsdb.sql.parse.parser import parse_statements
+from dsdb.sql.ports import Transaction
+
+
+def statement_of(execution: Execution) -> JobStatement:
+    """Return a running statement as a job stores it."""
+    session, usual = execution.session, SessionState().settings
+    settings = sorted((name, value) for name, value in session.settings.items() if usual.get(name) != value)
+    return JobStatement(text=execution.text, user=session.user, settings=tuple(settings))
+
+
+class WholeChange:
+    """Implements `services.TransactionJob`.  succeeded: returns the job's row for its end; note: counts rows that were read."""
+
+    def __init__(self, job: SchemaJob, whole: JobStatement, succeeded: Callable[[], SchemaJob], note: Callable[[int], None]) -> None:
+        self._job = job
+        self._whole = whole
+        self._succeeded = succeeded
+        self.note = note
+        [self._statement] = parse_statements(whole.text)
+
+    async def run(self, database: str, services: Services) -> None:
+        """Run the statement, and commit it with the end of the job.  Raises SqlErrors."""
+        session = SessionState(database=database, user=self._whole.user)
+        session.restore_settings(Settings({**session.settings, **dict(self._whole.settings)}))
+        assert services.run_alone is not None, "the node has an executor"
+        await services.run_alone(session, self._statement, (), self)
+
+    def begin(self, execution: Execution) -> None:
+        """Remove the PendingChange in the transaction's draft.  Raises SqlErrors if the statement must not run."""
+        tree, job = self._statement.tree, self._job
+        assert isinstance(tree, AlterStatement), "only ALTER TABLE has such a job"
+        table = find_table(tree.name, execution.catalog, execution.session)
+        if table.table_id != job.table_id:
+            raise UndefinedTableError(f'"{table.name}" is no longer the name of the table that job {job.job_id} changes')
+        if not any(pending.job_id == job.job_id and not pending.is_reverting for pending in table.pending):
+            raise QueryCanceledError(f"job {job.job_id} has ended")
+        editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
+        editor.replace_table(table, msgspec.structs.replace(table, version=table.version + 1, pending=()))
+        execution.note_edited(editor)
+
+    def end(self, txn: Transaction) -> None:
+        """Write the result of the job, just before the transaction commits."""
+        put_job(txn, self._succeeded())
+
+
+async def reopen(table: TableDescriptor, services: Services) -> None:
+    """Remove the fence that the job's former node has left.  The table gets a new version, so that node cannot commit without it."""
+
+    async def edit(editor: CatalogEditor) -> None:
+        present = editor.catalog.table_by_id(table.table_id)
+        if present is not None and present.pending == table.pending and table.table_id in editor.catalog.fences:
+            editor.replace_table(present, msgspec.structs.replace(present, version=present.version + 1))
+
+    await services.catalogs.change(edit, committed=lambda: None)
