@@ -337,7 +337,8 @@ class SequenceDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Grows by one with ALTER SEQUENCE and RESTART IDENTITY.  Values that a node reserved before are not given any more."""
     owner_id: int = ROOT_ID
     grants: tuple[Grant, ...] = ()
-    """As of `TableDescriptor`."""
+    """As of `TableDescriptor`, like the next field."""
+    is_unlogged: bool = False
 
 
 class SchemaDescriptor(msgspec.Struct, frozen=True, kw_only=True):

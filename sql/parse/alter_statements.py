@@ -14,133 +14,40 @@ import msgspec
 from sqlglot import exp
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.sequence_options import SequenceOptions, parse_identity_options
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, UndefinedObjectError
+from dsdb.sql.parse.sequence_options import parse_identity_changes, parse_identity_options
+from dsdb.sql.parse.tables.alter_actions import (
+    AddElement,
+    AddIdentity,
+    AddIndexConstraint,
+    AlterAction,
+    AlterConstraint,
+    ClusterOn,
+    DisableTriggers,
+    DropColumn,
+    DropConstraint,
+    DropGenerated,
+    KeepAsItIs,
+    Rename,
+    SetColumnStorage,
+    SetDefault,
+    SetIdentity,
+    SetLogged,
+    SetNotNull,
+    SetOwner,
+    SetParameters,
+    SetReplicaIdentity,
+    SetRowSecurity,
+    SetSchema,
+    SetStatistics,
+    SetType,
+    ValidateConstraint,
+)
+from dsdb.sql.parse.tables.storage_clauses import parse_parameters, take_access_method, take_tablespace
 from dsdb.sql.parse.word_reader import TableName, Words, keyword, keywords
 
 Parse: TypeAlias = Callable[[list[Token]], exp.Expr]
 """Parses the tokens of a statement."""
-
-
-class AddElement(msgspec.Struct, frozen=True, kw_only=True):
-    """ADD COLUMN or ADD CONSTRAINT.  element: its definition, as CREATE TABLE has it; is_valid: False with NOT VALID."""
-
-    element: exp.Expr
-    if_not_exists: bool = False
-    is_valid: bool = True
-
-
-class AddIndexConstraint(msgspec.Struct, frozen=True, kw_only=True):
-    """ADD [CONSTRAINT name] UNIQUE | PRIMARY KEY USING INDEX index."""
-
-    name: str | None
-    index: str
-    is_primary: bool
-
-
-class DropColumn(msgspec.Struct, frozen=True, kw_only=True):
-    """DROP [COLUMN] [IF EXISTS] name [CASCADE]."""
-
-    name: str
-    if_exists: bool = False
-    cascade: bool = False
-
-
-class DropConstraint(msgspec.Struct, frozen=True, kw_only=True):
-    """DROP CONSTRAINT [IF EXISTS] name [CASCADE]."""
-
-    name: str
-    if_exists: bool = False
-    cascade: bool = False
-
-
-class ValidateConstraint(msgspec.Struct, frozen=True, kw_only=True):
-    """VALIDATE CONSTRAINT name."""
-
-    name: str
-
-
-class Rename(msgspec.Struct, frozen=True, kw_only=True):
-    """RENAME [COLUMN | CONSTRAINT name] TO new_name.  kind: "column", "constraint", or "relation" for the table itself."""
-
-    kind: str
-    name: str = ""
-    new_name: str
-
-
-class SetDefault(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER COLUMN column SET DEFAULT expression, or DROP DEFAULT if it is None."""
-
-    column: str
-    expression: exp.Expr | None
-
-
-class SetNotNull(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER COLUMN column SET | DROP NOT NULL."""
-
-    column: str
-    is_required: bool
-
-
-class SetType(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER COLUMN column [SET DATA] TYPE type [USING using]."""
-
-    column: str
-    type: exp.DataType
-    using: exp.Expr | None = None
-
-
-class AddIdentity(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER COLUMN column ADD GENERATED ALWAYS | BY DEFAULT AS IDENTITY [(options)]."""
-
-    column: str
-    is_always: bool
-    options: SequenceOptions
-
-
-class SetIdentity(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER COLUMN column SET GENERATED ALWAYS | BY DEFAULT."""
-
-    column: str
-    is_always: bool
-
-
-class DropGenerated(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER COLUMN column DROP IDENTITY | EXPRESSION [IF EXISTS].  kind: "identity" or "expression"."""
-
-    column: str
-    kind: str
-    if_exists: bool = False
-
-
-class SetSchema(msgspec.Struct, frozen=True, kw_only=True):
-    """SET SCHEMA name."""
-
-    name: str
-
-
-class SetOwner(msgspec.Struct, frozen=True, kw_only=True):
-    """OWNER TO name."""
-
-    name: str
-
-
-AlterAction: TypeAlias = (
-    AddElement
-    | AddIndexConstraint
-    | DropColumn
-    | DropConstraint
-    | ValidateConstraint
-    | Rename
-    | SetDefault
-    | SetNotNull
-    | SetType
-    | AddIdentity
-    | SetIdentity
-    | DropGenerated
-    | SetSchema
-    | SetOwner
-)
 
 
 class AlterStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -198,10 +105,82 @@ def _action(words: Words, kind: str, parse: Parse) -> AlterAction:
             return _drop(words)
         if words.take("VALIDATE", "CONSTRAINT"):
             return ValidateConstraint(name=words.word())
-        if words.take("ALTER"):
-            words.take("COLUMN")
-            return _alter_column(words, words.word(), parse)
+        if words.take("ALTER", "CONSTRAINT"):
+            return _alter_constraint(words)
+        if (switch := _switch(words)) is not None:
+            return switch
+    if kind in ("TABLE", "MATERIALIZED VIEW") and words.take("ALTER"):
+        words.take("COLUMN")
+        return _alter_column(words, words.word(), parse)
+    if kind != "VIEW" and (storage := _storage(words)) is not None:
+        return storage
     raise _unsupported(words, kind)
+
+
+def _alter_constraint(words: Words) -> AlterConstraint:
+    name, is_deferrable, is_deferred = words.word(), None, False
+    while True:
+        if words.take("DEFERRABLE"):
+            is_deferrable = True
+        elif words.take("NOT", "DEFERRABLE"):
+            is_deferrable = False
+        elif words.take("INITIALLY", "DEFERRED"):
+            is_deferred = True
+        elif not words.take("INITIALLY", "IMMEDIATE"):
+            break
+    if is_deferred and is_deferrable is False:
+        raise SqlSyntaxError("constraint declared INITIALLY DEFERRED must be DEFERRABLE")
+    return AlterConstraint(name=name, is_deferrable=bool(is_deferrable) or is_deferred, is_deferred=is_deferred)
+
+
+def _switch(words: Words) -> AlterAction | None:
+    """Parse an action on row security or triggers; None if it is another one."""
+    for switch in (("ENABLE",), ("DISABLE",), ("FORCE",), ("NO", "FORCE")):
+        if words.take(*switch, "ROW"):
+            words.expect("LEVEL", "SECURITY")
+            return SetRowSecurity(is_on=switch[0] in ("ENABLE", "FORCE"), is_forcing="FORCE" in switch)
+    if words.take("DISABLE", "TRIGGER", "ALL"):
+        return DisableTriggers()
+    if words.take("ENABLE", "TRIGGER") or words.take("DISABLE", "TRIGGER"):
+        if words.take("ALL") or words.take("USER"):
+            return KeepAsItIs()
+        raise UndefinedObjectError(f'trigger "{words.word()}" does not exist')
+    return None
+
+
+def _storage(words: Words) -> AlterAction | None:
+    """Parse an action on how PostgreSQL stores a table or index; None if it is another one."""
+    if (parameters := _parameters(words, None)) is not None:
+        return parameters
+    if words.take("SET", "LOGGED"):
+        return SetLogged(is_logged=True)
+    if words.take("SET", "UNLOGGED"):
+        return SetLogged(is_logged=False)
+    if words.take("CLUSTER", "ON"):
+        return ClusterOn(index=words.word())
+    if words.take("SET", "WITHOUT", "CLUSTER"):
+        return ClusterOn(index=None)
+    if words.take("REPLICA", "IDENTITY"):
+        for kind in ("DEFAULT", "FULL", "NOTHING"):
+            if words.take(kind):
+                return SetReplicaIdentity(kind=kind[0].lower())
+        words.expect("USING", "INDEX")
+        return SetReplicaIdentity(kind="i", index=words.word())
+    if words.take("SET", "TABLESPACE"):
+        take_tablespace(words)
+    elif words.take("SET", "ACCESS", "METHOD"):
+        take_access_method(words)
+    elif not words.take("SET", "WITHOUT", "OIDS"):
+        return None
+    return KeepAsItIs()
+
+
+def _parameters(words: Words, column: str | None) -> SetParameters | None:
+    verb = words.peek()
+    if verb not in ("SET", "RESET") or words.after(1) != "(":
+        return None
+    words.index += 1
+    return SetParameters(parameters=parse_parameters(words), is_reset=verb == "RESET", column=column)
 
 
 def _unsupported(words: Words, kind: str) -> Exception:
@@ -209,9 +188,6 @@ def _unsupported(words: Words, kind: str) -> Exception:
     known = ("SET", "RESET", "ENABLE", "DISABLE", "CLUSTER", "INHERIT", "NO", "OF", "NOT", "FORCE", "REPLICA", "ATTACH", "DETACH", "ALTER")
     if words.peek() not in known:
         return words.error()
-    for switch in (("ENABLE",), ("DISABLE",), ("FORCE",), ("NO", "FORCE")):
-        if words.take(*switch, "ROW"):
-            words.expect("LEVEL", "SECURITY")
     following = keywords(words.tokens[words.index : words.index + 2])
     wanted = " ".join(word for word in following if word.isalpha())
     return FeatureNotSupportedError(f"ALTER {kind} … {wanted} is not supported", position=words.tokens[words.index].start + 1)
@@ -288,11 +264,16 @@ def _alter_column(words: Words, column: str, parse: Parse) -> AlterAction:
     for kind in ("IDENTITY", "EXPRESSION"):
         if words.take("DROP", kind):
             return DropGenerated(column=column, kind=kind.lower(), if_exists=words.take("IF", "EXISTS"))
-    if words.take("SET", "GENERATED"):
-        is_always = words.take("ALWAYS")
-        if not is_always:
-            words.expect("BY", "DEFAULT")
-        return SetIdentity(column=column, is_always=is_always)
+    if words.take("SET", "STATISTICS"):
+        return SetStatistics(column=column, target=-words.integer() if words.take("-") else words.integer())
+    for kind in ("STORAGE", "COMPRESSION"):
+        if words.take("SET", kind):
+            return SetColumnStorage(column=column, name=words.word(), is_compression=kind == "COMPRESSION")
+    if (parameters := _parameters(words, column)) is not None:
+        return parameters
+    if words.peek() == "RESTART" or (words.peek() == "SET" and words.after(1) != "DATA"):
+        is_always, options = parse_identity_changes(words)
+        return SetIdentity(column=column, is_always=is_always, options=options)
     if words.take("ADD"):
         return _add_identity(words, column)
     if words.take("TYPE") or words.take("SET", "DATA", "TYPE"):

@@ -28,10 +28,18 @@ def without_catalog_names(tokens: list[Token]) -> list[Token]:
     index = 0
     while index < len(tokens):
         is_prefix = keyword(tokens[index]) in _CATALOG and keywords(tokens[index + 1 : index + 4 : 2]) == [".", "("]
-        index += 2 if is_prefix else 0
+        index += 2 if is_prefix and not _is_table_next(kept) else 0
         kept.append(tokens[index])
         index += 1
     return kept
+
+
+def _is_table_next(before: list[Token]) -> bool:
+    """Tell whether the name of a table follows some tokens, so that a parenthesis after it begins a list of columns."""
+    last = keywords(before[-1:])
+    if last in (["ON"], ["ONLY"]):
+        return keyword(before[0]) == "CREATE" and "INDEX" in keywords(before[1:3])
+    return last in (["TABLE"], ["INTO"], ["REFERENCES"], ["EXISTS"])
 
 
 def without_read_only(tokens: list[Token]) -> list[Token]:

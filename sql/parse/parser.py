@@ -23,7 +23,7 @@ from sqlglot.dialects.dialect import Dialect
 from sqlglot.errors import ParseError, TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, SqlError, SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, ProgramLimitError, SqlError, SqlSyntaxError
 from dsdb.sql.limits import PARAMETERS_MAX
 from dsdb.sql.parse.alter_statements import AlterStatement, parse_alter
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement, parse_analyze, parse_vacuum
@@ -73,7 +73,8 @@ from dsdb.sql.parse.statement_tokens import split_statements, tokenize_statement
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.syntax_errors import check_lists, parse_failure
 from dsdb.sql.parse.table_statements import TableStatement, parse_table_statement
-from dsdb.sql.parse.temporary_words import mark_temporary, take_temporary
+from dsdb.sql.parse.tables.storage_clauses import StorageClauses
+from dsdb.sql.parse.temporary_words import as_create_table, mark_temporary, take_temporary
 from dsdb.sql.parse.text_limits import check_parsed_text, check_text, check_tokens
 from dsdb.sql.parse.token_fixes import fix_literals, rewrite_typed_literals
 from dsdb.sql.parse.transaction_statements import (
@@ -286,10 +287,11 @@ def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
         refuse_kind(tokens)
     check_lists(tokens)
     tokens, as_of = take_as_of(tokens, verb)
-    on_commit, descending = None, set[int]()
+    on_commit, descending, storage = None, set[int](), None
     if verb == "CREATE":
         tokens, on_commit = take_temporary(tokens)
-        tokens, descending = _take_key_order(without_default_words(with_identity_options(tokens)))
+        storage = StorageClauses(tokens)
+        tokens, descending = _take_key_order(without_default_words(with_identity_options(storage.tokens)))
         tokens = with_null_treatment(with_method_first(tokens))
     is_overriding = False
     if verb == "INSERT":
@@ -298,6 +300,10 @@ def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
     tree = _parse_tree(tokens, sql)
     if isinstance(tree, exp.Command):
         raise refused_form(tokens)
+    if storage is not None:
+        storage.put_into(tree)
+    elif verb in ("SELECT", "WITH", "(") and any(token.token_type is TokenType.INTO for token in tokens):
+        tree = as_create_table(tree)
     if descending:
         _mark_descending(tree, descending)
     if on_commit is not None:
@@ -501,13 +507,8 @@ def _parse_general_tree(tokens: list[Token], sql: str) -> exp.Expr:
     return tree
 
 
-_EXPLAIN_OPTIONS = {
-    **dict.fromkeys(("VERBOSE", "COSTS", "TIMING", "SUMMARY"), True),
-    **dict.fromkeys(("BUFFERS", "SETTINGS", "WAL"), False),
-}
-"""Options of EXPLAIN that change nothing, because plans always have these details (True) or never."""
-
-
+_EXPLAIN_OPTIONS = word_set("VERBOSE COSTS TIMING SUMMARY BUFFERS SETTINGS WAL")
+"""Options of EXPLAIN that change nothing, because plans always have these details or never."""
 _SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
 
 
@@ -520,6 +521,7 @@ def _is_on(words: Words) -> bool:
 
 def _parse_explain(words: Words, sql: str) -> ExplainStatement:
     analyze = is_json = False
+    measured = ""
     if words.take("("):
         while not words.take(")"):
             if words.take("ANALYZE") or words.take("ANALYSE"):
@@ -530,9 +532,13 @@ def _parse_explain(words: Words, sql: str) -> ExplainStatement:
                     raise FeatureNotSupportedError(f"EXPLAIN has the formats TEXT and JSON, not {words.peek_value()}")
                 words.index += 1
             elif not words.take(","):
-                name = words.peek()
-                if name not in _EXPLAIN_OPTIONS or (words.take(name) and _is_on(words) and not _EXPLAIN_OPTIONS[name]):
-                    raise FeatureNotSupportedError(f"the EXPLAIN option {name} is not supported")
+                name = words.word()
+                if name.upper() not in _EXPLAIN_OPTIONS:
+                    raise SqlSyntaxError(f'unrecognized EXPLAIN option "{name}"', position=words.tokens[words.index - 1].start + 1)
+                if _is_on(words) and name in ("wal", "timing"):
+                    measured = name
+        if measured and not analyze:
+            raise InvalidParameterError(f"EXPLAIN option {measured.upper()} requires ANALYZE")
     else:
         analyze = words.take("ANALYZE") or words.take("ANALYSE")
         words.take("VERBOSE")

@@ -37,10 +37,7 @@ def parse_options(words: Words, verb: str) -> SequenceOptions:
     """Parse options up to the end, or to a closing parenthesis.  verb: CREATE, ALTER or IDENTITY.  Raises SqlSyntaxError."""
     found = SequenceOptions()
     while words.peek() not in ("", ")"):
-        name, value = _option(words, verb)
-        if getattr(found, name) is not None:
-            raise SqlSyntaxError("conflicting or redundant options")
-        setattr(found, name, value)
+        _add_option(found, words, verb)
     return found
 
 
@@ -51,6 +48,28 @@ def parse_identity_options(words: Words) -> SequenceOptions:
     found = parse_options(words, "IDENTITY")
     words.expect(")")
     return found
+
+
+def parse_identity_changes(words: Words) -> tuple[bool | None, SequenceOptions]:
+    """Parse SET GENERATED …, SET option and RESTART, in any order.  Also return whether it says ALWAYS.  Raises SqlSyntaxError."""
+    is_always, found = None, SequenceOptions()
+    while words.peek() == "RESTART" or words.take("SET"):
+        if is_always is None and words.take("GENERATED"):
+            is_always = words.take("ALWAYS")
+            if not is_always:
+                words.expect("BY", "DEFAULT")
+            continue
+        if words.peek() in ("AS", "OWNED"):
+            raise words.error()
+        _add_option(found, words, "ALTER")
+    return is_always, found
+
+
+def _add_option(found: SequenceOptions, words: Words, verb: str) -> None:
+    name, value = _option(words, verb)
+    if getattr(found, name) is not None:
+        raise SqlSyntaxError("conflicting or redundant options")
+    setattr(found, name, value)
 
 
 def with_identity_options(tokens: Sequence[Token]) -> list[Token]:

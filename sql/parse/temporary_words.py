@@ -1,9 +1,10 @@
-"""Takes TEMPORARY and ON COMMIT out of CREATE statements, which the general parser reads in few places only."""
+"""Takes TEMPORARY and ON COMMIT out of CREATE statements, which the general parser reads in few places only.  Also reads SELECT INTO."""
 
 from sqlglot import exp
 from sqlglot.tokenizer_core import Token
 
 from dsdb.sql.errors import InvalidTableDefinitionError
+from dsdb.sql.parse.tables.storage_clauses import UNLOGGED
 from dsdb.sql.parse.word_reader import keywords
 
 _ENDINGS = {("PRESERVE", "ROWS"): "", ("DELETE", "ROWS"): "delete rows", ("DROP",): "drop"}
@@ -40,6 +41,22 @@ def take_temporary(tokens: list[Token]) -> tuple[list[Token], str | None]:
 def mark_temporary(tree: exp.Expr, on_commit: str) -> None:
     """Mark a CREATE as that of a temporary object."""
     tree.meta[_MARK] = on_commit
+
+
+def as_create_table(tree: exp.Expr) -> exp.Expr:
+    """Return SELECT … INTO [TEMPORARY | UNLOGGED] name as the equal CREATE TABLE … AS, and other statements as they are."""
+    first = tree
+    while isinstance(first, exp.SetOperation | exp.Subquery):
+        first = first.this
+    into = first.args.get("into") if isinstance(first, exp.Select) else None
+    if into is None or not isinstance(into.this, exp.Table):
+        return tree
+    into.pop()
+    create = exp.Create(this=into.this, kind="TABLE", expression=tree)
+    create.meta[UNLOGGED] = bool(into.args.get("unlogged"))
+    if into.args.get("temporary"):
+        mark_temporary(create, "")
+    return create
 
 
 def temporary_of(tree: exp.Expr) -> str | None:

@@ -8,6 +8,7 @@ from sqlglot import exp
 from sqlglot.tokenizer_core import Token
 
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.parse.tables.storage_clauses import StorageParameter, take_table_clauses
 from dsdb.sql.parse.word_reader import TableName, Words, keywords
 
 Parse: TypeAlias = Callable[[list[Token]], exp.Expr]
@@ -30,6 +31,7 @@ class CreateViewStatement(msgspec.Struct, frozen=True, kw_only=True):
     or_replace: bool = False
     if_not_exists: bool = False
     has_data: bool = True
+    parameters: tuple[StorageParameter, ...] = ()
 
 
 class RefreshStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,6 +69,7 @@ def parse_view(words: Words, verb: str, parse: Parse, sql: str) -> ViewStatement
         while words.take(","):
             columns.append(words.word())
         words.expect(")")
+    parameters = take_table_clauses(words) if is_materialized else ()
     if words.peek() in ("WITH", "USING", "TABLESPACE"):
         raise FeatureNotSupportedError(f"CREATE VIEW … {words.peek()} … is not supported")
     words.expect("AS")
@@ -87,6 +90,7 @@ def parse_view(words: Words, verb: str, parse: Parse, sql: str) -> ViewStatement
         or_replace=or_replace,
         if_not_exists=if_not_exists,
         has_data=has_data,
+        parameters=parameters,
     )
 
 

@@ -4,7 +4,7 @@ Not here: how they are collected (`dsdb.sql.statistics`), shown (`show.statistic
 """
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
-from dsdb.sql.errors import ObjectInUseError, UndefinedColumnError
+from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.services import Execution, find_table
 from dsdb.sql.execute.statement_binder import StatementBinder
@@ -39,9 +39,8 @@ class AnalyzePlan:
         # This may take long, and must not delay schema changes.
         execution.release_catalog()
         for table, counted in self._tables:
-            is_stored = await execution.services.statistics.analyze(table, counted)
-            if not is_stored and len(self._tables) == 1:
-                raise ObjectInUseError(f'table "{table.name}" is not there for others: it has statistics once it is committed')
+            # A temporary table gets none, and a new one gets them in the background once it is committed.
+            await execution.services.statistics.analyze(table, counted)
         return Result(tag, row_count=None)
 
 

@@ -27,6 +27,7 @@ from dsdb.sql.catalog.descriptors import (
     IndexDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import (
@@ -35,17 +36,20 @@ from dsdb.sql.errors import (
     DuplicateObjectError,
     DuplicateTableError,
     FeatureNotSupportedError,
+    InvalidColumnReferenceError,
     InvalidForeignKeyError,
+    InvalidTableDefinitionError,
     SqlSyntaxError,
     UndefinedColumnError,
     UndefinedObjectError,
     WrongObjectTypeError,
 )
 from dsdb.sql.execute.dml.target_table import Target
-from dsdb.sql.execute.services import find_table, table_parts
+from dsdb.sql.execute.services import find_table, names_of, table_parts
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.tables.storage_clauses import DELETE_COLUMNS, parameters_of
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 
@@ -150,6 +154,7 @@ def _with_unique(table: TableDescriptor, name: str | None, node: exp.UniqueColum
         stored=tuple(stored),
         nulls_distinct=not node.args.get("nulls"),
         is_constraint=True,
+        parameters=with_parameters((), parameters_of(node), OF_INDEXES["btree"]),
     )
     return msgspec.structs.replace(table, indexes=(*table.indexes, new), next_index_id=table.next_index_id + 1)
 
@@ -178,9 +183,11 @@ def _with_foreign_key(
     named: list[exp.Expr] = list(schema.expressions) if isinstance(schema, exp.Schema) else []
     parts = table_parts(schema.this if isinstance(schema, exp.Schema) else schema)
     # A table can refer to itself before it exists.
-    parent = table if parts[-1] == table.name else find_table(parts, catalog, binder.session, position=position_of(schema))
+    is_own = parts[-1] == table.name and (len(parts) == 1 or names_of(catalog, binder.session).schema_id(parts[-2]) == schema_of(table))
+    parent = table if is_own else find_table(parts, catalog, binder.session, position=position_of(schema))
     if parent.query is not None:
         raise WrongObjectTypeError(f'referenced relation "{parent.name}" is not a table', position=position_of(schema))
+    _check_persistence(table, parent, catalog)
     parent_columns = _referenced_columns(parent, named, len(columns), node)
     if parent is not table:
         Access(catalog, binder.session.current_user).check(parent, Right.REFERENCES, parent_columns)
@@ -201,8 +208,33 @@ def _with_foreign_key(
         is_full=options.is_full,
         is_deferrable=options.is_deferrable,
         is_deferred=options.is_deferred,
+        delete_columns=_delete_columns(table, reference.meta.get(DELETE_COLUMNS, ()), columns),
     )
     return msgspec.structs.replace(table, foreign_keys=(*table.foreign_keys, key))
+
+
+def _check_persistence(table: TableDescriptor, parent: TableDescriptor, catalog: Catalog) -> None:
+    """Check that a table refers to one that PostgreSQL would keep as long.  Raises InvalidTableDefinitionError."""
+    is_temporary, is_parent_temporary = (each.schema_id == catalog.temporary_schema_id for each in (table, parent))
+    if is_temporary and not is_parent_temporary:
+        raise InvalidTableDefinitionError("constraints on temporary tables may reference only temporary tables")
+    if not is_temporary and table.is_unlogged and is_parent_temporary:
+        raise InvalidTableDefinitionError("constraints on unlogged tables may reference only permanent or unlogged tables")
+    if not is_temporary and not table.is_unlogged and (is_parent_temporary or parent.is_unlogged):
+        raise InvalidTableDefinitionError("constraints on permanent tables may reference only permanent tables")
+
+
+def _delete_columns(table: TableDescriptor, names: Sequence[str], columns: Sequence[int]) -> tuple[int, ...]:
+    """Return the ids of the columns after ON DELETE SET NULL or SET DEFAULT.  columns: of the foreign key."""
+    found: dict[int, None] = {}
+    for name in names:
+        column = table.column(name)
+        if column is None or column.hidden:
+            raise UndefinedColumnError(f'column "{name}" referenced in foreign key constraint does not exist')
+        if column.column_id not in columns:
+            raise InvalidColumnReferenceError(f'column "{name}" referenced in ON DELETE SET action must be part of foreign key')
+        found[column.column_id] = None
+    return tuple(found)
 
 
 def _referenced_columns(parent: TableDescriptor, named: Sequence[exp.Expr], count: int, node: exp.Expr) -> list[int]:

@@ -34,7 +34,7 @@ from dsdb.sql.errors import (
     UndefinedColumnError,
 )
 from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key
-from dsdb.sql.execute.ddl.indexes import read_buckets
+from dsdb.sql.execute.ddl.indexes import read_storage
 from dsdb.sql.execute.dml.target_table import Target, compile_default
 from dsdb.sql.execute.sequences.options import column_sequence
 from dsdb.sql.execute.statement_binder import StatementBinder
@@ -42,8 +42,10 @@ from dsdb.sql.functions.registry import OVERLOADS, Volatility
 from dsdb.sql.limits import COLUMNS_MAX
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.sequence_options import SequenceOptions, identity_options
+from dsdb.sql.parse.tables.storage_clauses import COMPRESSION, parameters_of
 from dsdb.sql.parse.word_reader import DESCENDING
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
+from dsdb.sql.types.type_ids import entry_of
 
 ROW_ID = "rowid"
 """Name of the hidden key column of a table without a primary key."""
@@ -80,11 +82,14 @@ class TablePlan(msgspec.Struct, kw_only=True):
     base: TableDescriptor | None = None
     buckets: int = 0
     """Of a hash-sharded primary key."""
+    key_parameters: tuple[str, ...] = ()
+    parameters: tuple[str, ...] = ()
+    is_unlogged: bool = False
 
     def constrained(self, table: TableDescriptor, catalog: Catalog) -> TableDescriptor:
         """Return the table, from `descriptor` or `extended`, with its new constraints.  Raises SqlErrors."""
-        # Default names give way to the names in the statement.
-        for name, node in sorted(self.constraints, key=lambda constraint: constraint[0] is None):
+        # A foreign key may refer to any key of its table.  Default names give way to the names in the statement.
+        for name, node in sorted(self.constraints, key=lambda each: (isinstance(each[1], exp.ForeignKey), each[0] is None)):
             if not (name is None and is_same_key(table, node)):
                 table = add_constraint(table, name, node, catalog, self.binder)
         return table
@@ -104,7 +109,10 @@ class TablePlan(msgspec.Struct, kw_only=True):
                 name=self.key_name,
                 columns=tuple(IndexColumn(by_name[name], descending) for name, descending in self.key),
                 buckets=self.buckets,
+                parameters=self.key_parameters,
             ),
+            parameters=self.parameters,
+            is_unlogged=self.is_unlogged,
             next_column_id=len(columns) + 1,
             next_index_id=2,
         )
@@ -171,6 +179,10 @@ class _Reader:
         serial = _SERIAL.get(node.kind.this.name if isinstance(node.kind.this, exp.DType) else "")
         column_type = serial or self._binder.type_named(node.kind)
         column = ColumnPlan(descriptor=ColumnDescriptor(column_id=0, name=name, type=column_type, nullable=serial is None))
+        if COMPRESSION in node.meta:
+            column.descriptor = msgspec.structs.replace(
+                column.descriptor, compression=checked_compression(node.meta[COMPRESSION], column_type)
+            )
         if serial is not None:
             column.sequence, column.is_serial = self._own_sequence(name, column_type), True
         self.plan.columns.append(column)
@@ -194,7 +206,9 @@ class _Reader:
                     parameters.set("using", exp.var("HASH"))
                     kind.set("options", None)
                 refuse_clauses(kind, "desc", "include")
-                later.append((name, exp.PrimaryKey(expressions=[exp.to_identifier(column_name, quoted=True)], include=parameters)))
+                key = exp.PrimaryKey(expressions=[exp.to_identifier(column_name, quoted=True)], include=parameters)
+                key.meta.update(kind.meta)
+                later.append((name, key))
             case exp.DefaultColumnConstraint():
                 self._default(column, kind.this)
             case exp.CheckColumnConstraint():
@@ -259,7 +273,7 @@ class _Reader:
         if self._has_key:
             raise InvalidTableDefinitionError(f'multiple primary keys for table "{self.plan.name}" are not allowed')
         self._has_key = True
-        self.plan.buckets = _buckets_of(node)
+        self.plan.buckets, self.plan.key_parameters = _storage_of(node)
         if name is not None:
             self.plan.key_name = name
         for part in node.expressions:
@@ -312,15 +326,24 @@ def _check_generated(column: ColumnDescriptor, target: Target, binder: Statement
     binder.compile(bound, target.columns)
 
 
-def _buckets_of(node: exp.PrimaryKey) -> int:
-    """Read USING HASH of a PRIMARY KEY, and refuse other options.  The parser leaves empty nodes for options that are absent."""
+def _storage_of(node: exp.PrimaryKey) -> tuple[int, tuple[str, ...]]:
+    """Read USING HASH and WITH of a PRIMARY KEY, and refuse other options.  The parser leaves empty nodes for options that are absent."""
     refuse_clauses(node, "include", "expressions", "this")
-    parameters = node.args.get("include")
-    if not isinstance(parameters, exp.IndexParameters) or not any(parameters.args.values()):
-        return 0
-    if any(value and name not in ("using", "with_storage") for name, value in parameters.args.items()):
-        raise FeatureNotSupportedError("PRIMARY KEY takes no other options than USING HASH WITH (buckets = n)", position=position_of(node))
-    return read_buckets(parameters)
+    parameters = node.args.get("include") or exp.IndexParameters()
+    if any(value and name != "using" for name, value in parameters.args.items()):
+        raise FeatureNotSupportedError("PRIMARY KEY takes no other options than USING HASH and WITH", position=position_of(node))
+    return read_storage(parameters, parameters_of(node))
+
+
+def checked_compression(name: str, type_: SqlType) -> str:
+    """Return a method of compression as a column has it.  Raises InvalidParameterError, FeatureNotSupportedError."""
+    if name == "default":
+        return ""
+    if type_.element is None and entry_of(type_).storage == "p":
+        raise FeatureNotSupportedError(f"column data type {type_.plain} does not support compression")
+    if name not in ("pglz", "lz4"):
+        raise InvalidParameterError(f'invalid compression method "{name}"')
+    return name
 
 
 def read_table(name: str, elements: Sequence[exp.Expr], binder: StatementBinder) -> TablePlan:
@@ -333,4 +356,4 @@ def read_additions(table: TableDescriptor, elements: Sequence[exp.Expr], binder:
     return _Reader(table.name, binder, table).read(elements)
 
 
-__all__ = ["TablePlan", "read_additions", "read_table"]
+__all__ = ["TablePlan", "checked_compression", "read_additions", "read_table"]

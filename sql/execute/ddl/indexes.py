@@ -5,6 +5,7 @@ Invariants:
 - An index has a name that no other relation of its schema has.
 """
 
+import re
 from collections.abc import Sequence
 
 import msgspec
@@ -14,12 +15,13 @@ from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
+from dsdb.sql.catalog.options.operator_classes import checked_class, key_types, method_of
+from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
 from dsdb.sql.errors import (
     DuplicateTableError,
     FeatureNotSupportedError,
     InvalidParameterError,
     UndefinedColumnError,
-    UndefinedObjectError,
 )
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
 from dsdb.sql.execute.ddl.volatility import check_immutable
@@ -29,6 +31,7 @@ from dsdb.sql.execute.services import find_table, table_parts
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.missing_syntax import NULLS_DISTINCT
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.tables.storage_clauses import StorageParameter, parameters_of
 from dsdb.sql.table.key_buckets import BUCKETS_MAX
 
 BUCKETS_DEFAULT = 8
@@ -41,7 +44,7 @@ def plan_create_index(node: exp.Create, binder: StatementBinder) -> TableChangeP
     index: exp.Index = node.this
     parameters: exp.IndexParameters = index.args["params"]
     refuse_clauses(parameters, "columns", "include", "where", "using", "with_storage")
-    buckets = read_buckets(parameters)
+    buckets, stored_parameters = read_storage(parameters, parameters_of(node))
     nulls_distinct = _null_treatment(parameters)
     parts = table_parts(index.args["table"])
     find_table(parts, binder.catalog, binder.session, position=position_of(index.args["table"]))
@@ -71,7 +74,9 @@ def plan_create_index(node: exp.Create, binder: StatementBinder) -> TableChangeP
             state=IndexState.PUBLIC,
             buckets=buckets,
             nulls_distinct=nulls_distinct,
+            parameters=stored_parameters,
         )
+        new = _with_classes(new, parameters, table)
         return TableChange(
             table,
             msgspec.structs.replace(
@@ -94,24 +99,43 @@ _METHOD_HINTS = {
 }
 
 
-def read_buckets(parameters: exp.IndexParameters) -> int:
-    """Read USING HASH WITH (buckets = n); 0 for other indexes.  Raises FeatureNotSupportedError, InvalidParameterError."""
-    using, options = parameters.args.get("using"), parameters.args.get("with_storage") or []
-    is_hash = using is not None and using.name.lower() == "hash"
-    if using is not None and not is_hash and using.name.lower() not in ("btree", _BRIN):
-        hint = _METHOD_HINTS.get(using.name.lower())
-        raise FeatureNotSupportedError(f'access method "{using.name}" is not supported', hint=hint, position=position_of(using))
-    count = BUCKETS_DEFAULT if is_hash else 0
-    for option in options:
-        name, value = option.name.lower(), option.args.get("value")
-        if name == NULLS_DISTINCT:
-            continue
-        if not is_hash or name != "buckets":
-            raise InvalidParameterError(f'unrecognized parameter "{name}"', hint="Hash indexes have the parameter buckets.")
-        if not isinstance(value, exp.Literal) or value.is_string or not value.this.isdigit() or not 2 <= int(value.this) <= BUCKETS_MAX:
+def _method(parameters: exp.IndexParameters) -> str:
+    """Return the access method that USING names.  Raises FeatureNotSupportedError."""
+    using = parameters.args.get("using")
+    method: str = "btree" if using is None else using.name.lower()
+    if method not in OF_INDEXES:
+        hint = _METHOD_HINTS.get(method)
+        raise FeatureNotSupportedError(f'access method "{method}" is not supported', hint=hint, position=position_of(using))
+    return method
+
+
+def read_storage(parameters: exp.IndexParameters, given: Sequence[StorageParameter]) -> tuple[int, tuple[str, ...]]:
+    """Read USING and WITH.  Return the buckets of a hash index, else 0, and the other parameters.
+
+    Raises FeatureNotSupportedError, InvalidParameterError.
+    """
+    method = _method(parameters)
+    count = BUCKETS_DEFAULT if method == "hash" else 0
+    for value in [value or "" for name, value in given if name == "buckets"]:
+        if method != "hash":
+            raise InvalidParameterError('unrecognized parameter "buckets"', hint="Hash indexes have the parameter buckets.")
+        if not re.fullmatch("[0-9]{1,9}", value) or not 2 <= int(value) <= BUCKETS_MAX:
             raise InvalidParameterError(f"buckets must be a number from 2 to {BUCKETS_MAX}")
-        count = int(value.this)
-    return count
+        count = int(value)
+    others = with_parameters((), [each for each in given if each.name != "buckets"], OF_INDEXES[method])
+    return count, () if method == _BRIN else others
+
+
+def _with_classes(index: IndexDescriptor, parameters: exp.IndexParameters, table: TableDescriptor) -> IndexDescriptor:
+    """Return a new index with the operator classes that its key names.  Raises UndefinedObjectError, DatatypeMismatchError."""
+    names: list[str] = []
+    for part, type_ in zip(parameters.args["columns"], key_types(table, index)):
+        node = part.this if isinstance(part, exp.Ordered) else part
+        name = node.args["expression"].name if isinstance(node, exp.Opclass) else ""
+        if _method(parameters) == _BRIN:
+            name = re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", name)
+        names.append(name and checked_class(name, method_of(index), type_))
+    return msgspec.structs.replace(index, operator_classes=tuple(names) if any(names) else ())
 
 
 def _null_treatment(parameters: exp.IndexParameters) -> bool:
@@ -138,21 +162,11 @@ def _has_other_nulls(part: exp.Ordered) -> bool:
 
 
 def _without_order(node: exp.Expr) -> exp.Expr:
-    """Return the key of an index without operator class and collation.  All texts are ordered by code point, as in `text_pattern_ops`."""
+    """Return the key of an index without operator class and collation.  All texts are ordered by code point."""
     if isinstance(node, exp.Opclass):
-        name = node.args["expression"].name
-        if not name.endswith(("_pattern_ops", "_ops")) or name.removesuffix("_ops").removesuffix("_pattern") not in _CLASSES:
-            raise UndefinedObjectError(f'operator class "{name}" does not exist for access method "btree"', position=position_of(node))
         node = node.this
     is_plain = isinstance(node, exp.Collate) and node.args["expression"].name in ("C", "POSIX", "default")
     return node.this if is_plain else node
-
-
-_CLASSES = frozenset(
-    {"text", "varchar", "bpchar", "int2", "int4", "int8", "numeric", "float4", "float8", "bool", "bytea", "uuid"}
-    | {"date", "time", "timestamp", "timestamptz", "interval"}
-)
-"""Types with an operator class of their name."""
 
 
 def _keys(

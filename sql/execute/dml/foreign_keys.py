@@ -245,8 +245,10 @@ class _Action:
         return keys[key]
 
     def _changed(self, row: Row, parent: Row | None) -> Row:
-        changed = list(row)
+        changed, named = list(row), self._reference.foreign_key.delete_columns
         for position, parent_position in zip(self._reference.child_positions, self._reference.parent_positions):
+            if parent is None and named and self._reference.child.columns[position].column_id not in named:
+                continue
             default = self._defaults.get(position)
             if self._action is ForeignKeyAction.CASCADE and parent is not None:
                 value = parent[parent_position]

@@ -26,17 +26,20 @@ from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.owners import give, new_owner_id
 from dsdb.sql.execute.services import names_of
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.parse.alter_statements import AlterStatement, Rename, SetOwner, SetSchema
+from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.object_statements import RelationKind
+from dsdb.sql.parse.tables.alter_actions import Rename, SetLogged, SetOwner, SetRowSecurity, SetSchema, StorageAction
 
 _replace = msgspec.structs.replace
 
 
 def is_for_relations(statement: AlterStatement, binder: StatementBinder) -> bool:
     """Tell whether this module plans an ALTER.  ALTER TABLE can also rename views and sequences."""
+    found = binder.names.relation(statement.name)
+    if isinstance(found, TableDescriptor) and found.is_materialized and statement.kind in ("TABLE", "MATERIALIZED VIEW"):
+        return not all(isinstance(action, StorageAction) for action in statement.actions)
     if statement.kind not in ("TABLE", "INDEX"):
         return True
-    found = binder.names.relation(statement.name)
     is_table = found is None or kind_of(found) is RelationKind.TABLE
     return not is_table and statement.kind == "TABLE"
 
@@ -67,6 +70,10 @@ def plan_alter_relation(statement: AlterStatement, binder: StatementBinder) -> D
                     _change(editor, found, _replace(found, name=action.new_name))
                 case Rename(kind="column") if isinstance(found, TableDescriptor):
                     _change(editor, found, _with_renamed_column(found, action))
+                case SetLogged() if isinstance(found, SequenceDescriptor):
+                    _change(editor, found, _replace(found, is_unlogged=not action.is_logged))
+                case SetRowSecurity():
+                    raise WrongObjectTypeError(f'"{found.name}" is not a table')
                 case _:
                     raise FeatureNotSupportedError(f"ALTER {kind.value} only supports RENAME, SET SCHEMA and OWNER TO")
         return ()

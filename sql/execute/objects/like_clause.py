@@ -78,7 +78,7 @@ def _definitions(source: LikeSource, binder: StatementBinder) -> Iterator[str]:
         if constraint.kind == "CHECK" and "constraints" in options:
             yield f"CONSTRAINT {quoted_name(constraint.name)} {constraint.definition}"
         elif constraint.kind in ("PRIMARY KEY", "UNIQUE") and "indexes" in options:
-            yield constraint.definition
+            yield constraint.definition + constraint.storage
 
 
 def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: frozenset[str], binder: StatementBinder) -> str:
@@ -99,10 +99,10 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: froz
 def with_copies(table: TableDescriptor, sources: Sequence[LikeSource], catalog: Catalog) -> TableDescriptor:
     """Return a new table with the indexes and comments that INCLUDING copies."""
     for source in sources:
-        if "comments" in source.options:
-            comments = {column.name: column.comment for column in source.table.columns}
-            columns = [_replace(column, comment=comments.get(column.name, column.comment)) for column in table.columns]
-            table = _replace(table, columns=tuple(columns))
+        for option, field in (("comments", "comment"), ("storage", "storage"), ("compression", "compression")):
+            if option in source.options:
+                copied = {column.name: {field: getattr(column, field)} for column in source.table.columns}
+                table = _replace(table, columns=tuple([_replace(column, **copied.get(column.name, {})) for column in table.columns]))
         if "indexes" in source.options:
             table = _with_indexes(table, source.table, catalog)
     return table
@@ -126,6 +126,8 @@ def _with_indexes(table: TableDescriptor, source: TableDescriptor, catalog: Cata
             index,
             index_id=table.next_index_id,
             name=name,
+            is_clustered=False,
+            is_replica_identity=False,
             columns=tuple([_replace(part, column_id={**ids, **computed}[part.column_id]) for part in index.columns]),
             stored=tuple([ids[column_id] for column_id in index.stored]),
             expressions=tuple([_replace(found, column_id=computed[found.column_id]) for found in index.expressions]),

@@ -14,6 +14,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.execute.copy.ingest import write_new
 from dsdb.sql.execute.ddl.create_table import TablePlan, read_table
@@ -27,6 +28,7 @@ from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.services import Execution, table_parts
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.tables.storage_clauses import UNLOGGED, parameters_of
 from dsdb.sql.parse.temporary_words import temporary_of
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.types.sql_type import TEXT, TypeName, stored_type
@@ -39,7 +41,7 @@ def plan_create(node: exp.Create, binder: StatementBinder) -> "DdlPlan | CreateT
         raise FeatureNotSupportedError(f"CREATE {kind} is not supported", position=position_of(node))
     properties = node.args["properties"].expressions if node.args.get("properties") else []
     if any(not isinstance(each, exp.WithDataProperty) for each in properties):
-        what = "options of CREATE TABLE (WITH, PARTITION BY, …)"
+        what = "options of CREATE TABLE (INHERITS, PARTITION BY, …)"
         raise FeatureNotSupportedError(f"{what} are not supported", position=position_of(node))
     refuse_clauses(node, "this", "kind", "exists", "expression", "properties")
     schema = node.this
@@ -49,12 +51,18 @@ def plan_create(node: exp.Create, binder: StatementBinder) -> "DdlPlan | CreateT
     if_not_exists = bool(node.args.get("exists"))
     if node.expression is not None and not isinstance(node.expression, exp.Schema):
         has_data = not any(each.args.get("no") for each in properties)
-        return CreateTableAsPlan(parts, schema, node.expression, if_not_exists, binder, on_commit or "", has_data=has_data)
+        return CreateTableAsPlan(parts, node, if_not_exists, binder, on_commit or "", has_data=has_data)
     if not isinstance(schema, exp.Schema):
         raise SqlSyntaxError("CREATE TABLE takes a list of columns", position=position_of(node))
     elements, sources = expand_like(schema.expressions, binder)
-    plan = read_table(parts[-1], elements, binder)
+    plan = _read_with_storage(node, parts[-1], elements, binder)
     return DdlPlan("CREATE TABLE", lambda execution: _create_table(plan, parts, execution, if_not_exists, on_commit or "", sources))
+
+
+def _read_with_storage(node: exp.Create, name: str, elements: Sequence[exp.Expr], binder: StatementBinder) -> TablePlan:
+    plan = read_table(name, elements, binder)
+    plan.parameters, plan.is_unlogged = with_parameters((), parameters_of(node), OF_TABLES), node.meta.get(UNLOGGED, False)
+    return plan
 
 
 def _create_table(
@@ -83,8 +91,7 @@ class CreateTableAsPlan:
     def __init__(
         self,
         parts: Sequence[str],
-        schema: exp.Expr,
-        query: exp.Expr,
+        node: exp.Create,
         if_not_exists: bool,
         binder: StatementBinder,
         on_commit: str,
@@ -97,12 +104,13 @@ class CreateTableAsPlan:
         self._if_not_exists = if_not_exists
         self._on_commit = on_commit
         self._has_data = has_data
-        self._query = binder.plan_query(query)
+        self._query = binder.plan_query(node.expression)
+        schema = node.this
         names = [part.name for part in schema.expressions] if isinstance(schema, exp.Schema) else []
         if len(names) > len(self._query.columns):
             raise SqlSyntaxError("too many column names were specified", position=position_of(schema))
         names += [column.name for column in self._query.columns[len(names) :]]
-        self._plan = read_table(parts[-1], untyped_columns(names), binder)
+        self._plan = _read_with_storage(node, parts[-1], untyped_columns(names), binder)
         for column, given in zip(self._plan.columns, self._query.columns):
             check_storable(column.descriptor.name, given.type)
             type_ = TEXT if given.type.name is TypeName.UNKNOWN else stored_type(given.type)

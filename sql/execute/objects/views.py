@@ -13,6 +13,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, Names
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -148,6 +149,7 @@ class CreateMaterializedPlan:
             references=definition.references,
             is_materialized=True,
             is_populated=statement.has_data,
+            parameters=with_parameters((), statement.parameters, OF_TABLES),
         )
         editor.add_table(table)
         check_changes(editor, execution.session)

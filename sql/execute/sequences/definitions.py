@@ -28,7 +28,7 @@ _replace = msgspec.structs.replace
 def plan_create_sequence(statement: CreateSequenceStatement, binder: StatementBinder) -> DdlPlan:
     """Plan CREATE SEQUENCE."""
     parts = checked_parts(statement.name, binder, is_temporary=statement.is_temporary)
-    sequence = new_sequence(parts[-1], statement.options)
+    sequence = _replace(new_sequence(parts[-1], statement.options), is_unlogged=statement.is_unlogged)
 
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
         names = await names_for_new(parts, editor, binder.session)
@@ -62,25 +62,32 @@ class AlterSequencePlan:
             if not self._statement.if_exists:
                 raise
             return Result("ALTER SEQUENCE", notices=(Notice(f'relation "{name[-1]}" does not exist, skipping'),))
-        last_value, is_called = await position_of_sequence(execution, known)
+        position = await position_of_sequence(execution, known)
 
         async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
             names = names_of(editor.catalog, execution.session)
             old = names.sequence(name)
-            new = _with_owner(with_options(old, options), options, names)
-            new = _replace(new, generation=old.generation + 1)
-            editor.replace_sequence(old, new)
-            if options.restart is not None:
-                first = options.restart if isinstance(options.restart, int) else new.start
-                check_within(new, first, "RESTART")
-                editor.restart_sequence(new, first)
-                return ()
-            check_within(new, last_value, "RESTART")
-            if new.increment != old.increment:
-                editor.restart_sequence(new, last_value + new.increment if is_called else last_value)
+            alter_sequence(old, _with_owner(with_options(old, options), options, names), options, position, editor)
             return ()
 
         return await DdlPlan("ALTER SEQUENCE", lambda execution: edit).run(execution)
+
+
+def alter_sequence(
+    old: SequenceDescriptor, new: SequenceDescriptor, options: SequenceOptions, position: tuple[int, bool], editor: CatalogEditor
+) -> None:
+    """Replace a sequence by one with some options, and restart it if they say so.  position: its `last_value` and `is_called`."""
+    last_value, is_called = position
+    new = _replace(new, generation=old.generation + 1)
+    editor.replace_sequence(old, new)
+    if options.restart is not None:
+        first = options.restart if isinstance(options.restart, int) else new.start
+        check_within(new, first, "RESTART")
+        editor.restart_sequence(new, first)
+        return
+    check_within(new, last_value, "RESTART")
+    if new.increment != old.increment:
+        editor.restart_sequence(new, last_value + new.increment if is_called else last_value)
 
 
 def _with_owner(sequence: SequenceDescriptor, options: SequenceOptions, names: Names) -> SequenceDescriptor:

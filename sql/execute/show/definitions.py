@@ -22,6 +22,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.execute.sequences.options import options_text
 from dsdb.sql.execute.show.view_text import create_view_text, relation_name
 from dsdb.sql.names import quoted_name, quoted_text
@@ -35,6 +36,8 @@ class Constraint(msgspec.Struct, frozen=True, kw_only=True):
     kind: str
     definition: str
     is_valid: bool = True
+    storage: str = ""
+    """SQL text that follows the definition of a key: its storage parameters."""
 
 
 def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: bool = False) -> str:
@@ -47,14 +50,15 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
     else:
         lines = [_column_text(table, column, catalog) for column in table.columns if not column.hidden]
         lines += [
-            f"CONSTRAINT {quoted_name(found.name)} {found.definition}"
+            f"CONSTRAINT {quoted_name(found.name)} {found.definition}{found.storage}"
             for found in constraints_of(table, catalog)
             if not (is_first and is_later(found))
         ]
         body = ",\n".join(f"    {line}" for line in lines)
-        first = f"CREATE TABLE {relation_name(table, catalog)} (\n{body}\n)"
+        kind = "UNLOGGED TABLE" if table.is_unlogged else "TABLE"
+        first = f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){with_clause(table.parameters)}"
     comments = () if is_first else comment_texts(table, relation_name(table, catalog))
-    return ";\n".join([first, *index_texts(table, catalog), *comments])
+    return ";\n".join([first, *index_texts(table, catalog), *storage_texts(table, catalog), *comments])
 
 
 def is_later(constraint: Constraint) -> bool:
@@ -65,6 +69,22 @@ def is_later(constraint: Constraint) -> bool:
 def index_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     """Return the CREATE INDEX statements of a table."""
     return [create_index_text(table, index, catalog) for index in shown_indexes(table) if not index.is_constraint]
+
+
+def storage_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
+    """Return the ALTER statement for the settings that CREATE has no clause for, if the table has any.  It needs the indexes."""
+    actions: list[str] = []
+    for column in table.columns:
+        settings = [f"STATISTICS {column.statistics_target}"] if column.statistics_target >= 0 else []
+        settings += [f"{word} {name}" for word, name in (("STORAGE", column.storage), ("COMPRESSION", column.compression)) if name]
+        settings += [f"({text})" for text in parameter_texts(column.parameters)]
+        actions += [f"ALTER {quoted_name(column.name)} SET {setting}" for setting in settings if not column.hidden]
+    for index in (table.primary, *shown_indexes(table)):
+        actions += [f"CLUSTER ON {quoted_name(index.name)}"] if index.is_clustered else []
+        actions += [f"REPLICA IDENTITY USING INDEX {quoted_name(index.name)}"] if index.is_replica_identity else []
+    if table.replica_identity in ("f", "n"):
+        actions.append(f"REPLICA IDENTITY {'FULL' if table.replica_identity == 'f' else 'NOTHING'}")
+    return [f"ALTER TABLE {relation_name(table, catalog)} {', '.join(actions)}"] if actions else []
 
 
 def comment_texts(table: TableDescriptor, name: str) -> Iterator[str]:
@@ -138,25 +158,27 @@ def index_text(table: TableDescriptor, index: IndexDescriptor, place: str) -> st
         text += f" INCLUDE ({_names(table, index.stored)})"
     if index.unique and not index.nulls_distinct:
         text += " NULLS NOT DISTINCT"
-    if index.buckets:
-        text += f" WITH (buckets = {index.buckets})"
+    text += _with_text(index)
     return text if index.predicate is None else f"{text} WHERE {index.predicate}"
 
 
-def _hash_text(index: IndexDescriptor) -> str:
-    return f" USING HASH WITH (buckets = {index.buckets})" if index.buckets else ""
+def _with_text(index: IndexDescriptor) -> str:
+    parameters = [*([f"buckets = {index.buckets}"] if index.buckets else []), *parameter_texts(index.parameters)]
+    return f" WITH ({', '.join(parameters)})" if parameters else ""
 
 
 def keys_text(table: TableDescriptor, index: IndexDescriptor) -> str:
     """Return the key of an index as SQL, without its parentheses."""
     expressions = {found.column_id: found.text for found in index.expressions}
-    return ", ".join([key_text(table, part, expressions) for part in index.columns])
+    classes = index.operator_classes or [""] * len(index.columns)
+    return ", ".join([key_text(table, part, expressions, name) for part, name in zip(index.columns, classes)])
 
 
-def key_text(table: TableDescriptor, part: IndexColumn, expressions: Mapping[int, str]) -> str:
+def key_text(table: TableDescriptor, part: IndexColumn, expressions: Mapping[int, str], operator_class: str = "") -> str:
     """Return a part of an index key as SQL.  expressions: those of the index, by column id."""
     found = expressions.get(part.column_id)
     text = quoted_name(table.column_by_id(part.column_id).name) if found is None else f"({found})"
+    text = f"{text} {operator_class}" if operator_class else text
     return f"{text} DESC" if part.descending else text
 
 
@@ -171,15 +193,17 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
     """Yield the constraints of a table, but not NOT NULL."""
     primary = table.primary
     if table.query is None and not any(table.column_by_id(part.column_id).hidden for part in primary.columns):
+        # Buckets belong to the definition, because they have an effect.
+        hashed, storage = (f" USING HASH{_with_text(primary)}", "") if primary.buckets else ("", _with_text(primary))
         yield Constraint(
-            name=primary.name, kind="PRIMARY KEY", definition=f"PRIMARY KEY ({keys_text(table, primary)}){_hash_text(primary)}"
+            name=primary.name, kind="PRIMARY KEY", definition=f"PRIMARY KEY ({keys_text(table, primary)}){hashed}", storage=storage
         )
     for index in shown_indexes(table):
         if index.is_constraint:
             nulls = "" if index.nulls_distinct else " NULLS NOT DISTINCT"
             included = f" INCLUDE ({_names(table, index.stored)})" if index.stored else ""
             definition = f"UNIQUE{nulls} ({keys_text(table, index)}){included}"
-            yield Constraint(name=index.name, kind="UNIQUE", definition=definition)
+            yield Constraint(name=index.name, kind="UNIQUE", definition=definition, storage=with_clause(index.parameters))
     for check in table.checks:
         if check.not_null is None:
             yield Constraint(name=check.name, kind="CHECK", definition=f"CHECK ({check.expression})", is_valid=check.is_valid)
@@ -202,6 +226,8 @@ def foreign_key_text(table: TableDescriptor, key: ForeignKeyDescriptor, parent: 
     for event, action in (("UPDATE", key.on_update), ("DELETE", key.on_delete)):
         if action is not ForeignKeyAction.NO_ACTION:
             text += f" ON {event} {action.value}"
+    if key.delete_columns:
+        text += f" ({_names(table, key.delete_columns)})"
     if key.is_deferrable:
         text += " DEFERRABLE INITIALLY DEFERRED" if key.is_deferred else " DEFERRABLE"
     return text

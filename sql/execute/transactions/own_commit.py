@@ -7,7 +7,7 @@ from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, empty_draft
 from dsdb.sql.catalog.temporary import split_draft, write_own
 from dsdb.sql.cluster_ports import PIDS_OF_NODE
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidTableDefinitionError
+from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.ddl.alter.rewrite import with_new_indexes
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import SessionState
@@ -59,16 +59,11 @@ class OwnCommit:
 
 
 def _check_references(shared: CatalogDraft, own: CatalogDraft) -> None:
-    """Check that nothing shared refers to a temporary object, which others cannot see, nor a foreign key the other way round."""
+    """Check that no shared table uses a temporary sequence, which others cannot see."""
     schema_id, catalog = own.catalog.temporary_schema_id, own.catalog
-    for draft, kind, other in ((shared, "permanent", "permanent"), (own, "temporary", "temporary")):
-        for _, table in draft.changes.values():
-            if not isinstance(table, TableDescriptor):
-                continue
-            parents = [catalog.table_by_id(key.parent_id) for key in table.foreign_keys]
-            if any(parent is not None and (parent.schema_id == schema_id) != (table.schema_id == schema_id) for parent in parents):
-                raise InvalidTableDefinitionError(f"constraints on {kind} tables may reference only {other} tables")
-            for column in table.columns if draft is shared else ():
+    for _, table in shared.changes.values():
+        if isinstance(table, TableDescriptor):
+            for column in table.columns:
                 sequence = catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
                 if sequence is not None and sequence.schema_id == schema_id:
                     raise FeatureNotSupportedError(

@@ -1,13 +1,12 @@
-"""Parses CREATE, ALTER and DROP POLICY, and ALTER TABLE … ROW LEVEL SECURITY and … SET (audit)."""
+"""Parses CREATE, ALTER and DROP POLICY."""
 
 from typing import TypeAlias
 
 import msgspec
 
 from dsdb.sql.catalog.policies import ALL, COMMANDS
-from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.parse.roles.grant_statements import parse_roles
-from dsdb.sql.parse.word_reader import TableName, Words, keyword, keywords
+from dsdb.sql.parse.word_reader import TableName, Words
 
 
 class CreatePolicyStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -58,18 +57,9 @@ class AuditStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 PolicyStatement: TypeAlias = CreatePolicyStatement | AlterPolicyStatement | DropPolicyStatement | RowSecurityStatement | AuditStatement
 
-_SWITCHES: dict[tuple[str, ...], dict[str, bool]] = {
-    ("ENABLE",): {"is_enabled": True},
-    ("DISABLE",): {"is_enabled": False},
-    ("FORCE",): {"is_forced": True},
-    ("NO", "FORCE"): {"is_forced": False},
-}
-
 
 def parse_policy(words: Words, verb: str, sql: str) -> PolicyStatement | None:
     """Parse a statement of this module; None if the statement is another one.  Raises SqlSyntaxError."""
-    if verb == "ALTER" and words.peek() == "TABLE":
-        return _parse_switch(words) or _parse_audit(words)
     if verb not in ("CREATE", "ALTER", "DROP") or not words.take("POLICY"):
         return None
     if_exists = verb == "DROP" and words.take("IF", "EXISTS")
@@ -123,38 +113,3 @@ def _parse_condition(words: Words, sql: str) -> str:
         words.index = begin
         raise words.error()
     return sql[words.tokens[begin].start : words.tokens[words.index - 2].end + 1]
-
-
-def _parse_switch(words: Words) -> RowSecurityStatement | None:
-    if keywords(words.tokens[-3:]) != ["ROW", "LEVEL", "SECURITY"]:
-        return None
-    words.expect("TABLE")
-    words.take("ONLY")
-    table = words.name()
-    for switch, values in _SWITCHES.items():
-        if words.take(*switch, "ROW", "LEVEL", "SECURITY"):
-            words.end()
-            return RowSecurityStatement(table=table, **values)
-    raise words.error()
-
-
-def _parse_audit(words: Words) -> AuditStatement | None:
-    if "AUDIT" not in keywords(words.tokens[-5:-1]) or keyword(words.tokens[-1]) != ")":
-        return None
-    begin = words.index
-    words.expect("TABLE")
-    words.take("ONLY")
-    table = words.name()
-    if words.take("RESET", "(", "AUDIT"):
-        uses = ""
-    elif words.take("SET", "(", "AUDIT", "="):
-        uses = words.string()
-    else:
-        words.index = begin
-        return None
-    words.expect(")")
-    words.end()
-    found = tuple(sorted({use.strip().lower() for use in uses.split(",") if use.strip()}))
-    if not set(found) <= {"read", "write"}:
-        raise InvalidParameterError(f'invalid value for table option "audit": "{uses}"', hint="Give 'read', 'write' or 'read, write'.")
-    return AuditStatement(table=table, uses=found)

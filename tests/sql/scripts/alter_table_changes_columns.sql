@@ -196,9 +196,9 @@ a | rowid
 1 | 2
 SELECT 1
 
-ALTER TABLE "T 2" SET (fillfactor = 70);
+ALTER TABLE "T 2" INHERIT t;
 ---
-0A000 ALTER TABLE … SET is not supported
+0A000 ALTER TABLE … INHERIT T is not supported
 
 ALTER TABLE "T 2" ADD;
 ---

@@ -57,9 +57,9 @@ CREATE INDEX ON t (b) WHERE a > now()::text;
 ---
 42P17 functions in index predicate must be marked IMMUTABLE
 
-CREATE INDEX ON t (b) WITH (fillfactor = 70);
+CREATE INDEX ON t (b) WITH (buckets = 70);
 ---
-22023 unrecognized parameter "fillfactor"
+22023 unrecognized parameter "buckets"
 hint: Hash indexes have the parameter buckets.
 
 CREATE INDEX ON t USING gin (b);
@@ -81,7 +81,7 @@ t | CREATE TABLE t (
     c character varying(10),
     CONSTRAINT t_pkey PRIMARY KEY (id)
 );
-CREATE INDEX t_a_b_lower_c_idx ON t (a, b DESC, (LOWER(c)), c);
+CREATE INDEX t_a_b_lower_c_idx ON t (a varchar_pattern_ops, b DESC, (LOWER(c)) text_pattern_ops, c);
 CREATE INDEX last ON t (b DESC, a);
 CREATE UNIQUE INDEX one ON t (c) WHERE b > 0;
 CREATE UNIQUE INDEX two ON t (c) INCLUDE (a) NULLS NOT DISTINCT

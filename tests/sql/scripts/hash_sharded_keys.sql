@@ -150,12 +150,12 @@ CREATE TABLE wrong (id INT PRIMARY KEY USING HASH WITH (buckets = 1));
 
 CREATE TABLE wrong (id INT, PRIMARY KEY (id) INCLUDE (id));
 ---
-0A000 PRIMARY KEY takes no other options than USING HASH WITH (buckets = n)
+0A000 PRIMARY KEY takes no other options than USING HASH and WITH
 
 CREATE INDEX ON events USING HASH (at) WITH (fillfactor = 3);
 ---
-22023 unrecognized parameter "fillfactor"
-hint: Hash indexes have the parameter buckets.
+22023 value 3 out of bounds for option "fillfactor"
+detail: Valid values are between "10" and "100".
 
 CREATE INDEX ON events USING gin (at);
 ---

@@ -113,7 +113,7 @@ CREATE TABLE
 
 ANALYZE draft;
 ---
-55006 table "draft" is not there for others: it has statistics once it is committed
+ANALYZE
 
 ROLLBACK;
 ---

@@ -133,9 +133,9 @@ CREATE TEMP TABLE u (a INT);
 ---
 CREATE TABLE
 
-CREATE TABLE u (a INT) WITH (fillfactor = 10);
+CREATE TABLE u (a INT) PARTITION BY RANGE (a);
 ---
-0A000 options of CREATE TABLE (WITH, PARTITION BY, …) are not supported
+0A000 options of CREATE TABLE (INHERITS, PARTITION BY, …) are not supported
 
 CREATE INDEX i ON t (name);
 ---

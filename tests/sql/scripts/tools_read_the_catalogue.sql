@@ -150,7 +150,10 @@ EXPLAIN
 
 EXPLAIN (BUFFERS) SELECT 1;
 ---
-0A000 the EXPLAIN option BUFFERS is not supported
+QUERY PLAN
+gateway
+  SELECT CAST(CAST('1' AS INTEGER) AS INTEGER) AS c1
+EXPLAIN
 
 # The ODBC driver puts each join in parentheses.
 

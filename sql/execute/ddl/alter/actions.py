@@ -17,17 +17,32 @@ from sqlglot import exp
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.transition import Work, WorkKind
-from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, NotNullViolationError, UndefinedTableError
+from dsdb.sql.errors import CheckViolationError, NotNullViolationError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.execute.ddl.alter.access import set_owner, set_row_security
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.column_types import check_foreign_keys, set_type
 from dsdb.sql.execute.ddl.alter.columns import add_column, add_constraints, drop_column, set_default, set_not_null
-from dsdb.sql.execute.ddl.alter.constraints import add_index_constraint, drop_constraint, validate_constraint
+from dsdb.sql.execute.ddl.alter.constraints import (
+    add_index_constraint,
+    alter_constraint,
+    disable_triggers,
+    drop_constraint,
+    validate_constraint,
+)
 from dsdb.sql.execute.ddl.alter.dependents import keep_listed
 from dsdb.sql.execute.ddl.alter.generated import add_identity, drop_generated, set_identity
-from dsdb.sql.execute.ddl.alter.indexes import plan_rename_index
+from dsdb.sql.execute.ddl.alter.indexes import plan_alter_index
 from dsdb.sql.execute.ddl.alter.places import set_schema
 from dsdb.sql.execute.ddl.alter.renames import rename
 from dsdb.sql.execute.ddl.alter.rewrite import error_of_old_row, rewrite_table
+from dsdb.sql.execute.ddl.alter.storage import (
+    cluster_on,
+    set_column_storage,
+    set_logged,
+    set_parameters,
+    set_replica_identity,
+    set_statistics,
+)
 from dsdb.sql.execute.ddl.alter.ways import change_outside_block, is_rewritten_in_block
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
 from dsdb.sql.execute.ddl.table_work import TableWork
@@ -38,21 +53,31 @@ from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.services import Execution, find_table
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.parse.alter_statements import (
+from dsdb.sql.parse.alter_statements import AlterStatement
+from dsdb.sql.parse.tables.alter_actions import (
     AddElement,
     AddIdentity,
     AddIndexConstraint,
     AlterAction,
-    AlterStatement,
+    AlterConstraint,
+    ClusterOn,
+    DisableTriggers,
     DropColumn,
     DropConstraint,
     DropGenerated,
+    KeepAsItIs,
     Rename,
+    SetColumnStorage,
     SetDefault,
     SetIdentity,
+    SetLogged,
     SetNotNull,
     SetOwner,
+    SetParameters,
+    SetReplicaIdentity,
+    SetRowSecurity,
     SetSchema,
+    SetStatistics,
     SetType,
     ValidateConstraint,
 )
@@ -77,13 +102,11 @@ def plan_alter(statement: AlterStatement, binder: StatementBinder) -> "AlterTabl
     """Plan ALTER TABLE, ALTER INDEX or ALTER VIEW.  As in PostgreSQL, each can rename what the others are for."""
     if is_for_relations(statement, binder) or all(isinstance(action, SetOwner) for action in statement.actions):
         return plan_alter_relation(statement, binder)
-    action = statement.actions[0]
-    if isinstance(action, Rename) and action.kind == "relation":
-        is_table = binder.names.find_table(statement.name) is not None
-        if not is_table and (statement.kind == "INDEX" or binder.names.index(statement.name) is not None):
-            return plan_rename_index(statement, action, binder)
-    elif statement.kind == "INDEX":
-        raise FeatureNotSupportedError("ALTER INDEX is only supported with RENAME TO")
+    action, is_table = statement.actions[0], binder.names.find_table(statement.name) is not None
+    if not is_table and (statement.kind == "INDEX" or binder.names.index(statement.name) is not None):
+        return plan_alter_index(statement, binder)
+    if statement.kind == "INDEX" and not (isinstance(action, Rename) and action.kind == "relation"):
+        raise WrongObjectTypeError(f'"{statement.name[-1]}" is not an index')
     return AlterTablePlan(statement, binder)
 
 
@@ -189,7 +212,7 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
         case DropColumn():
             await drop_column(action, alteration)
         case SetOwner():
-            raise FeatureNotSupportedError("OWNER TO and other changes need statements of their own")
+            set_owner(action, alteration)
         case Rename():
             rename(action, alteration)
         case SetDefault():
@@ -207,10 +230,30 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
         case AddIdentity():
             await add_identity(action, alteration)
         case SetIdentity():
-            set_identity(action, alteration)
+            await set_identity(action, alteration)
         case DropGenerated():
             drop_generated(action, alteration)
         case SetSchema():
             set_schema(action, alteration)
+        case AlterConstraint():
+            alter_constraint(action, alteration)
+        case SetRowSecurity():
+            set_row_security(action, alteration)
+        case DisableTriggers():
+            disable_triggers(alteration)
+        case SetParameters():
+            set_parameters(action, alteration)
+        case SetStatistics():
+            set_statistics(action, alteration)
+        case SetColumnStorage():
+            set_column_storage(action, alteration)
+        case SetLogged():
+            set_logged(action, alteration)
+        case ClusterOn():
+            cluster_on(action, alteration)
+        case SetReplicaIdentity():
+            set_replica_identity(action, alteration)
+        case KeepAsItIs():
+            pass
         case _:
             assert_never(action)

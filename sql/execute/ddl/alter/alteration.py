@@ -34,6 +34,8 @@ class Alteration:
         """Expressions over the columns of `first` that compute other values for older rows, by column id."""
         self.added: dict[int, ColumnDescriptor] = {}
         """New columns as they were defined, by id.  Older rows get this default, also if a later action sets another one."""
+        self.changes_access = False
+        """Whether `set_access` was called."""
         self.reduced = table
         """The table after the actions that drop something or change types, and before those that add something."""
 
@@ -51,6 +53,11 @@ class Alteration:
     def replace_columns(self, changed: Mapping[int, ColumnDescriptor]) -> None:
         """Replace columns, by id."""
         self.table = with_columns(self.table, [changed.get(column.column_id, column) for column in self.table.columns])
+
+    def set_access(self, **changes: object) -> None:
+        """Change the owner, row security or auditing.  Steps take these from the version that they begin with, so that changes too."""
+        self.table, self.reduced = (msgspec.structs.replace(table, **changes) for table in (self.table, self.reduced))
+        self.changes_access = True
 
     @property
     def has_primary_key(self) -> bool:

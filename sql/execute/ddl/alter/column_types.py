@@ -9,6 +9,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.operator_classes import check_classes
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
@@ -17,7 +18,7 @@ from dsdb.sql.execute.ddl.alter.stored_expressions import columns_in
 from dsdb.sql.execute.ddl.constraints import check_key_types
 from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.parse.alter_statements import SetType
+from dsdb.sql.parse.tables.alter_actions import SetType
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.types.sql_type import CLOCK_TYPES, SqlType, TypeName
 from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
@@ -56,6 +57,8 @@ def set_type(action: SetType, alteration: Alteration) -> None:
         alteration.replace_column(column, type=new_type, initial=None)
     else:
         alteration.replace_column(column, type=new_type, initial=_converted(column, new_type))
+    alteration.replace_column(alteration.column(column.name), storage="", compression="")
+    check_classes(alteration.table)
     _widen_sequence(column, new_type, alteration)
     _check_expressions(alteration)
 

@@ -29,8 +29,8 @@ from dsdb.sql.execute.ddl.create_table import TablePlan, read_additions
 from dsdb.sql.execute.ddl.volatility import is_volatile
 from dsdb.sql.execute.objects.new_place import add_own_sequences
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.parse.alter_statements import AddElement, DropColumn, SetDefault, SetNotNull
 from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.parse.tables.alter_actions import AddElement, DropColumn, SetDefault, SetNotNull
 from dsdb.storage.encoding.row_codec import encode_datum
 
 _replace = msgspec.structs.replace
@@ -69,7 +69,7 @@ def add_constraints(action: AddElement, alteration: Alteration) -> None:
 
 def _add_key(plan: TablePlan, alteration: Alteration) -> None:
     if plan.key:
-        add_primary_key(alteration, plan.key_name, plan.key, plan.buckets)
+        add_primary_key(alteration, plan.key_name, plan.key, plan.buckets, plan.key_parameters)
 
 
 def _not_validated(new: TableDescriptor, old: TableDescriptor) -> TableDescriptor:

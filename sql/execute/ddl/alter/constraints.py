@@ -1,17 +1,23 @@
-"""Actions of ALTER TABLE on constraints: DROP, VALIDATE, and ADD … USING INDEX.
+"""Actions of ALTER TABLE on constraints: DROP, VALIDATE, ALTER, and ADD … USING INDEX.
 
 Not here: reading the definition of a new constraint (`dsdb.sql.execute.ddl.constraints`).
 """
 
 import msgspec
 
-from dsdb.sql.errors import InvalidTableDefinitionError, ObjectNotInStateError, UndefinedObjectError, WrongObjectTypeError
+from dsdb.sql.errors import (
+    FeatureNotSupportedError,
+    InvalidTableDefinitionError,
+    ObjectNotInStateError,
+    UndefinedObjectError,
+    WrongObjectTypeError,
+)
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import drop_foreign_key, drop_key_users
 from dsdb.sql.execute.ddl.alter.primary_key import add_primary_key, drop_primary_key
-from dsdb.sql.execute.ddl.alter.renames import check_free, with_renamed_index
+from dsdb.sql.execute.ddl.alter.renames import check_free, constraint_names, with_renamed_index
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.parse.alter_statements import AddIndexConstraint, DropConstraint, ValidateConstraint
+from dsdb.sql.parse.tables.alter_actions import AddIndexConstraint, AlterConstraint, DropConstraint, ValidateConstraint
 
 _replace = msgspec.structs.replace
 
@@ -51,6 +57,27 @@ def validate_constraint(action: ValidateConstraint, alteration: Alteration) -> N
     raise _undefined(name, alteration)
 
 
+def alter_constraint(action: AlterConstraint, alteration: Alteration) -> None:
+    """Change when a foreign key is checked."""
+    table = alteration.table
+    if action.name not in constraint_names(table):
+        raise _undefined(action.name, alteration)
+    if all(key.name != action.name for key in table.foreign_keys):
+        raise WrongObjectTypeError(f'constraint "{action.name}" of relation "{table.name}" is not a foreign key constraint')
+    changes = {"is_deferrable": action.is_deferrable, "is_deferred": action.is_deferred}
+    keys = [_replace(key, **changes) if key.name == action.name else key for key in table.foreign_keys]
+    alteration.table = _replace(table, foreign_keys=tuple(keys))
+
+
+def disable_triggers(alteration: Alteration) -> None:
+    """Refuse DISABLE TRIGGER ALL where it would have an effect: tables have no other triggers than foreign keys."""
+    if alteration.table.foreign_keys or alteration.table.referenced_by:
+        raise FeatureNotSupportedError(
+            f'the foreign keys of table "{alteration.table.name}" cannot be disabled',
+            hint="Make them DEFERRABLE and use SET CONSTRAINTS ALL DEFERRED, or drop them and add them again.",
+        )
+
+
 def _undefined(name: str, alteration: Alteration) -> UndefinedObjectError:
     return UndefinedObjectError(f'constraint "{name}" of relation "{alteration.table.name}" does not exist')
 
@@ -86,4 +113,4 @@ def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> 
     key = [(table.column_by_id(part.column_id).name, part.descending) for part in index.columns]
     # The index leaves its name to the key.
     alteration.table = _replace(alteration.table, primary=_replace(table.primary, name=name))
-    add_primary_key(alteration, name, key, index.buckets)
+    add_primary_key(alteration, name, key, index.buckets, index.parameters)

@@ -7,8 +7,11 @@ from dsdb.sql.catalog.descriptors import IdentityKind, SequenceDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.sequences.options import column_sequence
-from dsdb.sql.parse.alter_statements import AddIdentity, DropGenerated, SetIdentity
+from dsdb.sql.execute.sequences.definitions import alter_sequence
+from dsdb.sql.execute.sequences.options import column_sequence, with_options
+from dsdb.sql.execute.sequences.show_sequences import position_of_sequence
+from dsdb.sql.parse.sequence_options import SequenceOptions
+from dsdb.sql.parse.tables.alter_actions import AddIdentity, DropGenerated, SetIdentity
 
 _replace = msgspec.structs.replace
 
@@ -45,12 +48,18 @@ async def add_identity(action: AddIdentity, alteration: Alteration) -> None:
     alteration.replace_column(column, identity=IdentityKind(sequence_id, action.is_always))
 
 
-def set_identity(action: SetIdentity, alteration: Alteration) -> None:
-    """Let statements give values for an identity column, or not."""
+async def set_identity(action: SetIdentity, alteration: Alteration) -> None:
+    """Let statements give values for an identity column or not, and change or restart its sequence."""
     column = alteration.column(action.column)
-    if column.identity is None or _owned(column.identity, alteration) is None:
+    sequence = None if column.identity is None else _owned(column.identity, alteration)
+    if column.identity is None or sequence is None:
         raise ObjectNotInStateError(f'column "{column.name}" of relation "{alteration.table.name}" is not an identity column')
-    alteration.replace_column(column, identity=_replace(column.identity, always=action.is_always))
+    if action.is_always is not None:
+        alteration.replace_column(column, identity=_replace(column.identity, always=action.is_always))
+    if action.options != SequenceOptions():
+        stored = alteration.editor.catalog.sequence_by_id(sequence.sequence_id)
+        position = (sequence.start, False) if stored is None else await position_of_sequence(alteration.execution, stored)
+        alter_sequence(sequence, with_options(sequence, action.options), action.options, position, alteration.editor)
 
 
 def drop_generated(action: DropGenerated, alteration: Alteration) -> None:

@@ -1,4 +1,4 @@
-"""DROP INDEX, REINDEX, and ALTER INDEX … RENAME."""
+"""DROP INDEX, REINDEX, and ALTER INDEX."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -13,12 +13,14 @@ from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import drop_key_users
 from dsdb.sql.execute.ddl.alter.renames import with_renamed_index
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
+from dsdb.sql.execute.ddl.alter.storage import with_index_parameters
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.services import Execution, find_table, names_of
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.parse.alter_statements import AlterStatement, Rename
+from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.table_statements import DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.tables.alter_actions import KeepAsItIs, Rename, SetParameters
 from dsdb.sql.parse.word_reader import TableName
 
 _replace = msgspec.structs.replace
@@ -78,8 +80,8 @@ def named_index(parts: Sequence[str], catalog: Catalog, binder: StatementBinder)
     return found
 
 
-def plan_rename_index(statement: AlterStatement, action: Rename, binder: StatementBinder) -> TableChangePlan:
-    """Plan ALTER INDEX … RENAME TO, which also renames the constraint of the index."""
+def plan_alter_index(statement: AlterStatement, binder: StatementBinder) -> TableChangePlan:
+    """Plan ALTER INDEX.  RENAME TO also renames the constraint of the index."""
 
     async def edit(editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
         found = named_index(statement.name, editor.catalog, binder)
@@ -88,9 +90,20 @@ def plan_rename_index(statement: AlterStatement, action: Rename, binder: Stateme
                 return (Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),)
             raise UndefinedTableError(f'relation "{statement.name[-1]}" does not exist')
         table, index = found
-        if editor.catalog.is_relation(schema_of(table), action.new_name):
-            raise DuplicateTableError(f'relation "{action.new_name}" already exists')
-        return TableChange(table, with_renamed_index(table, index.name, action.new_name))
+        new = table
+        for action in statement.actions:
+            match action:
+                case Rename(kind="relation"):
+                    if editor.catalog.is_relation(schema_of(table), action.new_name):
+                        raise DuplicateTableError(f'relation "{action.new_name}" already exists')
+                    new = with_renamed_index(table, index.name, action.new_name)
+                case SetParameters(column=None):
+                    new = with_index_parameters(new, index.index_id, action)
+                case KeepAsItIs():
+                    pass
+                case _:
+                    raise WrongObjectTypeError(f'this action cannot be performed on index "{index.name}"')
+        return TableChange(table, new)
 
     return TableChangePlan(f"ALTER {statement.kind}", edit, binder)
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.catalog.catalog import schema_of
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, IndexColumn
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, IndexColumn, IndexDescriptor
 from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.errors import DuplicateTableError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
@@ -20,7 +20,7 @@ from dsdb.sql.types.sql_type import BIGINT
 _replace = msgspec.structs.replace
 
 
-def add_primary_key(alteration: Alteration, name: str, key: Sequence[tuple[str, bool]], buckets: int = 0) -> None:
+def add_primary_key(alteration: Alteration, name: str, key: Sequence[tuple[str, bool]], buckets: int, parameters: tuple[str, ...]) -> None:
     """Give a table with a hidden key a primary key.  key: name of each column, and whether it is descending; buckets: of USING HASH."""
     table, editor = alteration.table, alteration.editor
     if name != table.primary.name and is_relation(table, name, editor.catalog):
@@ -35,7 +35,8 @@ def add_primary_key(alteration: Alteration, name: str, key: Sequence[tuple[str, 
     columns = [column for column in columns if column.column_id not in hidden]
     parts = tuple([IndexColumn(alteration.column(column).column_id, descending) for column, descending in key])
     alteration.table = with_columns(
-        _replace(table, primary=_replace(table.primary, name=name, columns=parts, buckets=buckets, comment=None)), columns
+        _replace(table, primary=_replace(table.primary, name=name, columns=parts, buckets=buckets, comment=None, parameters=parameters)),
+        columns,
     )
     alteration.is_rewritten = True
 
@@ -63,6 +64,6 @@ async def drop_primary_key(alteration: Alteration) -> None:
     column = ColumnDescriptor(
         column_id=table.next_column_id, name=name, type=BIGINT, nullable=False, hidden=True, identity=IdentityKind(sequence.sequence_id)
     )
-    primary = _replace(table.primary, name=f"{table.name}_pkey", columns=(IndexColumn(column.column_id),), buckets=0, comment=None)
+    primary = IndexDescriptor(index_id=table.primary.index_id, name=f"{table.name}_pkey", columns=(IndexColumn(column.column_id),))
     alteration.table = with_columns(_replace(table, primary=primary, next_column_id=table.next_column_id + 1), [*table.columns, column])
     alteration.is_rewritten = True

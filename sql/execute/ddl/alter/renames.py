@@ -14,7 +14,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import DuplicateColumnError, DuplicateObjectError, DuplicateTableError, UndefinedObjectError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.stored_expressions import with_renamed_column, with_renamed_table
-from dsdb.sql.parse.alter_statements import Rename
+from dsdb.sql.parse.tables.alter_actions import Rename
 
 _replace = msgspec.structs.replace
 

@@ -23,7 +23,7 @@ def is_rewritten_in_block(alteration: Alteration) -> bool:
 def change_outside_block(alteration: Alteration) -> TableChange:
     """Return the change for a statement that commits by itself.  Raises BlockNeededError if it needs a transaction, and no job."""
     first, notices = alteration.first, tuple(alteration.notices)
-    if not alteration.is_rewritten and not _reuses_names(alteration) and not _fills_with_other_default(alteration):
+    if not (alteration.is_rewritten or alteration.changes_access or _reuses_names(alteration) or _fills_with_other_default(alteration)):
         target = with_new_columns(alteration) if alteration.converted else alteration.table
         if target is not None and _has_right_steps(alteration, target):
             return TableChange(first, target, notices)

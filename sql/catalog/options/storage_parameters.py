@@ -1,0 +1,133 @@
+"""PostgreSQL's storage parameters, as in WITH (fillfactor = 70).  They are checked and kept for clients, and have no effect.
+
+A descriptor has them as PostgreSQL's `reloptions` does: each as `name=value`, with the value as it was written.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple, TypeAlias
+
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError
+from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.text_format import parse_text
+
+
+class _Values(NamedTuple):
+    """The values of a parameter.  kind: as errors name it; least, most: of a number."""
+
+    kind: str
+    least: float = 0
+    most: float = 0
+
+
+Known: TypeAlias = Mapping[str, _Values]
+"""The parameters of a kind of object, by name."""
+
+_INT_MAX = 2**31 - 1
+_FLOAT_MAX = 1.7976931348623157e308
+_BOOLEAN, _FILL_FACTOR, _FACTOR = _Values("boolean"), _Values("integer", 10, 100), _Values("floating point", 0, 100)
+_VACUUM: Known = {
+    "autovacuum_enabled": _BOOLEAN,
+    "autovacuum_vacuum_threshold": _Values("integer", 0, _INT_MAX),
+    "autovacuum_vacuum_insert_threshold": _Values("integer", -1, _INT_MAX),
+    "autovacuum_vacuum_scale_factor": _FACTOR,
+    "autovacuum_vacuum_insert_scale_factor": _FACTOR,
+    "autovacuum_vacuum_cost_delay": _FACTOR,
+    "autovacuum_vacuum_cost_limit": _Values("integer", 1, 10_000),
+    **{f"autovacuum_{kind}freeze_min_age": _Values("integer", 0, 1_000_000_000) for kind in ("", "multixact_")},
+    **{f"autovacuum_{kind}freeze_table_age": _Values("integer", 0, 2_000_000_000) for kind in ("", "multixact_")},
+    "autovacuum_freeze_max_age": _Values("integer", 100_000, 2_000_000_000),
+    "autovacuum_multixact_freeze_max_age": _Values("integer", 10_000, 2_000_000_000),
+    "log_autovacuum_min_duration": _Values("integer", -1, _INT_MAX),
+    "vacuum_index_cleanup": _Values("enum"),
+    "vacuum_truncate": _BOOLEAN,
+}
+TOAST_PREFIX = "toast."
+OF_TABLES: Known = {
+    **_VACUUM,
+    **{TOAST_PREFIX + name: values for name, values in _VACUUM.items()},
+    "fillfactor": _FILL_FACTOR,
+    "autovacuum_analyze_threshold": _Values("integer", 0, _INT_MAX),
+    "autovacuum_analyze_scale_factor": _FACTOR,
+    "parallel_workers": _Values("integer", 0, 1_024),
+    "toast_tuple_target": _Values("integer", 128, 8_160),
+    "user_catalog_table": _BOOLEAN,
+}
+OF_COLUMNS: Known = dict.fromkeys(("n_distinct", "n_distinct_inherited"), _Values("floating point", -1, _FLOAT_MAX))
+OF_INDEXES: Mapping[str, Known] = {
+    "btree": {
+        "fillfactor": _FILL_FACTOR,
+        "deduplicate_items": _BOOLEAN,
+        "vacuum_cleanup_index_scale_factor": _Values("floating point", 0, 1e10),
+    },
+    "hash": {"fillfactor": _FILL_FACTOR},
+    "brin": {"pages_per_range": _Values("integer", 1, 131_072), "autosummarize": _BOOLEAN},
+}
+"""By access method."""
+_NUMBER = re.compile(r"\s*[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?\s*", re.ASCII)
+_CLEANUPS = frozenset({"auto", "on", "off", "true", "false", "yes", "no", "1", "0"})
+
+
+def with_parameters(old: Sequence[str], given: Iterable[tuple[str, str | None]], known: Known) -> tuple[str, ...]:
+    """Return parameters after WITH (…) or SET (…).  given: names and values.  Raises InvalidParameterError, FeatureNotSupportedError."""
+    new: dict[str, str] = {}
+    for name, written in given:
+        value = "true" if written is None else written
+        if name == "oids" and known is OF_TABLES:
+            if _boolean(name, value):
+                raise FeatureNotSupportedError("tables declared WITH OIDS are not supported")
+            continue
+        namespace, _, short = name.rpartition(".")
+        if namespace and not any(each.startswith(f"{namespace}.") for each in known):
+            raise InvalidParameterError(f'unrecognized parameter namespace "{namespace}"')
+        if name not in known:
+            raise InvalidParameterError(f'unrecognized parameter "{short}"')
+        if name in new:
+            raise InvalidParameterError(f'parameter "{short}" specified more than once')
+        _check(short, value, known[name])
+        new[name] = value
+    return (*without_parameters(old, [(name, None) for name in new]), *(f"{name}={value}" for name, value in new.items()))
+
+
+def without_parameters(old: Sequence[str], given: Sequence[tuple[str, str | None]]) -> tuple[str, ...]:
+    """Return parameters after RESET (…).  Raises SqlSyntaxError."""
+    if any(value is not None for _, value in given):
+        raise SqlSyntaxError("RESET must not include values for parameters")
+    return tuple([each for each in old if each.partition("=")[0] not in dict(given)])
+
+
+def _check(name: str, value: str, values: _Values) -> None:
+    if values.kind == "boolean":
+        _boolean(name, value)
+    elif values.kind == "enum":
+        if value.lower() not in _CLEANUPS:
+            raise _invalid(name, value, values.kind, 'Valid values are "on", "off", and "auto".')
+    elif not _NUMBER.fullmatch(value) or abs(float(value)) > (_INT_MAX + 1 if values.kind == "integer" else _FLOAT_MAX):
+        raise _invalid(name, value, values.kind)
+    elif not values.least <= (round(float(value)) if values.kind == "integer" else float(value)) <= values.most:
+        least, most = (f"{bound:{'d' if values.kind == 'integer' else 'f'}}" for bound in (values.least, values.most))
+        detail = f'Valid values are between "{least}" and "{most}".'
+        raise InvalidParameterError(f'value {value} out of bounds for option "{name}"', detail=detail)
+
+
+def _boolean(name: str, value: str) -> bool:
+    try:
+        return bool(parse_text(value, BOOL))
+    except SqlError:
+        raise _invalid(name, value, "boolean") from None
+
+
+def _invalid(name: str, value: str, kind: str, detail: str | None = None) -> InvalidParameterError:
+    return InvalidParameterError(f'invalid value for {kind} option "{name}": {value}', detail=detail)
+
+
+def parameter_texts(parameters: Iterable[str]) -> list[str]:
+    """Return each parameter as SQL, as in `fillfactor='70'`."""
+    parts = [each.partition("=") for each in parameters]
+    return [f"{name}={value if quoted_name(value) == value else quoted_text(value)}" for name, _, value in parts]
+
+
+def with_clause(parameters: Sequence[str]) -> str:
+    """Return ` WITH (…)`, or nothing if there are no parameters."""
+    return f" WITH ({', '.join(parameter_texts(parameters))})" if parameters else ""
