@@ -20,6 +20,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import mark
 from dsdb.sql.bind.scalars.coerce import ParameterTypes
+from dsdb.sql.bind.stored.printer import expression_text
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
@@ -88,7 +89,7 @@ class PolicyValues:
 
     def _value(self, place: exp.Expr, table: TableDescriptor, access: Access) -> exp.Expr:
         query = query_of(place)
-        key = (place.sql(), table.table_id, access.role.role_id)
+        key = (expression_text(place), table.table_id, access.role.role_id)
         if key not in self._numbers:
             if self._plan is None or not self._is_open:
                 raise FeatureNotSupportedError(f'the policies of table "{table.name}" have sub-queries, which are not supported here')

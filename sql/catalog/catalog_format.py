@@ -19,6 +19,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, has_type_ids
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
@@ -69,7 +71,10 @@ def check_format(format: int) -> None:
 def needed_format(changes: Mapping[tuple[str, int], tuple[Any, Any]]) -> int:
     """Return the oldest format that can store the new descriptors of changes."""
     descriptors = [new for _, new in changes.values() if new is not None]
+    has_ids = any(isinstance(each, TableDescriptor) and has_type_ids(each) for each in descriptors)
     for format, released in RELEASED_FORMATS.items():
+        if has_ids and format < FORMAT_OF_TYPE_IDS:
+            continue
         if all(type(each).__name__ in released.fields and _fits(each, released) for each in descriptors):
             return format
     return formats.CLUSTER

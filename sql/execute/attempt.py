@@ -38,6 +38,7 @@ async def run_attempt(
     SqlErrors.
     """
     catalog, session, audit = execution.catalog, execution.session, execution.services.audit
+    session.now = now
     execution.text, arrays = statement.text, None
     try:
         cached = await planner.plan_in_thread(session, statement, parameters, catalog)

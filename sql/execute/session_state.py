@@ -39,6 +39,7 @@ DEFAULT_SETTINGS = {
     "application_name": "",
     "bytea_output": "hex",
     "check_function_bodies": "on",
+    "check_immutability": "on",
     "client_encoding": "UTF8",
     "client_min_messages": "notice",
     "datestyle": "ISO, MDY",
@@ -83,6 +84,7 @@ SETTING_DESCRIPTIONS = {
     "application_name": "Free text: what the client calls itself.",
     "bytea_output": "How BYTEA is written as text: hex or escape.",
     "check_function_bodies": "Without effect, because there are no functions to create.",
+    "check_immutability": "off: new indexes and generated columns may depend on the time zone, and are computed in UTC. For dumps.",
     "client_encoding": "Encoding of text between client and node.",
     "client_min_messages": "Least severity of messages to the client: notice, warning or error.",
     "datestyle": "How dates are written and read.",
@@ -130,7 +132,7 @@ _MEMORIES = frozenset({"session_memory", "statement_memory"})
 _BOOLEAN_SETTINGS = frozenset(
     {
         *("check_function_bodies", "default_transaction_deferrable", "default_transaction_read_only", "escape_string_warning", "jit"),
-        *("row_security", "transaction_deferrable"),
+        *("check_immutability", "row_security", "transaction_deferrable"),
     }
 )
 _FIXED = frozenset(
@@ -185,6 +187,8 @@ class SessionState:
         """For `version()`."""
         self.caller = Caller()
         """Lets the engine's functions read the catalogue for this session."""
+        self.now = 0
+        """The value of now() in the running statement, for literals such as 'today' in what it stores."""
         self.pid = 0
         """Process id, by which other sessions cancel this one."""
         self._defaults: Mapping[str, str] = DEFAULT_SETTINGS

@@ -19,17 +19,18 @@ from dsdb.sql.bind.bound import conjunction, type_of
 from dsdb.sql.bind.policy_values import PolicyValues
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import policy_of
-from dsdb.sql.bind.queries.views import view_query
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, formats_of, in_formats
+from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, Formats, formats_of, in_formats
 from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.bind.stored.reading import stored_tree, view_query
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, Right
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
 from dsdb.sql.execute.query.query_plan import run_query
@@ -74,6 +75,7 @@ class StatementBinder:
             self.access.check_database(self.database)
         self.parameter_types = ParameterTypes(declared)
         self.parameter_count = parameter_count
+        self._fixed_formats: Formats | None = None
         self.context = BindContext(
             parameters=self.parameter_types,
             parameter_count=parameter_count,
@@ -119,6 +121,12 @@ class StatementBinder:
         binder = copy(self)
         binder.context = copy(self.context)
         binder.access = binder.context.access = Access(self.catalog, ROOT.name, ROOT)
+        return binder
+
+    def in_zone(self, zone: str) -> "StatementBinder":
+        """Return a binder of the same statement whose expressions take a time zone, instead of the session's settings."""
+        binder = copy(self)
+        binder._fixed_formats = (zone, DEFAULT_FORMATS[1])
         return binder
 
     def sequence(self, sequence_id: int) -> SequenceDescriptor:
@@ -169,20 +177,35 @@ class StatementBinder:
 
     def bind_scalar(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
         """Bind an expression.  If its type stays unknown, it is text."""
-        with self._formats(node, clause):
+        with self.formats():
             bound = bind_scalar(node, scope, self.context.within(clause))
             return coerce(bound, TEXT) if type_of(bound).name is UNKNOWN.name else bound
 
     def bind_condition(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
         """Bind an expression of type boolean."""
-        with self._formats(node, clause):
+        with self.formats():
             return coerce_condition(bind_scalar(node, scope, self.context.within(clause)), clause)
 
     def bind_assignment(self, node: exp.Expr, scope: Scope, column: ColumnDescriptor, clause: str) -> exp.Expr:
         """Bind an expression, and cast it to the type of the column that it is assigned to.  Raises DatatypeMismatchError."""
-        with self._formats(node, clause):
+        with self.formats():
             bound = bind_scalar(node, scope, self.context.within(clause))
             return self._assign(bound, node, column)
+
+    def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
+        """Bind a stored expression of a table.  column: the one that gets its value.
+
+        Indexes and generated columns are computed in UTC, so that all sessions compute the same values.  That matters for those of
+        released versions, which allowed them to depend on the time zone.
+        """
+        is_immutable = use in (Use.GENERATED, Use.INDEX_KEY, Use.INDEX_PREDICATE)
+        return (self.in_zone("UTC") if is_immutable else self).bind_for(stored_tree(text, use, table, self.names), use, scope, column)
+
+    def bind_for(self, node: exp.Expr, use: Use, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
+        """Bind an expression that is stored, or going to be."""
+        if column is not None:
+            return self.bind_assignment(node, scope, column, use.value)
+        return (self.bind_scalar if use is Use.INDEX_KEY else self.bind_condition)(node, scope, use.value)
 
     def _assign(self, bound: exp.Expr, node: exp.Expr, column: ColumnDescriptor) -> exp.Expr:
         try:
@@ -194,10 +217,9 @@ class StatementBinder:
                 position=position_of(node),
             ) from None
 
-    def _formats(self, node: exp.Expr, clause: str) -> AbstractContextManager[None]:
-        """Return the formats to bind with: fixed ones for stored expressions except defaults, so that all sessions compute the same."""
-        is_fixed = clause != "DEFAULT" and "stored" in node.meta
-        return in_formats(DEFAULT_FORMATS if is_fixed else formats_of(self.session.settings))
+    def formats(self) -> AbstractContextManager[None]:
+        """Bind with the session's time zone and format of BYTEA, or with those of `in_zone`."""
+        return in_formats(self._fixed_formats or formats_of(self.session.settings))
 
     def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> Compiled:
         """Compile a bound expression.  columns: position in the row by engine name.  Raises NotEvaluableError."""
@@ -220,7 +242,7 @@ class StatementBinder:
         """
         is_off = self.session.settings["row_security"] == "off"
         values = self.context.policy_values
-        trees = [policy_of(table, self.access, command, values, is_off=is_off, of_new_rows=of_new_rows) for command in commands]
+        trees = [policy_of(table, self.access, command, values, self.names, is_off=is_off, of_new_rows=of_new_rows) for command in commands]
         return conjunction([self.bind_condition(tree, scope, "POLICY") for tree in trees if tree is not None])
 
     def _plan_policy_query(self, node: exp.Expr, access: Access) -> SelectPlan:
@@ -232,7 +254,7 @@ class StatementBinder:
                 access.check(found, Right.SELECT, [column_id for column_id, _ in reference.columns])
         context = self.context.within("this clause")
         context.access = access
-        with in_formats(DEFAULT_FORMATS):
+        with self.formats():
             return plan_select(node, self.catalog, self.database.database_id, context)
 
     def plan_query(
@@ -245,15 +267,15 @@ class StatementBinder:
         """
         catalog = self.catalog if unhide is None or not _has_hidden(unhide) else _Unhidden(self.catalog, unhide)
         unchecked = None if unhide is None else unhide.table_id
-        with in_formats(formats_of(self.session.settings)):
+        with self.formats():
             return plan_select(node, catalog, self.database.database_id, self.context, unchecked=unchecked, changed=changed or {})
 
     def plan_view(self, view: TableDescriptor) -> SelectPlan:
         """Plan the query of a materialised view."""
-        with in_formats(formats_of(self.session.settings)):
+        with self.formats():
             context = self.context.within("this clause")
             context.access = None if self.context.access is None else self.context.access.of_role(view.owner_id)
-            return plan_select(view_query(view), self.catalog, self.database.database_id, context)
+            return plan_select(view_query(view, self.names), self.catalog, self.database.database_id, context)
 
     async def query_rows(self, plan: SelectPlan, execution: Execution) -> list[Row]:
         """Run a query and return its rows."""

@@ -21,7 +21,11 @@ from sqlglot import exp
 
 from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.bind.queries.change_functions import with_change
+from dsdb.sql.bind.stored.printer import expression_text
+from dsdb.sql.bind.stored.reading import stored_tree
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import virtual_schema
+from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf, nothing_known
 from dsdb.sql.plan.index_choice import NO_CHOICES, IndexChoice
 from dsdb.sql.plan.join_keys import KeyEdge
@@ -79,9 +83,16 @@ def _partial_indexes(leaf: LeafPlan) -> tuple[tuple[str, str], ...]:
     whole = {path.index.index_id for path in leaf.indexes}
     names = {node.name for condition in leaf.filters for node in condition.find_all(exp.Column)}
     wanted = {leaf.table.columns[position].column_id for name, position in leaf.positions.items() if name in names}
+
+    def predicate(text: str) -> str:
+        try:
+            return expression_text(stored_tree(text, Use.INDEX_PREDICATE, leaf.table, None))
+        except UndefinedObjectError:
+            return text  # it names a type that no column has
+
     return tuple(
         [
-            (index.name, f"the query's conditions do not imply its own: {index.predicate}")
+            (index.name, f"the query's conditions do not imply its own: {predicate(index.predicate)}")
             for index in leaf.table.indexes
             if index.predicate is not None and index.index_id not in whole and index.columns[0].column_id in wanted
         ]

@@ -17,7 +17,6 @@ Not here: which of them a run uses (`index_choice`).
 """
 
 from collections.abc import Mapping, Sequence
-from functools import partial
 
 import msgspec
 from sqlglot import exp
@@ -28,12 +27,14 @@ from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
+from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
-from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.plan.implication import follows
 from dsdb.sql.plan.spans import KeyAccess, key_access
 from dsdb.sql.table.index_table import index_table
-from dsdb.sql.types.sql_type import SqlType
 
 
 class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,10 +82,13 @@ def best_path(paths: Sequence[IndexPath], access: KeyAccess) -> IndexPath | None
     return best if best is not None and best.access.rank > access.rank else None
 
 
-def _type_of_columns(table: TableDescriptor, parts: Sequence[str]) -> SqlType | None:
-    """Find an enum type by its name among those of a table's columns, which an index of the table may name."""
-    types = [column.type.element or column.type for column in table.columns]
-    return next((found for found in types if found.labels is not None and found.labels.name == parts[-1]), None)
+def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope) -> exp.Expr:
+    """Bind an expression of an index in UTC, in which its entries are computed.
+
+    Released versions allowed expressions that depend on the time zone.  In another zone, no condition of a query equals such a one.
+    """
+    with in_formats(DEFAULT_FORMATS):
+        return bind_scalar(stored_tree(text, use, table, None), scope, BindContext(clause="INDEX"))
 
 
 def _path(table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int]) -> IndexPath | None:
@@ -98,18 +102,20 @@ def _path(table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[ex
         name: ids[table.columns[position].column_id] for name, position in positions.items() if table.columns[position].column_id in ids
     }
     if index.predicate is not None or index.expressions:
-        scope, context = _scope(table, positions), BindContext(clause="INDEX", find_type=partial(_type_of_columns, table))
-        if index.predicate is not None:
-            implied = conjuncts_of(coerce_condition(bind_scalar(parse_expression(index.predicate), scope, context), "WHERE"))
+        scope = _scope(table, positions)
+        try:
+            predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope)
+            keys = [_bound(found.text, Use.INDEX_KEY, table, scope) for found in index.expressions]
+        except UndefinedObjectError:
+            return None  # it names a type that no column has
+        if predicate is not None:
+            implied = conjuncts_of(coerce_condition(predicate, "WHERE"))
             if not all(follows(part, conditions) for part in implied):
                 # Some of the rows may have no entry.
                 return None
             conditions = [condition for condition in conditions if not follows(condition, implied)]
         expressions = tuple(
-            [
-                (bind_scalar(parse_expression(found.text), scope, context), column(_name(found), found.type, nullable=True, ordinal=0))
-                for found in index.expressions
-            ]
+            [(key, column(_name(found), found.type, nullable=True, ordinal=0)) for key, found in zip(keys, index.expressions)]
         )
         columns |= {_name(found): ids[found.column_id] for found in index.expressions}
     access = key_access(

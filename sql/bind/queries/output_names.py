@@ -68,8 +68,8 @@ _WEAK = (exp.Boolean, exp.Interval, exp.Case)
 """Typed literals and CASE: a cast or CASE around them determines the name instead."""
 
 
-def output_name(node: exp.Expr, type_name: TypeName) -> str:
-    """Return the column name for an unbound expression.  type_name: its type."""
+def output_name(node: exp.Expr, type_name: TypeName | None) -> str:
+    """Return the column name for an unbound expression.  type_name: its type, if that is known."""
     return _name(node, type_name) or UNNAMED
 
 

@@ -3,7 +3,7 @@
 from sqlglot import exp
 
 from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 
 REFERENCE = "reference"
 """Mark of a table in a stored query: its `ViewReference`."""
@@ -11,7 +11,7 @@ REFERENCE = "reference"
 
 def named_tables(tree: exp.Expr) -> list[exp.Table]:
     """Return the tables in a stored query that have references, in the order of the text.  They are the ones with a schema."""
-    found = [node for node in tree.find_all(exp.Table) if node.db and node.db != SYSTEM_SCHEMA]
+    found = [node for node in tree.find_all(exp.Table) if isinstance(node.this, exp.Identifier) and node.db not in ("", *VIRTUAL_SCHEMAS)]
     return sorted(found, key=lambda node: int(node.parts[0].meta["start"]))
 
 

@@ -4,7 +4,6 @@
 
 Invariants:
 - No part of a user's condition that could raise an error, and so tell something, sees a row that the policies hide.
-- Policies are bound with fixed formats, so that no setting of a session changes their meaning.
 
 Not here: which policies concern a user (`catalog.rights`).
 """
@@ -15,13 +14,12 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, conjuncts_of, constant, is_constant, mark
 from dsdb.sql.bind.policy_values import PolicyValues
-from dsdb.sql.bind.queries.references import REFERENCE, named_tables
+from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor, conditions_for
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import InsufficientPrivilegeError
-from dsdb.sql.names import quoted_name
-from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.types.sql_type import BOOL
 
 _HARMLESS = (exp.EQ, exp.NEQ, exp.GT, exp.GTE, exp.LT, exp.LTE, exp.Is, exp.In, exp.Not, exp.And, exp.Or, exp.Paren, exp.Column)
@@ -30,7 +28,14 @@ _HARMLESS_CALLS = ("=ANY(any,anyarray)", "<>ALL(any,anyarray)")
 
 
 def policy_of(
-    table: TableDescriptor, access: Access | None, command: str, values: PolicyValues, *, is_off: bool, of_new_rows: bool = False
+    table: TableDescriptor,
+    access: Access | None,
+    command: str,
+    values: PolicyValues,
+    names: Names,
+    *,
+    is_off: bool,
+    of_new_rows: bool = False,
 ) -> exp.Expr | None:
     """Return the condition that the policies set for a command, over the table's columns; None if they do not concern the user.
 
@@ -43,42 +48,13 @@ def policy_of(
     permissive, restrictive = conditions_for(table.policies, command, access.ids, of_new_rows=of_new_rows)
 
     def parsed(policy: PolicyDescriptor) -> exp.Expr:
-        return exp.paren(values.put_into(parsed_condition(table, policy, of_new_rows=of_new_rows), table, access), copy=False)
+        return exp.paren(values.put_into(policy_condition(table, policy, names, of_new_rows=of_new_rows), table, access), copy=False)
 
     allowed = list(map(parsed, permissive))
     condition: exp.Expr = exp.paren(exp.or_(*allowed, copy=False), copy=False) if allowed else exp.false()
     for policy in restrictive:
         condition = exp.and_(condition, parsed(policy), copy=False)
-    condition.meta["stored"] = True
     return condition
-
-
-def parsed_condition(table: TableDescriptor, policy: PolicyDescriptor, *, of_new_rows: bool) -> exp.Expr:
-    """Parse a condition of a policy, with the present names of the table's columns."""
-    tree = parse_expression(policy.condition(of_new_rows=of_new_rows) or "")
-    for table_node, reference in zip(named_tables(tree), policy.condition_references(of_new_rows=of_new_rows), strict=True):
-        table_node.meta[REFERENCE] = reference
-    for node in tree.walk():
-        # Positions would be wrong in the statement.
-        if node._meta:
-            node._meta.pop("start", None)
-    rename_columns(tree, table, policy)
-    return tree
-
-
-def rename_columns(tree: exp.Expr, table: TableDescriptor, policy: PolicyDescriptor) -> None:
-    """Give the columns of a policy's table their present names."""
-    names = {column.column_id: column.name for column in table.columns}
-    present = {name: names[column_id] for column_id, name in policy.columns}
-    for column in own_columns(tree):
-        name = present[column.name]
-        column.set("this", exp.to_identifier(name, quoted=quoted_name(name) != name))
-
-
-def own_columns(condition: exp.Expr) -> list[exp.Column]:
-    """Return the columns outside sub-queries, which are those of the policy's table."""
-    found = condition.dfs(prune=lambda node: isinstance(node, exp.Query))
-    return [node for node in found if isinstance(node, exp.Column)]
 
 
 def guarded(policy: exp.Expr | None, conditions: Sequence[exp.Expr]) -> list[exp.Expr]:

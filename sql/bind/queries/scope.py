@@ -10,18 +10,21 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.binder import ScopeColumn
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import (
     AmbiguousAliasError,
     AmbiguousColumnError,
     DuplicateAliasError,
     FeatureNotSupportedError,
+    SqlError,
     UndefinedColumnError,
     UndefinedTableError,
 )
@@ -161,13 +164,40 @@ class QueryScope:
 
         Raises UndefinedColumnError, UndefinedTableError, AmbiguousColumnError, AmbiguousAliasError.
         """
+        found = self._look_up(parts, position)
+        self._note(position, [found])
+        return found.scope_column()
+
+    def _look_up(self, parts: tuple[str, ...], position: int | None) -> RelationColumn:
         scope: QueryScope | None = self
         while scope is not None:
             found = scope._find(parts, position)
             if found is not None:
-                return found.scope_column()
+                return found
             scope = scope.parent
         raise self._missing(parts, position)
+
+    def _note(self, position: int | None, columns: Sequence[RelationColumn]) -> None:
+        """Note the columns that a name or `*` stands for, if the query is going to be stored."""
+        notes = current_notes()
+        if notes is not None:
+            notes.used.update(column.engine_name for column in columns)
+            if position is not None:
+                notes.columns[position] = [self._full_name(column) for column in columns]
+
+    def _full_name(self, column: RelationColumn) -> tuple[str, ...] | None:
+        """Return a dotted name that finds a column here, with its relation if possible; None if there is none."""
+        names: list[tuple[str, ...]] = []
+        scope: QueryScope | None = self
+        while scope is not None:
+            holders = [each for each in scope.relations if any(known.engine_name == column.engine_name for known in each.columns)]
+            names += [(holder.alias, column.name) for holder in holders if holder.alias]
+            scope = scope.parent
+        for parts in (*names, (column.name,)):
+            with suppress(SqlError):
+                if self._look_up(parts, None).engine_name == column.engine_name:
+                    return parts
+        return None
 
     def row_of(self, parts: tuple[str, ...]) -> tuple[Sequence[tuple[str, ScopeColumn]], Sequence[ScopeColumn]] | None:
         """Return the columns of the relation that a name refers to, as `Scope.row_of` says."""
@@ -217,12 +247,12 @@ class QueryScope:
 
     def expand_star(self, qualifiers: tuple[str, ...], position: int | None) -> tuple[RelationColumn, ...]:
         """Return the columns of `*` or `table.*`.  Raises UndefinedTableError."""
-        if not qualifiers:
-            return tuple(column for column in self.visible if not column.hidden and not column.is_system)
-        for relation in self.relations:
-            if relation.is_named(qualifiers):
-                return tuple(column for column in relation.columns if not column.hidden and not column.is_system)
-        raise UndefinedTableError(f'missing FROM-clause entry for table "{qualifiers[-1]}"', position=position)
+        columns = next((each.columns for each in self.relations if each.is_named(qualifiers)), None) if qualifiers else self.visible
+        if columns is None:
+            raise UndefinedTableError(f'missing FROM-clause entry for table "{qualifiers[-1]}"', position=position)
+        found = tuple(column for column in columns if not column.hidden and not column.is_system)
+        self._note(position, found)
+        return found
 
 
 def check_aliases(relations: Iterable[Relation]) -> None:

@@ -20,7 +20,6 @@ from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import coerce_condition, common_type, unify
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.policies import SELECT
@@ -169,13 +168,13 @@ class QueryState:
             return None
         is_off = self.context.settings().get("row_security") == "off"
         commands = self.changed.get(table.table_id, (SELECT,))
-        found = [policy_of(table, self.row_access, command, self.context.policy_values, is_off=is_off) for command in commands]
+        values = self.context.policy_values
+        found = [policy_of(table, self.row_access, command, values, self.names, is_off=is_off) for command in commands]
         trees = [tree for tree in found if tree is not None]
         if not trees:
             return None
         scope = QueryScope((Relation(alias=table.name, columns=columns),), columns)
-        with in_formats(DEFAULT_FORMATS):
-            return conjunction([self.condition(tree, scope, Clause.WHERE) for tree in trees])
+        return conjunction([self.condition(tree, scope, Clause.WHERE) for tree in trees])
 
     def scalar(self, expr: exp.Expr, scope: QueryScope, clause: Clause, *, expected: SqlType | None = None) -> exp.Expr:
         """Bind a scalar expression of a clause."""

@@ -8,20 +8,16 @@ Invariants:
 - The views of a statement are nested at most DEPTH_MAX deep, and at most VIEWS_MAX in all.
 """
 
-from functools import lru_cache
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import Marks
-from dsdb.sql.bind.queries.references import REFERENCE, named_tables
 from dsdb.sql.bind.queries.scope import BoundQuery, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
+from dsdb.sql.bind.stored.reading import view_query
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import StatementTooComplexError
-from dsdb.sql.parse.parser import parse_stored
 
 DEPTH_MAX = 32
 """Views within views.  Each level takes some of the interpreter's stack."""
@@ -39,7 +35,7 @@ def bind_view(state: QueryState, view: TableDescriptor) -> BoundQuery:
         raise StatementTooComplexError(f"the statement uses more than {VIEWS_MAX} views", hint="Use materialized views.")
     _check_owner(state, view)
     outside, state.row_access = state.row_access, None if state.context.access is None else state.context.access.of_role(view.owner_id)
-    bound = state.bind_query(view_query(view), Environment())
+    bound = state.bind_query(view_query(view, state.names), Environment())
     state.row_access = outside
     state.view_depth -= 1
     columns = [msgspec.structs.replace(found, name=column.name) for found, column in zip(bound.columns, view.columns, strict=True)]
@@ -55,34 +51,6 @@ def _check_owner(state: QueryState, view: TableDescriptor) -> None:
         table = state.catalog.table_by_id(reference.table_id)
         if table is not None:
             owner.check(table, Right.SELECT, [column_id for column_id, _ in reference.columns])
-
-
-def view_query(view: TableDescriptor) -> exp.Expr:
-    """Return the query of a view, in which the tables have their references."""
-    assert view.query is not None, view.name
-    tree = _parsed(view.query).copy()
-    for node in tree.find_all(exp.Table):
-        if node._meta and _PLACE in node._meta:
-            node._meta = Marks({REFERENCE: view.references[node._meta[_PLACE]]})
-    return tree
-
-
-_PLACE = "place"
-"""Mark of a table in a parsed view: the place of its reference."""
-
-
-@lru_cache(256)
-def _parsed(query: str) -> exp.Expr:
-    """Parse the query of a view, without positions, which would be wrong in the statement that uses it."""
-    tree = parse_stored(query).tree
-    assert isinstance(tree, exp.Expr), query
-    tables = named_tables(tree)
-    for node in tree.walk():
-        if node._meta:
-            node._meta.pop("start", None)
-    for place, node in enumerate(tables):
-        node.meta[_PLACE] = place
-    return tree
 
 
 def as_referenced(columns: tuple[RelationColumn, ...], table: TableDescriptor, reference: ViewReference) -> tuple[RelationColumn, ...]:

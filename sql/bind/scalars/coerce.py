@@ -26,13 +26,17 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.scalars.session_formats import cast_in_zone, escape, session_zone, text_parser
+from dsdb.sql.bind.stored.notes import note_type
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of
-from dsdb.sql.types.text_format import parse_text
+from dsdb.sql.types.text_format import parse_text, text_reader
 from dsdb.storage.datum import Datum
+
+IN_UTC = "is read in UTC"
+"""Mark of a literal that does not take the session's time zone."""
 
 
 class ParameterTypes:
@@ -76,6 +80,7 @@ def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.I
     if source == target:
         return node
     if source.name is TypeName.UNKNOWN:
+        note_type(_position(node), target)
         return _determine_type(node, target)
     if target == NUMERIC and (source.name is TypeName.DECIMAL or source.is_integer):
         return _as_decimal(node, source)
@@ -227,7 +232,7 @@ def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
             return constant(None, target)
         assert isinstance(value, str), node
         try:
-            datum = text_parser(target)(value)
+            datum = (text_reader if IN_UTC in node.meta else text_parser)(target)(value)
         except SqlError as error:
             raise _with_position(error, node) from None
         decided = datum_type(datum) if target == NUMERIC else target

@@ -7,7 +7,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, constant, decimal_type, integer_type
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
-from dsdb.sql.bind.scalars.coerce import cast
+from dsdb.sql.bind.scalars.coerce import IN_UTC, cast
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedColumnError, UndefinedParameterError
 from dsdb.sql.parse.parser import position_of
@@ -39,6 +39,8 @@ def _bind_literal(node: exp.Expr, binder: Binder) -> exp.Expr:
     position = position_of(node)
     if node.is_string:
         bound = constant(text, UNKNOWN, position=position)
+        if node._meta and IN_UTC in node._meta:
+            bound.meta[IN_UTC] = True
         if (word := text.strip().lower()) in CLOCK_WORDS:
             bound.meta["by_clock"] = partial(_clock_value, word, binder)
         return bound

@@ -20,9 +20,10 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.schema_jobs import SchemaJob
 from dsdb.sql.catalog.temporary import has_temporary
-from dsdb.sql.catalog.transition import Work, next_step
+from dsdb.sql.catalog.transition import Work, has_work, next_step
 from dsdb.sql.errors import FeatureNotSupportedError, NotNullViolationError, UnknownOutcomeError
 from dsdb.sql.execute.ddl.online_change import OnlineChange, begin_change, begin_whole_change, is_cancelled
+from dsdb.sql.execute.ddl.stored_definitions import needs_session
 from dsdb.sql.execute.ddl.table_work import TableWork
 from dsdb.sql.execute.ddl.unfinished_changes import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
 from dsdb.sql.execute.ddl.whole_change import statement_of
@@ -109,7 +110,7 @@ class TableChangePlan:
             nonlocal notices, found
             found = None
             change = await edit_idle(self._edit, editor)
-            if isinstance(change, TableChange) and change.is_whole:
+            if isinstance(change, TableChange) and self._is_whole(change, editor.catalog):
                 await _check_job_is_possible(execution, editor.catalog)
                 editor.clear()
                 notices, found = change.notices, begin_whole_change(editor, change.old, statement_of(execution), services)
@@ -139,6 +140,10 @@ class TableChangePlan:
         if begun is not None:
             await OnlineChange(begun, services, is_own=True, committed=session.note_commit).run()
         return Result(self._tag, notices=notices)
+
+    def _is_whole(self, change: TableChange, catalog: Catalog) -> bool:
+        old, new = change.old, change.new
+        return change.is_whole or (has_work(old, new) and needs_session(old, new, self._binder.for_catalog(catalog)))
 
 
 async def _check_job_is_possible(execution: Execution, catalog: Catalog) -> None:

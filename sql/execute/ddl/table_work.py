@@ -21,11 +21,10 @@ from dsdb.sql.execute.ddl.index_correction import correct_index
 from dsdb.sql.execute.ddl.index_fill import load_index
 from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.dml.foreign_keys import check_parents
-from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_index, bind_writer, compile_default
+from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_generated, bind_index, bind_writer, compile_default
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.ports import Transaction
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.references import ChangedKeys
@@ -109,8 +108,7 @@ class TableWork:
         column, writer = self._table.columns[position], bind_writer(self._target, self._binder)
         default = compile_default(self._target, column, self._binder)
         if column.generated is not None:
-            bound = self._binder.bind_assignment(parse_expression(column.generated), self._target.stored_scope, column, "GENERATED")
-            default = self._binder.compile(bound, self._target.columns)
+            default = bind_generated(column, self._target, self._binder)
         sequence = None if column.identity is None else self._binder.sequence(column.identity.sequence_id)
         convert = assignment(BIGINT, column) if sequence is not None else None
 

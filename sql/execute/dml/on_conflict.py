@@ -19,6 +19,7 @@ from dsdb.sql.bind.bound import conjuncts_of
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.catalog.policies import SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     CardinalityViolationError,
     InsufficientPrivilegeError,
@@ -30,7 +31,7 @@ from dsdb.sql.execute.dml.assignments import assigned_value, assignments
 from dsdb.sql.execute.dml.target_table import RowRules, Target
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
-from dsdb.sql.parse.parser import parse_expression, position_of
+from dsdb.sql.parse.parser import position_of
 from dsdb.sql.plan.implication import follows
 from dsdb.sql.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.table.table_rows import Row
@@ -187,6 +188,11 @@ def _arbiters(node: exp.OnConflict, target: Target, writer: TableWriter, binder:
     if not keys:
         return tuple(unique)
 
+    binder = binder.in_zone("UTC")  # as the expressions of indexes are
+
+    def stored(text: str, use: Use) -> exp.Expr:
+        return binder.bind_stored(text, use, target.table, target.scope)
+
     def bound(key: exp.Expr) -> exp.Expr:
         return binder.bind_scalar(key.unnest(), target.scope, "ON CONFLICT")
 
@@ -198,9 +204,9 @@ def _arbiters(node: exp.OnConflict, target: Target, writer: TableWriter, binder:
     given = conjuncts_of(None if where is None else binder.bind_condition(where.this, target.scope, "WHERE"))
     found = []
     for index in unique:
-        computed = {each.column_id: bound(parse_expression(each.text)) for each in index.index.expressions}
+        computed = {each.column_id: stored(each.text, Use.INDEX_KEY) for each in index.index.expressions}
         predicate = index.index.predicate
-        needed = () if predicate is None else conjuncts_of(binder.bind_condition(parse_expression(predicate), target.scope, "WHERE"))
+        needed = () if predicate is None else conjuncts_of(stored(predicate, Use.INDEX_PREDICATE))
         is_of_keys = {computed.get(part.column_id, part.column_id) for part in index.index.columns} == wanted
         if is_of_keys and all(follows(part, given) for part in needed):
             found.append(index)

@@ -18,6 +18,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, Inde
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     CheckViolationError,
     DatatypeMismatchError,
@@ -33,7 +34,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.services import find_table_or_view, table_parts
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder, with_hidden_named
-from dsdb.sql.parse.parser import parse_expression, position_of
+from dsdb.sql.parse.parser import position_of
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.references import references_of
@@ -143,11 +144,11 @@ def bind_writer(target: Target, binder: StatementBinder) -> TableWriter:
 def bind_index(index: IndexDescriptor, target: Target, binder: StatementBinder) -> IndexEntries:
     """Compile the expressions of an index of the target."""
 
-    def compiled(text: str) -> Compiled:
-        return binder.compile(binder.bind_scalar(parse_expression(text), target.stored_scope, "INDEX"), target.columns)
+    def compiled(text: str, use: Use) -> Compiled:
+        return binder.compile(binder.bind_stored(text, use, target.table, target.stored_scope), target.columns)
 
-    predicate = None if index.predicate is None else compiled(index.predicate)
-    return IndexEntries(target.table, index, [compiled(found.text) for found in index.expressions], predicate)
+    predicate = None if index.predicate is None else compiled(index.predicate, Use.INDEX_PREDICATE)
+    return IndexEntries(target.table, index, [compiled(found.text, Use.INDEX_KEY) for found in index.expressions], predicate)
 
 
 def plan_rows_where(
@@ -197,7 +198,7 @@ class RowRules:
         self._checks = tuple(
             (
                 check.name,
-                binder.compile(binder.bind_condition(parse_expression(check.expression), target.stored_scope, "CHECK"), target.columns),
+                binder.compile(binder.bind_stored(check.expression, Use.CHECK, target.table, target.stored_scope), target.columns),
             )
             for check in target.table.checks
             if check.not_null is None
@@ -281,16 +282,14 @@ def _readable(table: TableDescriptor, binder: StatementBinder) -> list[int]:
 def bind_generated(column: ColumnDescriptor, target: Target, binder: StatementBinder) -> Compiled:
     """Compile the expression of a generated column."""
     assert column.generated is not None, "a generated column"
-    return binder.compile(
-        binder.bind_assignment(parse_expression(column.generated), target.stored_scope, column, "GENERATED"), target.columns
-    )
+    return binder.compile(binder.bind_stored(column.generated, Use.GENERATED, target.table, target.stored_scope, column), target.columns)
 
 
 def compile_default(target: Target, column: ColumnDescriptor, binder: StatementBinder) -> Compiled | None:
     """Compile a column's DEFAULT; None if it has none."""
     if column.default is None:
         return None
-    bound = binder.bind_assignment(parse_expression(column.default), QueryScope((), ()), column, "DEFAULT")
+    bound = binder.bind_stored(column.default, Use.DEFAULT, target.table, QueryScope((), ()), column)
     return binder.compile(bound, {})
 
 

@@ -7,30 +7,27 @@ its labels, and ALTER TYPE replaces all copies.
 
 Invariants:
 - No node meets a value whose label it does not know.
-- A type that a column uses cannot be dropped.
+- Stored expressions have types and labels by id, so they do not change.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable
 
 import msgspec
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import (
-    DependentObjectsError,
     DuplicateObjectError,
-    FeatureNotSupportedError,
-    ObjectInUseError,
     UndefinedObjectError,
 )
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.objects.enum_names import with_new_names
+from dsdb.sql.execute.objects.named_types import replace_idle, with_type_ids
+from dsdb.sql.execute.objects.removal import Removal
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import checked
 from dsdb.sql.execute.services import Execution, names_of
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.object_statements import AddLabel, AlterTypeStatement, CreateTypeStatement, DropTypeStatement, MoveType, RenameLabel
 from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.types.enum_labels import EnumLabels, numbered
@@ -141,13 +138,13 @@ def _edit_of(statement: AlterTypeStatement, binder: StatementBinder, change: Cal
         if (new.schema_id, new.name) != (old.schema_id, old.name):
             _check_free(editor, names, new.schema_id, new.name)
         if new != old:
-            _replace_type(editor, _database(editor, names), old, new)
+            _replace_type(editor, _database(editor, names), old, new, binder.for_catalog(editor.catalog))
         return ()
 
     return edit
 
 
-def _replace_type(editor: CatalogEditor, database: DatabaseDescriptor, old: EnumLabels, new: EnumLabels) -> None:
+def _replace_type(editor: CatalogEditor, database: DatabaseDescriptor, old: EnumLabels, new: EnumLabels, binder: StatementBinder) -> None:
     """Replace a type in the database and in all columns.  Raises ObjectInUseError."""
 
     def changed(type_: SqlType) -> SqlType:
@@ -156,28 +153,20 @@ def _replace_type(editor: CatalogEditor, database: DatabaseDescriptor, old: Enum
         return _replace(type_, labels=new) if type_.labels == old else type_
 
     _replace_database(editor, database, tuple([new if known == old else known for known in database.types]))
-    for table in _users(editor, database, old):
-        if table.pending:
-            raise ObjectInUseError(f'table "{table.name}" is being changed', hint="Wait for the schema change to end (SHOW JOBS).")
-        table_before, table = table, with_new_names(table, old, new)
+    renamed = [label for number, label in old.values if (number, label) not in new.values]
+    renamed += [old.name] if (old.schema_id, old.name) != (new.schema_id, new.name) else []
+    for before in editor.catalog.relations(database.database_id):
+        if not isinstance(before, TableDescriptor):
+            continue
+        table = with_type_ids(before, renamed, binder) if renamed else before
         columns = tuple([_replace(column, type=changed(column.type)) for column in table.columns])
         indexes = [
             _replace(index, expressions=tuple([_replace(part, type=changed(part.type)) for part in index.expressions]))
             for index in table.indexes
         ]
-        editor.replace_table(table_before, _replace(table, version=table.version + 1, columns=columns, indexes=tuple(indexes)))
-
-
-def _uses(column: ColumnDescriptor, labels: EnumLabels) -> bool:
-    type_ = column.type if column.type.element is None else column.type.element
-    return type_.labels is not None and type_.labels.type_id == labels.type_id
-
-
-def _users(editor: CatalogEditor, database: DatabaseDescriptor, labels: EnumLabels) -> Iterator[TableDescriptor]:
-    """Yield the tables and views with columns of a type."""
-    for relation in editor.catalog.relations(database.database_id):
-        if isinstance(relation, TableDescriptor) and any(_uses(column, labels) for column in relation.columns):
-            yield relation
+        replace_idle(editor, before, _replace(table, columns=columns, indexes=tuple(indexes)))
+        if columns == before.columns:
+            editor.excused.add(("table", before.table_id))
 
 
 def plan_drop_type(statement: DropTypeStatement, binder: StatementBinder) -> DdlPlan:
@@ -185,47 +174,12 @@ def plan_drop_type(statement: DropTypeStatement, binder: StatementBinder) -> Ddl
 
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
         names, notices = names_of(editor.catalog, binder.session), list[Notice]()
-        database, gone = _database(editor, names), set[int]()
+        types: list[EnumLabels] = []
         for name in statement.names:
             if names.type(name) is None and statement.if_exists:
                 notices.append(Notice(f'type "{".".join(name)}" does not exist, skipping'))
-                continue
-            labels = _found(names, name)
-            users = [
-                f"column {quoted_name(column.name)} of table {quoted_name(table.name)} depends on type {labels}"
-                for table in _users(editor, database, labels)
-                for column in table.columns
-                if _uses(column, labels)
-            ]
-            if users and statement.cascade:
-                raise FeatureNotSupportedError(
-                    "DROP TYPE … CASCADE is not supported", detail="\n".join(users), hint="Drop the columns first."
-                )
-            if users:
-                raise DependentObjectsError(
-                    f"cannot drop type {labels} because other objects depend on it", detail="\n".join(users), hint="Drop the columns first."
-                )
-            gone.add(labels.type_id)
-        if gone:
-            _replace_database(editor, database, tuple([known for known in database.types if known.type_id not in gone]))
-        return tuple(notices)
+            else:
+                types.append(_found(names, name))
+        return (*notices, *Removal(editor, names).remove(types, cascade=statement.cascade))
 
     return DdlPlan("DROP TYPE", lambda execution: edit)
-
-
-def drop_types_of(schemas: Mapping[int, SchemaDescriptor], editor: CatalogEditor, names: Names, *, cascade: bool) -> tuple[Notice, ...]:
-    """Drop the types of schemas that are dropped.  Raises DependentObjectsError without CASCADE, or if other schemas use them."""
-    database = _database(editor, names)
-    dropped = [labels for labels in database.types if labels.schema_id in schemas]
-    for labels in dropped:
-        schema = quoted_name(schemas[labels.schema_id].name)
-        others = [table for table in _users(editor, database, labels) if table.schema_id not in schemas]
-        if others or not cascade:
-            raise DependentObjectsError(
-                f"cannot drop {f'type {schema}.{labels}' if others else f'schema {schema}'} because other objects depend on it",
-                detail=f"table {quoted_name(others[0].name)} uses it" if others else f"type {schema}.{labels} depends on schema {schema}",
-                hint="Drop the columns of other schemas first." if others else "Use DROP … CASCADE to drop the dependent objects too.",
-            )
-    if dropped:
-        _replace_database(editor, database, tuple([labels for labels in database.types if labels not in dropped]))
-    return tuple([Notice(f"drop cascades to type {quoted_name(schemas[labels.schema_id].name)}.{labels}") for labels in dropped])

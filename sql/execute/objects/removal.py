@@ -2,6 +2,7 @@
 
     schema ◀─ tables, sequences in it        table ◀─ foreign keys that refer to it, sequences that it owns
     sequence ◀─ defaults that use it         table, view ◀─ views and policies that name it
+    schema ◀─ types in it ◀─ columns         type, relation, schema ◀─ stored expressions and queries that have its id
 
 Invariants:
 - After `remove`, nothing in the catalogue names a removed object.
@@ -9,20 +10,33 @@ Invariants:
 """
 
 from collections.abc import Iterator, Sequence
+from functools import cached_property
 from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.bind.stored.reading import uses_type
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import (
+    CheckDescriptor,
+    ColumnDescriptor,
+    DatabaseDescriptor,
+    IndexDescriptor,
+    SchemaDescriptor,
+    SequenceDescriptor,
+    TableDescriptor,
+)
+from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.catalog.search_path import Names, schema_name
-from dsdb.sql.errors import DependentObjectsError
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, schema_name
+from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in, texts_of
+from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.object_statements import RelationKind
 from dsdb.sql.plurals import counted
+from dsdb.sql.types.enum_labels import EnumLabels
 
 SHOWN_MAX = 100
 """Dependent objects that an error or notice names, as in PostgreSQL."""
@@ -49,8 +63,23 @@ class PolicyOf(msgspec.Struct, frozen=True):
     name: str
 
 
-Removable: TypeAlias = SchemaDescriptor | SequenceDescriptor | TableDescriptor
-Dependent: TypeAlias = Removable | ForeignKeyOf | DefaultOf | PolicyOf
+class CheckOf(msgspec.Struct, frozen=True):
+    """A CHECK constraint of a table that stays."""
+
+    table: TableDescriptor
+    name: str
+
+
+class StoredPartOf(msgspec.Struct, frozen=True):
+    """A column or an index of a table that stays.  Only a change of the table, in several steps, can remove it."""
+
+    table: TableDescriptor
+    kind: str
+    name: str
+
+
+Removable: TypeAlias = SchemaDescriptor | SequenceDescriptor | TableDescriptor | EnumLabels
+Dependent: TypeAlias = Removable | ForeignKeyOf | DefaultOf | PolicyOf | CheckOf | StoredPartOf
 
 
 def kind_of(relation: TableDescriptor | SequenceDescriptor) -> RelationKind:
@@ -111,6 +140,8 @@ class Removal:
                 detail=_shown(list(reported.values())),
                 hint="Use DROP ... CASCADE to drop the dependent objects too.",
             )
+        if parts := [text for dependent, text in reported.items() if isinstance(dependent, StoredPartOf)]:
+            raise FeatureNotSupportedError("CASCADE to columns and indexes is not supported", detail=_shown(parts), hint="Drop them first.")
         self._apply([*targets, *found])
         self._editor.excused.update(("table", each.table_id) for each in found if isinstance(each, TableDescriptor))
         self._editor.excused.update(("sequence", each.sequence_id) for each in found if isinstance(each, SequenceDescriptor))
@@ -125,7 +156,16 @@ class Removal:
                 return f"sequence {self._shown_name(dependent)}"
             case TableDescriptor():
                 return f"{kind_of(dependent).value.lower()} {self._shown_name(dependent)}"
-            case ForeignKeyOf():
+            case EnumLabels():
+                is_visible = (found := self._names.type((dependent.name,))) is not None and found.labels == dependent
+                schema = self._catalog.schema_by_id(dependent.schema_id)
+                place = "" if is_visible else f"{quoted_name(PUBLIC_SCHEMA if schema is None else schema.name)}."
+                return f"type {place}{dependent}"
+            case StoredPartOf(kind="index"):
+                return f"index {quoted_name(dependent.name)}"
+            case StoredPartOf():
+                return f"column {quoted_name(dependent.name)} of table {self._shown_name(dependent.table)}"
+            case ForeignKeyOf() | CheckOf():
                 return f"constraint {quoted_name(dependent.name)} on table {self._shown_name(dependent.table)}"
             case PolicyOf():
                 return f"policy {quoted_name(dependent.name)} on table {self._shown_name(dependent.table)}"
@@ -142,8 +182,13 @@ class Removal:
         catalog = self._catalog
         match holder:
             case SchemaDescriptor():
+                yield from (each for each in self._database.types if each.schema_id == holder.schema_id)
                 yield from (each for each in catalog.relations(holder.database_id) if each.schema_id == holder.schema_id)
+                yield from self._users.get(holder.schema_id, ())
+            case EnumLabels():
+                yield from self._users_of_type(holder)
             case SequenceDescriptor():
+                yield from self._users.get(holder.sequence_id, ())
                 for table in catalog.tables(holder.database_id):
                     for column in table.columns:
                         if column.identity is not None and column.identity.sequence_id == holder.sequence_id:
@@ -152,13 +197,41 @@ class Removal:
                 yield from (each for each in catalog.sequences(holder.database_id) if each.owner_table_id == holder.table_id)
                 yield from views_of(catalog, holder)
                 yield from policies_of(catalog, holder)
+                yield from self._users.get(holder.table_id, ())
                 for child_id in holder.referenced_by:
                     child = catalog.table_by_id(child_id)
                     if child is not None and child_id != holder.table_id:
                         yield from (ForeignKeyOf(child, key.name) for key in child.foreign_keys if key.parent_id == holder.table_id)
 
-    def _is_within(self, dependent: Dependent, removed: dict[Removable, None]) -> bool:
-        return isinstance(dependent, ForeignKeyOf | DefaultOf) and dependent.table in removed
+    @cached_property
+    def _database(self) -> DatabaseDescriptor:
+        database = self._catalog.database(self._names.database)
+        assert database is not None, "the session's"
+        return database
+
+    @cached_property
+    def _tables(self) -> list[TableDescriptor]:
+        return [each for each in self._catalog.relations(self._names.database_id) if isinstance(each, TableDescriptor)]
+
+    @cached_property
+    def _users(self) -> dict[int, list[Dependent]]:
+        """The objects whose stored texts have an id, by that id."""
+        users: dict[int, list[Dependent]] = {}
+        for table in self._tables:
+            for stored in texts_of(table):
+                for number in sorted(ids_in(stored.text)):
+                    users.setdefault(number, []).append(_part_with(stored, table))
+        return users
+
+    def _users_of_type(self, labels: EnumLabels) -> Iterator[Dependent]:
+        for table in self._tables:
+            for column in table.columns:
+                if (column.type.element or column.type).labels == labels:
+                    yield table if table.query is not None else StoredPartOf(table, "column", column.name)
+            for stored in texts_of(table):
+                is_of_column = isinstance(stored.holder, ColumnDescriptor) and stored.holder.type.labels == labels
+                if not is_of_column and uses_type(stored, table, labels, self._names):
+                    yield _part_with(stored, table)
 
     def _apply(self, removed: Sequence[Dependent]) -> None:
         gone = {each.table_id for each in removed if isinstance(each, TableDescriptor)}
@@ -167,6 +240,9 @@ class Removal:
         def current(table: TableDescriptor) -> TableDescriptor:
             return changed.get(table.table_id, table)
 
+        if types := [each for each in removed if isinstance(each, EnumLabels)]:
+            left_types = tuple([labels for labels in self._database.types if labels not in types])
+            self._editor.replace_database(self._database, msgspec.structs.replace(self._database, types=left_types))
         for each in removed:
             match each:
                 case SchemaDescriptor():
@@ -183,12 +259,15 @@ class Removal:
                 case ForeignKeyOf(table=table) if table.table_id not in gone:
                     kept = tuple([key for key in current(table).foreign_keys if key.name != each.name])
                     changed[table.table_id] = msgspec.structs.replace(current(table), foreign_keys=kept)
+                case CheckOf(table=table) if table.table_id not in gone:
+                    checks = tuple([check for check in current(table).checks if check.name != each.name])
+                    changed[table.table_id] = msgspec.structs.replace(current(table), checks=checks)
                 case PolicyOf(table=table) if table.table_id not in gone:
                     left = tuple([policy for policy in current(table).policies if policy.name != each.name])
                     changed[table.table_id] = msgspec.structs.replace(current(table), policies=left)
                 case DefaultOf(table=table) if table.table_id not in gone:
                     columns = [
-                        msgspec.structs.replace(column, identity=None) if column.column_id == each.column_id else column
+                        msgspec.structs.replace(column, identity=None, default=None) if column.column_id == each.column_id else column
                         for column in current(table).columns
                     ]
                     changed[table.table_id] = msgspec.structs.replace(current(table), columns=tuple(columns))
@@ -199,10 +278,24 @@ class Removal:
             self._editor.replace_table(old, msgspec.structs.replace(table, version=old.version + 1))
 
 
+def _part_with(stored: StoredText, table: TableDescriptor) -> Dependent:
+    """Return the object that a stored text belongs to."""
+    match stored.holder:
+        case ColumnDescriptor(column_id=column_id) if stored.use is Use.DEFAULT:
+            return DefaultOf(table, column_id)
+        case ColumnDescriptor() | IndexDescriptor():
+            return StoredPartOf(table, "index" if isinstance(stored.holder, IndexDescriptor) else "column", stored.holder.name)
+        case CheckDescriptor(name=name):
+            return CheckOf(table, name)
+        case PolicyDescriptor(name=name):
+            return PolicyOf(table, name)
+    return table
+
+
 def _table_of(dependent: Dependent) -> int | None:
     """Return the table that a dependent object is a part of."""
     match dependent:
-        case ForeignKeyOf() | DefaultOf() | PolicyOf():
+        case ForeignKeyOf() | DefaultOf() | PolicyOf() | CheckOf() | StoredPartOf():
             return dependent.table.table_id
         case SequenceDescriptor():
             return dependent.owner_table_id

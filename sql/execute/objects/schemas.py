@@ -16,12 +16,12 @@ from dsdb.sql.errors import (
     ReservedNameError,
 )
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.objects.enum_types import drop_types_of
+from dsdb.sql.execute.objects.named_types import migrate_types
 from dsdb.sql.execute.objects.removal import Removal
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import PRESENT_USER
 from dsdb.sql.execute.roles.owners import give, new_owner_id
-from dsdb.sql.execute.services import Execution, names_of
+from dsdb.sql.execute.services import Execution, current_database, names_of
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.object_statements import (
     CreateDatabaseStatement,
@@ -154,6 +154,8 @@ def plan_rename_schema(statement: RenameSchemaStatement) -> DdlPlan:
             if _is_taken(names, statement.new_name):
                 raise DuplicateSchemaError(f'schema "{statement.new_name}" already exists')
             _check_name(statement.new_name)
+            types = current_database(editor.catalog, execution.session).types
+            migrate_types([labels for labels in types if labels.schema_id == schema.schema_id], editor, execution.session)
             editor.replace_schema(schema, msgspec.structs.replace(schema, name=statement.new_name))
             return ()
 
@@ -186,8 +188,7 @@ def plan_drop_schema(statement: DropSchemaStatement) -> DdlPlan:
                     if not statement.if_exists:
                         raise
                     notices.append(Notice(f'schema "{name}" does not exist, skipping'))
-            dropped = drop_types_of({schema.schema_id: schema for schema in schemas}, editor, names, cascade=statement.cascade)
-            return (*notices, *dropped, *Removal(editor, names).remove(schemas, cascade=statement.cascade))
+            return (*notices, *Removal(editor, names).remove(schemas, cascade=statement.cascade))
 
         return edit
 

@@ -10,6 +10,8 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.bind.stored.expression_printer import Style
+from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -90,6 +92,10 @@ class Shown:
     def access(self) -> Access:
         """What the user may do."""
         return self.execution.access
+
+    def display(self, *, is_pretty: bool = False) -> Display:
+        """Return how the session is shown stored expressions and queries."""
+        return Display(self.names, Style.PRETTY if is_pretty else Style.POSTGRES, self.execution.session.settings["timezone"])
 
     def role(self, oid: int) -> RoleDescriptor | None:
         """Find a role by oid.  A user without a role acts as `root`."""

@@ -11,19 +11,21 @@ from typing import assert_never
 
 import msgspec
 
-from dsdb.sql.bind.queries.row_security import own_columns
+from dsdb.sql.bind.stored.reading import own_columns, stored_tree
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlSyntaxError, UndefinedObjectError, WrongObjectTypeError
 from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
+from dsdb.sql.execute.objects.stored_queries import row_scope, stored_query
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import role_id_of
-from dsdb.sql.execute.roles.policy_definition import stored_condition
+from dsdb.sql.execute.roles.policy_definition import independent_condition
 from dsdb.sql.execute.services import find_table
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.roles.policy_statements import (
@@ -154,18 +156,15 @@ class _PolicyChange:
         return _replace(policy, columns=tuple(sorted(columns.items())))
 
     def _condition(self, text: str) -> tuple[str, tuple[ViewReference, ...], dict[int, str]]:
-        """Check a condition.  Return its text without the table's name before columns, the tables in its sub-queries, and the columns."""
+        """Check a condition.  Return its stored text, the tables in its sub-queries, and the columns."""
         target, binder = Target(self._table, self._binder.database.name), self._binder
-        tree, references = stored_condition(text, target.scope, binder)
+        scope = row_scope(self._table, binder)
+        tree = independent_condition(text, scope, binder)
+        stored = stored_query(tree, scope, binder)
         with binder.context.policy_values.gathered():
             # Whether somebody may run the sub-queries shows when they do.
-            values = binder.context.policy_values.put_into(tree.copy(), self._table, Access(binder.catalog, ROOT.name, ROOT))
+            tree = stored_tree(stored.text, Use.POLICY, self._table, binder.names, stored.references)
+            used = {column.name for column in own_columns(tree)}
+            values = binder.context.policy_values.put_into(tree, self._table, Access(binder.catalog, ROOT.name, ROOT))
             binder.compile(binder.bind_condition(values, target.scope, "POLICY"), target.columns)
-        used: dict[int, str] = {}
-        for column in own_columns(tree):
-            column.set("table", None)
-            column.set("db", None)
-            found = self._table.column(column.name)
-            assert found is not None, "bound above"
-            used[found.column_id] = found.name
-        return tree.sql(dialect="postgres"), references, used
+        return stored.text, stored.references, {column.column_id: column.name for column in self._table.columns if column.name in used}

@@ -1,7 +1,7 @@
-"""Reads the sub-queries of a new policy: what their names mean now, and how they can run before a statement.
+"""Rewrites the sub-queries of a new policy so that they can run before a statement.
 
     EXISTS (SELECT FROM members m WHERE m.tenant = docs.tenant AND m.name = current_user)
-                        ─▶   tenant IN (SELECT m.tenant FROM public.members AS m WHERE m.name = current_user)
+                        ─▶   tenant IN (SELECT m.tenant FROM members m WHERE m.name = current_user)
 
 Invariants:
 - No stored sub-query uses columns of the policy's table.
@@ -10,27 +10,20 @@ Invariants:
 from sqlglot import exp
 
 from dsdb.sql.bind.policy_values import is_below_connectors, query_of, query_places
-from dsdb.sql.bind.queries.change_functions import ChangesSource
 from dsdb.sql.bind.queries.query import bind_query
-from dsdb.sql.bind.queries.reads import used_columns
-from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
-from dsdb.sql.bind.queries.state import Environment, QueryState
-from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.queries.state import Environment
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.names import quoted_name
-from dsdb.sql.parse.parser import parse_expression, position_of
+from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.plan.select import query_state
-from dsdb.sql.rows.client_tables import is_given
 
 _REWRITTEN = frozenset({"kind", "expressions", "from_", "joins", "where", "distinct"})
 """Clauses of sub-queries that can do without columns of the policy's table."""
 
 
-def stored_condition(text: str, scope: QueryScope, binder: StatementBinder) -> tuple[exp.Expr, tuple[ViewReference, ...]]:
-    """Return a policy's condition to be stored, and the tables in its sub-queries.  Raises SqlErrors about these.
+def independent_condition(text: str, scope: QueryScope, binder: StatementBinder) -> exp.Expr:
+    """Parse a policy's condition, and rewrite the sub-queries that use the row.  Raises SqlErrors about the sub-queries.
 
     scope: the columns of the policy's table.
     """
@@ -42,19 +35,14 @@ def stored_condition(text: str, scope: QueryScope, binder: StatementBinder) -> t
             # This finds names that nobody knows.
             _bind(query_of(place), binder, Environment(parent=scope))
             place.replace(_independent(place, binder))
-    # In the new text, all tables have positions.
-    tree = parse_expression(tree.this.sql(dialect="postgres"))
-    references: dict[int, ViewReference] = {}
-    for place in query_places(tree):
-        references |= _references(query_of(place), binder)
-    return tree, tuple([references[position] for position in sorted(references)])
+    return tree
 
 
-def _bind(query: exp.Expr, binder: StatementBinder, environment: Environment) -> tuple[QueryState, BoundQuery]:
+def _bind(query: exp.Expr, binder: StatementBinder, environment: Environment) -> None:
     context = binder.context.within("this clause")
     context.access = None
     state = query_state(binder.catalog, binder.database.database_id, context)
-    return state, bind_query(state, query.copy(), environment)
+    bind_query(state, query.copy(), environment)
 
 
 def _is_bound(query: exp.Expr, binder: StatementBinder) -> bool:
@@ -98,7 +86,7 @@ def _independent(place: exp.Expr, binder: StatementBinder) -> exp.Expr:
         raise _refused()
     is_exact = not is_below_connectors(place)
     if is_exact:
-        own.append(exp.Not(this=exp.Is(this=inner.copy(), expression=exp.Null())))
+        own.append(exp.Is(this=inner.copy(), expression=exp.Null(), negate=True))
     if isinstance(place, exp.In):
         if is_exact or place.this.find(exp.Column) is not None:
             raise _refused()
@@ -107,7 +95,7 @@ def _independent(place: exp.Expr, binder: StatementBinder) -> exp.Expr:
     query.set("expressions", [inner.copy()])
     query.set("where", exp.Where(this=exp.and_(*own)) if own else None)
     found = exp.In(this=outer.copy(), query=exp.Subquery(this=query))
-    return exp.Coalesce(this=found, expressions=[exp.false()]) if is_exact else found
+    return exp.Anonymous(this="coalesce", expressions=[found, exp.false()]) if is_exact else found
 
 
 def _conjuncts(condition: exp.Expr) -> list[exp.Expr]:
@@ -122,23 +110,3 @@ def _refused() -> FeatureNotSupportedError:
         "this sub-query of a policy depends on the row in a way that is not supported",
         hint="Write it as column IN (SELECT …), where the sub-query does not use the policy's table.",
     )
-
-
-def _references(query: exp.Expr, binder: StatementBinder) -> dict[int, ViewReference]:
-    """Give the tables of a query their schemas, and return what they refer to, by their positions in the text."""
-    state, bound = _bind(query, binder, Environment())
-    if any(is_given(source.table) or is_virtual(source.table) or isinstance(source, ChangesSource) for source in state.sources):
-        raise FeatureNotSupportedError("the sub-queries of policies can only read tables and views")
-    used, references = used_columns(state, bound), dict[int, ViewReference]()
-    for node in query.find_all(exp.Table):
-        position = position_of(node)
-        found = None if position is None else state.named.get(position)
-        if position is None or found is None:
-            continue  # a common table expression
-        schema = schema_name(binder.catalog, found.table)
-        names = {column.column_id: column.name for column in found.table.columns}
-        columns = [(column_id, names[column_id]) for name, column_id in found.columns.items() if name in used]
-        references[position] = ViewReference(table_id=found.table.table_id, schema=schema, name=found.table.name, columns=tuple(columns))
-        node.set("catalog", None)
-        node.set("db", exp.to_identifier(schema, quoted=quoted_name(schema) != schema))
-    return references

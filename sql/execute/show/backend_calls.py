@@ -50,8 +50,16 @@ _ENDS = {"pg_cancel_backend": False, "pg_terminate_backend": True}
 
 
 def has_backend_calls(tree: exp.Expr) -> bool:
-    """Tell whether a statement calls one of these functions."""
+    """Tell whether a statement calls one of these functions.  CREATE TABLE and CREATE INDEX only store their calls."""
+    if isinstance(tree, exp.Create) and tree.expression is None:
+        return False
     return any(_runs_once(call) or call.name.lower() in _ENDS for call in tree.find_all(exp.Anonymous))
+
+
+def session_call(tree: exp.Expr) -> exp.Anonymous | None:
+    """Find a call that only a statement itself can make.  current_setting() also works in stored expressions and queries."""
+    calls = (call for call in tree.find_all(exp.Anonymous) if call.name != "current_setting")
+    return next((call for call in calls if call.name in _CALLS or call.name in _ENDS), None)
 
 
 def _runs_once(call: exp.Anonymous) -> bool:

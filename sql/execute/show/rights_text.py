@@ -6,11 +6,12 @@ Not here: roles, which belong to the cluster.
 from collections.abc import Iterator, Sequence
 from typing import TypeAlias
 
+from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
-from dsdb.sql.execute.show.view_text import policy_text, relation_name
+from dsdb.sql.execute.show.view_text import relation_name
 from dsdb.sql.names import quoted_name
 
 _DEFAULT = DatabaseDescriptor(database_id=0, name="")
@@ -67,9 +68,9 @@ def policy_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[tuple[str
         kind = "" if policy.is_permissive else " AS RESTRICTIVE"
         text = f"CREATE POLICY {quoted_name(policy.name)} ON {name}{kind} FOR {policy.command.upper()} TO {roles}"
         for clause in ("USING", "WITH CHECK"):
-            shown = policy_text(table, policy, catalog, of_new_rows=clause == "WITH CHECK")
+            shown = display_for_dumps(catalog, table).policy(table, policy, of_new_rows=clause == "WITH CHECK")
             if shown is not None:
-                text += f" {clause} {shown}" if shown.startswith("(") else f" {clause} ({shown})"
+                text += f" {clause} ({shown})"
         yield text, [name for name in names if name is not None]
     if table.audited:
         yield f"ALTER TABLE {name} SET (audit = '{', '.join(table.audited)}')", ()

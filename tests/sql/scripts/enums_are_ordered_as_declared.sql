@@ -133,10 +133,10 @@ table | public | colour | CREATE TABLE colour (
 )
 table | public | person | CREATE TABLE person (
     id integer NOT NULL,
-    m feeling NOT NULL DEFAULT 'fine',
+    m feeling NOT NULL DEFAULT '8589934592'::pg_enum."2",
     n feeling,
     CONSTRAINT person_pkey PRIMARY KEY (id),
-    CONSTRAINT person_check CHECK (m <> 'fine' OR n IN (CAST('fine' AS feeling), 'happy'))
+    CONSTRAINT person_check CHECK (m <> '8589934592'::pg_enum."2" OR n IN ('8589934592'::pg_enum."2", '12884901888'::pg_enum."2"))
 )
 SHOW
 
@@ -146,7 +146,8 @@ DROP TYPE feeling;
 detail: column k of table colour depends on type feeling
 column m of table person depends on type feeling
 column n of table person depends on type feeling
-hint: Drop the columns first.
+constraint person_check on table person depends on type feeling
+hint: Use DROP ... CASCADE to drop the dependent objects too.
 
 CREATE SCHEMA s;
 ---
@@ -166,7 +167,7 @@ DROP SCHEMA s;
 ---
 2BP01 cannot drop schema s because other objects depend on it
 detail: type s.feeling depends on schema s
-hint: Use DROP … CASCADE to drop the dependent objects too.
+hint: Use DROP ... CASCADE to drop the dependent objects too.
 
 DROP SCHEMA s CASCADE;
 ---

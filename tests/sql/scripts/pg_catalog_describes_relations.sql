@@ -99,7 +99,7 @@ SELECT 2
 SELECT * FROM pg_views;
 ---
 schemaname | viewname | viewowner | definition
-public | w | root |  SELECT a FROM public.ab;
+public | w | root |  SELECT ab.a FROM public.ab;
 SELECT 1
 
 SELECT * FROM pg_sequence;

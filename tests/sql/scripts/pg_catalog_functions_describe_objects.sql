@@ -81,7 +81,7 @@ SELECT 1
 SELECT obj_description('p'::regclass), obj_description('p'::regclass, 'pg_class'), obj_description('s'::regclass), pg_get_viewdef('v'::regclass), pg_get_viewdef(5), pg_get_userbyid(10);
 ---
 obj_description | obj_description | obj_description | pg_get_viewdef | pg_get_viewdef | pg_get_userbyid
-parents | parents | NULL |  SELECT id FROM public.p; | NULL | root
+parents | parents | NULL |  SELECT p.id FROM public.p; | NULL | root
 SELECT 1
 
 SELECT has_table_privilege('p', 'SELECT'), has_schema_privilege('root', 'other', 'USAGE'), has_table_privilege(99::oid, 'SELECT');

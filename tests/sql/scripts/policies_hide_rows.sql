@@ -375,7 +375,7 @@ table | public | docs | CREATE TABLE docs (
     CONSTRAINT docs_pkey PRIMARY KEY (id),
     CONSTRAINT docs_u_key UNIQUE (u)
 )
-view | public | alldocs | CREATE VIEW alldocs (id, owner, body, n, u) AS SELECT * FROM public.docs
+view | public | alldocs | CREATE VIEW alldocs (id, owner, body, n, u) AS SELECT docs.id, docs.owner, docs.body, docs.n, docs.u FROM public.docs
 policy | public | docs | CREATE POLICY own ON docs FOR ALL TO PUBLIC USING (owner = CURRENT_USER)
 policy | public | docs | CREATE POLICY r ON docs AS RESTRICTIVE FOR SELECT TO ann USING (id <> 3)
 policy | public | docs | CREATE POLICY up ON docs FOR UPDATE TO PUBLIC USING (id = 2) WITH CHECK (true)

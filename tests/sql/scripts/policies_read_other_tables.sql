@@ -450,10 +450,18 @@ ALTER TABLE
 SELECT policyname, qual, with_check FROM pg_policies WHERE tablename = 'docs' ORDER BY 1;
 ---
 policyname | qual | with_check
-added | NULL | (tenant + 1 IN (SELECT m.tenant FROM (SELECT company AS tenant, name FROM public.people) AS m WHERE m.name = CURRENT_USER))
-few | (id < (SELECT 100 + COUNT(*) FROM public.people AS members) OR body = ANY (SELECT name FROM public.people AS members)) | NULL
-left_alone | (NOT COALESCE(tenant IN (SELECT m.tenant FROM (SELECT company AS tenant, name FROM public.people) AS m WHERE m.name <> 'x' AND NOT m.tenant IS NULL), FALSE)) | NULL
-own | (tenant IN (SELECT m.tenant FROM (SELECT company AS tenant, name FROM public.people) AS m WHERE m.name = CURRENT_USER)) | NULL
+added | NULL | ((tenant + 1) IN ( SELECT m.company AS tenant
+           FROM public.people m
+          WHERE (m.name = CURRENT_USER)))
+few | ((id < ( SELECT (100 + count(*))
+           FROM public.people)) OR (body = ANY ( SELECT people.name
+           FROM public.people))) | NULL
+left_alone | (NOT COALESCE((tenant IN ( SELECT m.company AS tenant
+           FROM public.people m
+          WHERE ((m.name <> 'x'::text) AND (m.company IS NOT NULL)))), false)) | NULL
+own | (tenant IN ( SELECT m.company AS tenant
+           FROM public.people m
+          WHERE (m.name = CURRENT_USER))) | NULL
 SELECT 4
 
 SET ROLE ann;

@@ -92,7 +92,7 @@ EXECUTE before('2020-03-29 00:29');
 id
 SELECT 0
 
-# All sessions compute the same for a CHECK and for the key of an index: they use UTC.
+# A CHECK takes the time zone of the session that writes, as in PostgreSQL.
 
 SET TIME ZONE 'Asia/Tokyo';
 ---
@@ -100,12 +100,12 @@ SET
 
 INSERT INTO moments VALUES (4, '2020-01-01 23:30', NULL);
 ---
-INSERT 0 1
+23514 new row for relation "moments" violates check constraint "moments_moment_check"
+detail: Failing row contains (4, 2020-01-01 14:30:00+00, null).
 
 INSERT INTO moments VALUES (5, '2020-01-01 08:30', NULL);
 ---
-23514 new row for relation "moments" violates check constraint "moments_moment_check"
-detail: Failing row contains (5, 2019-12-31 23:30:00+00, null).
+INSERT 0 1
 
 # Offsets, and other names.
 

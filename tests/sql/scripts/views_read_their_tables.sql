@@ -126,10 +126,10 @@ SELECT 2
 SHOW CREATE TABLE everything; SHOW CREATE TABLE large; SHOW COLUMNS FROM named; SHOW TABLES;
 ---
 table_name | create_statement
-everything | CREATE VIEW everything (id, name, n) AS SELECT * FROM (SELECT id, title AS name, n FROM public.u) AS t
+everything | CREATE VIEW everything (id, name, n) AS SELECT u.id, u.title AS "name", u.n FROM public.u
 SHOW
 table_name | create_statement
-large | CREATE VIEW large (id, name) AS SELECT id, upper(name) AS name FROM (SELECT id, title AS name, n FROM public.u) AS t WHERE n > 10
+large | CREATE VIEW large (id, name) AS SELECT u.id, upper(u.title) AS name FROM public.u WHERE u.n > 10
 SHOW
 column_name | data_type | is_nullable | column_default | is_primary_key
 key | integer | t | NULL | f
@@ -300,7 +300,7 @@ public | u
 other | t
 SHOW
 table_name | create_statement
-sums | CREATE MATERIALIZED VIEW sums (n, ids) AS SELECT n / 20, sum(id) FROM public.u GROUP BY 1;
+sums | CREATE MATERIALIZED VIEW sums (n, ids) AS SELECT u.n / 20, sum(u.id) FROM public.u GROUP BY 1;
 CREATE UNIQUE INDEX sums_n_idx ON sums (n)
 SHOW
 

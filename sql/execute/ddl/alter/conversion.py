@@ -10,9 +10,10 @@ from sqlglot import exp
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import with_columns
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.stored_expressions import check_uses_column, columns_in, uses_column
-from dsdb.sql.execute.ddl.volatility import is_volatile
+from dsdb.sql.execute.ddl.stored_definitions import is_volatile, stored_expression
 from dsdb.sql.execute.dml.target_table import Target
 
 _replace = msgspec.structs.replace
@@ -29,7 +30,8 @@ def with_new_columns(alteration: Alteration) -> TableDescriptor | None:
         scope = Target(first, alteration.binder.database.name).scope
         if _is_needed(column, alteration) or is_volatile(alteration.binder.bind_scalar(source, scope, "USING")):
             return None
-        columns[position] = _replace(column, column_id=next_id, is_filling=True, conversion=source.sql(dialect="postgres"))
+        conversion = stored_expression(source, Use.CONVERSION, first, alteration.binder, column)
+        columns[position] = _replace(column, column_id=next_id, is_filling=True, conversion=conversion)
         next_id += 1
     table = _replace(table, columns=first.columns, layout_id=first.layout_id, layouts=first.layouts, next_column_id=next_id)
     return with_columns(table, columns)

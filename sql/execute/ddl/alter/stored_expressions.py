@@ -3,13 +3,17 @@
 Not here: binding and computing them (`dsdb.sql.execute.dml.target_table`), and the queries of views.
 """
 
-from collections.abc import Callable
+from collections.abc import Mapping
+from functools import partial
 
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.stored.printer import exact_text
+from dsdb.sql.bind.stored.reading import own_columns
+from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.descriptors import CheckDescriptor, IndexDescriptor, TableDescriptor
-from dsdb.sql.names import quoted_name
+from dsdb.sql.catalog.stored.texts import StoredText, Use, with_texts
 from dsdb.sql.parse.parser import parse_expression
 
 _replace = msgspec.structs.replace
@@ -17,7 +21,7 @@ _replace = msgspec.structs.replace
 
 def columns_in(text: str) -> frozenset[str]:
     """Return the names of the columns that an expression uses."""
-    return frozenset(column.name for column in parse_expression(text).find_all(exp.Column))
+    return frozenset(column.name for column in own_columns(parse_expression(text)))
 
 
 def uses_column(table: TableDescriptor, index: IndexDescriptor, column_id: int) -> bool:
@@ -36,45 +40,20 @@ def check_uses_column(table: TableDescriptor, check: CheckDescriptor, column_id:
 
 def with_renamed_column(table: TableDescriptor, old: str, new: str) -> TableDescriptor:
     """Return a table with a column renamed, in its expressions too."""
-
-    def renamed(text: str) -> str:
-        return _rewritten(text, lambda column: new if column == old else column)
-
     columns = [_replace(column, name=new) if column.name == old else column for column in table.columns]
-    return with_texts(_replace(table, columns=tuple(columns)), renamed)
+    return with_texts(_replace(table, columns=tuple(columns)), partial(_rewritten, {old: new}))
 
 
 def with_renamed_table(table: TableDescriptor, new: str) -> TableDescriptor:
-    """Return a table with another name.  Its expressions no longer name the table before their columns."""
-    return with_texts(_replace(table, name=new), lambda text: _rewritten(text, lambda column: column))
+    """Return a table with another name.  Released versions stored the table's name before columns, which is removed."""
+    return with_texts(_replace(table, name=new), partial(_rewritten, {}))
 
 
-def _rewritten(text: str, renamed: Callable[[str], str]) -> str:
-    tree = parse_expression(text)
-    found = [column for column in tree.find_all(exp.Column) if column.args.get("table") is not None or renamed(column.name) != column.name]
+def _rewritten(renamed: Mapping[str, str], stored: StoredText) -> str:
+    if stored.use in (Use.POLICY, Use.QUERY):
+        return stored.text  # they have their columns by id
+    tree = exp.Paren(this=parse_expression(stored.text))
+    found = [column for column in own_columns(tree) if column.table or column.name in renamed]
     for column in found:
-        name = renamed(column.name)
-        plain = exp.column(exp.to_identifier(name, quoted=quoted_name(name) != name))
-        if column is tree:
-            tree = plain
-        else:
-            column.replace(plain)
-    return tree.sql(dialect="postgres") if found else text
-
-
-def with_texts(table: TableDescriptor, changed: Callable[[str], str]) -> TableDescriptor:
-    """Return a table with its expressions changed, except defaults."""
-
-    def changed_index(index: IndexDescriptor) -> IndexDescriptor:
-        expressions = tuple([_replace(found, text=changed(found.text)) for found in index.expressions])
-        predicate = None if index.predicate is None else changed(index.predicate)
-        return _replace(index, expressions=expressions, predicate=predicate)
-
-    return _replace(
-        table,
-        columns=tuple(
-            [column if column.generated is None else _replace(column, generated=changed(column.generated)) for column in table.columns]
-        ),
-        checks=tuple([_replace(check, expression=changed(check.expression)) for check in table.checks]),
-        indexes=tuple([changed_index(index) for index in table.indexes]),
-    )
+        column.replace(exp.Column(this=identifier(renamed.get(column.name, column.name))))
+    return exact_text(tree) if found else stored.text

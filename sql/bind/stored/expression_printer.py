@@ -1,0 +1,382 @@
+"""Prints parsed scalar expressions as SQL.
+
+    a !~ 'x' IS NULL         ─▶   (a !~ 'x') IS NULL
+    a IN (1, 2) AND b > 0    ─▶   ((a = ANY (ARRAY[1, 2])) AND (b > 0))         in PostgreSQL's style
+
+Invariants:
+- Parentheses follow from the tree, not from the original text.  They are left out only among AND, OR, NOT and arithmetic, and in a chain
+  of one operator, where PostgreSQL and dsdb's parser agree on precedence.
+
+Not here: queries, and the check that a text is read back as its tree (`printer`).
+"""
+
+import enum
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.errors import SqlError
+from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.parse.operators.names import OPERATOR_NODES
+
+
+class Style(enum.Enum):
+    """How a text looks."""
+
+    PLAIN = enum.auto()
+    """One line with few parentheses, which keeps the tree exactly."""
+    POSTGRES = enum.auto()
+    """As pg_get_expr() prints: parentheses around each operator, and BETWEEN, IN and LIKE as the operators that they stand for."""
+    PRETTY = enum.auto()
+    """The same with few parentheses."""
+
+
+class Level(enum.IntEnum):
+    """How tightly a printed expression binds."""
+
+    OR = enum.auto()
+    AND = enum.auto()
+    NOT = enum.auto()
+    OPERATOR = enum.auto()
+    SUM = enum.auto()
+    PRODUCT = enum.auto()
+    CAST = enum.auto()
+    """Also a negative number."""
+    ATOM = enum.auto()
+
+
+class Printed(NamedTuple):
+    """The text of an expression."""
+
+    text: str
+    level: Level = Level.ATOM
+
+
+_COMPARISONS: dict[type[exp.Expr], str] = {
+    exp.EQ: "=", exp.NEQ: "<>", exp.LT: "<", exp.LTE: "<=", exp.GT: ">", exp.GTE: ">=",
+    exp.NullSafeEQ: "IS NOT DISTINCT FROM", exp.NullSafeNEQ: "IS DISTINCT FROM", exp.Overlaps: "OVERLAPS",
+    exp.RegexpLike: "~", exp.RegexpILike: "~*", exp.StartsWith: "^@", exp.Pow: "^",
+}
+"""Operators that are never chained without parentheses."""
+_CHAINED: dict[type[exp.Expr], str] = {
+    exp.DPipe: "||", exp.BitwiseAnd: "&", exp.BitwiseOr: "|", exp.BitwiseXor: "#",
+    exp.BitwiseLeftShift: "<<", exp.BitwiseRightShift: ">>", **OPERATOR_NODES,
+}
+_ARITHMETIC: dict[type[exp.Expr], tuple[str, Level]] = {
+    exp.Add: ("+", Level.SUM), exp.Sub: ("-", Level.SUM),
+    exp.Mul: ("*", Level.PRODUCT), exp.Div: ("/", Level.PRODUCT), exp.Mod: ("%", Level.PRODUCT),
+}
+_PREFIXES: dict[type[exp.Expr], str] = {exp.Neg: "-", exp.BitwiseNot: "~", exp.Sqrt: "|/", exp.Cbrt: "||/"}
+_PATTERNS: dict[type[exp.Expr], tuple[str, str | None]] = {
+    exp.Like: ("LIKE", "~~"),
+    exp.ILike: ("ILIKE", "~~*"),
+    exp.SimilarTo: ("SIMILAR TO", None),
+}
+_WORDS: dict[type[exp.Expr], str] = {
+    exp.Null: "NULL", exp.Star: "*", exp.CurrentDate: "CURRENT_DATE", exp.CurrentTimestamp: "CURRENT_TIMESTAMP",
+    exp.Localtime: "LOCALTIME", exp.Localtimestamp: "LOCALTIMESTAMP", exp.CurrentUser: "CURRENT_USER",
+    exp.SessionUser: "SESSION_USER", exp.CurrentSchema: "CURRENT_SCHEMA", exp.CurrentCatalog: "CURRENT_CATALOG",
+}
+_KEYWORD_CALLS = frozenset(
+    {"coalesce", "nullif", "greatest", "least", "row", "grouping", "current_timestamp", "localtimestamp", "localtime"}
+)
+"""Calls that are keywords, so that quotes would change their meaning."""
+_KEYWORD_VALUES = frozenset({"user", "current_role"})
+"""Keywords that the parser takes for columns."""
+
+
+def is_keyword_value(node: exp.Expr) -> bool:
+    """Tell whether a column node is a keyword, such as USER."""
+    return isinstance(node, exp.Column) and len(node.parts) == 1 and node.name in _KEYWORD_VALUES and not node.this.args.get("quoted")
+
+
+def without_parentheses(node: exp.Expr) -> exp.Expr:
+    """Return an expression without the parentheses around it.  Those of a sub-query stay."""
+    while isinstance(node, exp.Paren):
+        node = node.this
+    return node
+
+
+class ExpressionPrinter:
+    """Prints the expressions of one tree."""
+
+    def __init__(self, style: Style) -> None:
+        self.style = style
+
+    def query(self, node: exp.Expr) -> str:
+        """Print a sub-query without its parentheses."""
+        raise NotImplementedError
+
+    def text(self, node: exp.Expr) -> str:
+        """Print an expression where nothing around it can take its operands."""
+        return self._printed(node).text
+
+    def listed(self, nodes: Iterable[exp.Expr]) -> str:
+        """Print expressions with commas between them."""
+        return ", ".join(map(self.text, nodes))
+
+    def operand(self, node: exp.Expr, level: Level = Level.CAST) -> str:
+        """Print an expression, in parentheses unless it binds as tightly as `level`."""
+        printed = self._printed(node)
+        return printed.text if printed.level >= level else f"({printed.text})"
+
+    def name(self, node: exp.Expr) -> str:
+        """Print an identifier.  The plain style keeps its quotes, because sqlglot has more keywords than PostgreSQL."""
+        if self.style is Style.PLAIN and node.args.get("quoted"):
+            return '"' + node.name.replace('"', '""') + '"'
+        return "*" if isinstance(node, exp.Star) else quoted_name(node.name)
+
+    def type_name(self, node: exp.Expr) -> str:
+        """Print a type: one of PostgreSQL by its standard name, any other as the tree names it."""
+        if node.this is exp.DType.ARRAY:
+            return self.type_name(node.expressions[0]).removesuffix("[]") + "[]"
+        try:
+            if (found := type_from(node)).labels is None:
+                return str(found)
+        except SqlError:
+            if not isinstance(node.args.get("kind"), exp.Expr):
+                raise
+        return ".".join(map(self.name, node.args["kind"].find_all(exp.Identifier, bfs=False)))
+
+    def _printed(self, node: exp.Expr) -> Printed:
+        node = without_parentheses(node)
+        printed = self._operation(node) or self._condition(node) or self._value(node) or Printed(self._special(node))
+        return self._closed(printed)
+
+    def _closed(self, printed: Printed) -> Printed:
+        return Printed(f"({printed.text})") if self.style is Style.POSTGRES and printed.level < Level.CAST else printed
+
+    # ---- Operators ----
+
+    def _operation(self, node: exp.Expr) -> Printed | None:
+        kind = type(node)
+        if kind in _ARITHMETIC:
+            symbol, level = _ARITHMETIC[kind]
+            return Printed(f"{self.operand(node.this, level)} {symbol} {self.operand(node.expression, Level(level + 1))}", level)
+        if kind in _CHAINED:
+            is_chain = type(without_parentheses(node.this)) is kind
+            left = self.operand(node.this, Level.OPERATOR if is_chain else Level.CAST)
+            return Printed(f"{left} {_CHAINED[kind]} {self.operand(node.expression)}", Level.OPERATOR)
+        if kind in _COMPARISONS:
+            return self._infix(node.this, _COMPARISONS[kind], node.expression)
+        if kind in _PREFIXES:
+            return self._prefix(node)
+        match node:
+            case exp.Operator():
+                return self._infix(node.this, str(node.args["operator"]), node.expression)
+            case exp.AtTimeZone():
+                return Printed(f"({self.operand(node.this)} AT TIME ZONE {self.operand(node.args['zone'])})")
+            case exp.Collate():
+                return Printed(f'{self.operand(node.this)} COLLATE "{node.expression.name}"', Level.OPERATOR)
+        return None
+
+    def _infix(self, left: exp.Expr, symbol: str, right: exp.Expr) -> Printed:
+        return Printed(f"{self.operand(left)} {symbol} {self.operand(right)}", Level.OPERATOR)
+
+    def _prefix(self, node: exp.Expr) -> Printed:
+        if isinstance(node, exp.Neg) and node.this.is_number and isinstance(node.this, exp.Literal):
+            digits = node.this.name
+            if self.style is Style.PLAIN:
+                return Printed(f"-{digits}", Level.CAST)
+            name = "numeric" if not digits.isdigit() or int(digits) > 2**63 else "bigint" if int(digits) > 2**31 else "integer"
+            return Printed(f"'-{digits}'::{name}", Level.CAST)
+        return Printed(f"{_PREFIXES[type(node)]} {self.operand(node.this, Level.ATOM)}", Level.OPERATOR)
+
+    # ---- Conditions ----
+
+    def _condition(self, node: exp.Expr, *, is_negated: bool = False) -> Printed | None:
+        """Print a condition; None for other nodes, and with `is_negated` for conditions without a negative form."""
+        word = "NOT " if is_negated or node.args.get("negate") else ""
+        match node:
+            case exp.And() | exp.Or() if not is_negated:
+                return self._connected(node)
+            case exp.Not() if not is_negated:
+                inner = without_parentheses(node.this)
+                negative = None if inner.args.get("negate") else self._condition(inner, is_negated=True)
+                return negative or Printed(f"NOT {self.operand(inner, Level.OPERATOR)}", Level.NOT)
+            case exp.RegexpLike() | exp.RegexpILike() if is_negated:
+                return self._infix(node.this, f"!{_COMPARISONS[type(node)]}", node.expression)
+            case exp.Is() if not (is_negated and isinstance(node.expression, exp.Null)):
+                # NOT (row IS NULL) differs from row IS NOT NULL.
+                return Printed(f"{self.operand(node.this)} IS {word}{self.text(node.expression).upper()}", Level.OPERATOR)
+            case exp.In():
+                return self._in(node, word)
+            case exp.Between():
+                return self._between(node, word)
+            case exp.Like() | exp.ILike() | exp.SimilarTo() if not is_negated:
+                words, symbol = _PATTERNS[type(node)]
+                is_symbol = symbol is not None and self.style is not Style.PLAIN
+                return self._infix(node.this, f"{'!' if word else ''}{symbol}" if is_symbol else word + words, node.expression)
+            case exp.Escape() if not is_negated:
+                pattern = node.this.this if isinstance(node.this, exp.Not) else node.this
+                word = "NOT " if pattern is not node.this or pattern.args.get("negate") else ""
+                matched = self._infix(pattern.this, word + _PATTERNS[type(pattern)][0], pattern.expression)
+                return Printed(f"{matched.text} ESCAPE {self.text(node.expression)}", Level.OPERATOR)
+        return None
+
+    def _connected(self, node: exp.Expr) -> Printed:
+        level = Level.AND if isinstance(node, exp.And) else Level.OR
+        # The tree of a long chain is deep on its left side, so use a loop.
+        operands, left = [node.expression], without_parentheses(node.this)
+        while type(left) is type(node):
+            operands.append(left.expression)
+            left = without_parentheses(left.this)
+        return Printed(f" {level.name} ".join([self.operand(each, Level(level + 1)) for each in (left, *reversed(operands))]), level)
+
+    def _in(self, node: exp.In, word: str) -> Printed:
+        left, items, query = self.operand(node.this), node.expressions, node.args.get("query")
+        if query is not None:
+            return Printed(f"{left} {word}IN {self.text(query)}", Level.OPERATOR)
+        if self.style is Style.PLAIN or not _are_typed_alike(items):
+            is_values = len(items) == 1 and isinstance(items[0], exp.Values)
+            return Printed(f"{left} {word}IN ({self.query(items[0]) if is_values else self.listed(items)})", Level.OPERATOR)
+        if len(items) == 1:
+            return self._infix(node.this, "<>" if word else "=", items[0])
+        return Printed(f"{left} {'<> ALL' if word else '= ANY'} (ARRAY[{self.listed(items)}])", Level.OPERATOR)
+
+    def _between(self, node: exp.Between, word: str) -> Printed:
+        low, high, symmetric = node.args["low"], node.args["high"], "SYMMETRIC " if node.args.get("symmetric") else ""
+        if self.style is Style.PLAIN or symmetric:
+            bounds = f"{self.operand(low)} AND {self.operand(high)}"
+            return Printed(f"{self.operand(node.this)} {word}BETWEEN {symmetric}{bounds}", Level.OPERATOR)
+        level, symbols = (Level.OR, ("<", ">")) if word else (Level.AND, (">=", "<="))
+        parts = [self._closed(self._infix(node.this, symbol, bound)).text for symbol, bound in zip(symbols, (low, high))]
+        return Printed(f" {level.name} ".join(parts), level)
+
+    # ---- Values ----
+
+    def _value(self, node: exp.Expr) -> Printed | None:
+        if type(node) in _WORDS:
+            return Printed(_WORDS[type(node)])
+        match node:
+            case exp.Column():
+                return Printed(node.name.upper() if is_keyword_value(node) else ".".join(map(self.name, node.parts)))
+            case exp.Literal() if not node.is_string:
+                return Printed(node.name)
+            case exp.Literal():
+                return Printed(quoted_text(node.name))
+            case exp.BitString() | exp.HexString():
+                return Printed(f"{'B' if isinstance(node, exp.BitString) else 'X'}'{node.name}'")
+            case exp.Boolean():
+                return Printed("true" if node.this else "false")
+            case exp.Cast():
+                inner = without_parentheses(node.this)
+                is_bare = self.style is not Style.POSTGRES or inner.is_string or isinstance(inner, exp.Null | exp.Array)
+                is_chain = isinstance(inner, exp.Cast)
+                value = self.operand(inner, Level.CAST if is_chain else Level.ATOM) if is_bare else f"({self.text(inner)})"
+                return Printed(f"{value}::{self.type_name(node.to)}", Level.CAST)
+            case exp.Bracket():
+                # In (a[1:2])[1] the parentheses matter.
+                is_bare = isinstance(node.this, exp.Column | exp.Bracket | exp.Subquery)
+                return Printed(f"{self.text(node.this) if is_bare else f'({self.text(node.this)})'}[{self.listed(node.expressions)}]")
+            case exp.Slice():
+                return Printed(":".join(["" if each is None else self.operand(each, Level.ATOM) for each in (node.this, node.expression)]))
+            case exp.Dot():
+                left = self.name(node.this) if isinstance(node.this, exp.Identifier) else f"({self.text(node.this)})"
+                return Printed(f"{left}.{(self.text if isinstance(node.expression, exp.Func) else self.name)(node.expression)}")
+            case exp.Anonymous():
+                return Printed(self._call(node))
+        return None
+
+    def _call(self, node: exp.Anonymous) -> str:
+        name = node.name
+        if name in ("all", "some"):
+            # sqlglot reads these as calls before an array or VALUES.
+            is_query = isinstance(node.expressions[0], exp.Values)
+            return f"{name.upper()} ({self.query(node.expressions[0]) if is_query else self.listed(node.expressions)})"
+        return f"{name.upper() if name in _KEYWORD_CALLS else quoted_name(name)}({self.listed(node.expressions)})"
+
+    def _special(self, node: exp.Expr) -> str:
+        """Print syntax that brings its own parentheses or closing word."""
+        args = node.args
+        match node:
+            case exp.Subquery() if not any(value for name, value in args.items() if name != "this"):
+                return f"({self.query(node.this)})"
+            case exp.Query() | exp.Values():
+                return f"({self.query(node)})"
+            case exp.Exists():
+                text = f"EXISTS ({self.query(node.this)})"
+                return text if self.style is Style.PLAIN else f"({text})"
+            case exp.Any() | exp.All():
+                inner = without_parentheses(node.this)
+                return f"{node.key.upper()} {self.text(inner) if isinstance(inner, exp.Query | exp.Values) else f'({self.text(inner)})'}"
+            case exp.Array() if len(node.expressions) == 1 and isinstance(node.expressions[0], exp.Select | exp.SetOperation | exp.Values):
+                return f"ARRAY({self.query(node.expressions[0])})"
+            case exp.Array():
+                return f"ARRAY[{self.listed(node.expressions)}]"
+            case exp.Tuple():
+                return f"({self.listed(node.expressions)})"
+            case exp.Case():
+                branches = [self._parts(WHEN=each.this, THEN=each.args["true"]) for each in args["ifs"]]
+                words = ["CASE", self._parts(_=node.this), *branches, self._parts(ELSE=args.get("default")), "END"]
+                return " ".join(filter(None, words))
+            case exp.Extract():
+                field = node.this.name.lower()
+                return f"EXTRACT({field if field.isidentifier() else quoted_text(field)} FROM {self.operand(node.expression)})"
+            case exp.Substring():
+                return f"SUBSTRING({self._parts(_=node.this, FROM=args.get('start'), FOR=args.get('length'))})"
+            case exp.Trim():
+                return f"TRIM({str(args.get('position') or 'BOTH').upper()} {self._parts(_=node.expression, FROM=node.this)})"
+            case exp.StrPosition():
+                return f"POSITION({self.operand(args['substr'], Level.ATOM)} IN {self.operand(node.this, Level.ATOM)})"
+            case exp.Overlay():
+                return f"OVERLAY({self._parts(_=node.this, PLACING=node.expression, FROM=args['from_'], FOR=args.get('for_'))})"
+            case exp.Explode() | exp.Unnest() | exp.Date() | exp.Timestamp():
+                name = "unnest" if isinstance(node, exp.Explode) else node.key
+                return f"{name}({self.listed(filter(None, [node.this, *node.expressions]))})"
+        return self._aggregation(node)
+
+    def _parts(self, **parts: exp.Expr | None) -> str:
+        """Print expressions after their keywords, except absent ones.  `_` has no keyword."""
+        return " ".join([f"{word} {self.text(node)}".removeprefix("_ ") for word, node in parts.items() if node is not None])
+
+    # ---- Aggregates and windows ----
+
+    def _aggregation(self, node: exp.Expr) -> str:
+        match node:
+            case exp.Distinct():
+                return f"DISTINCT {self.listed(node.expressions)}"
+            case exp.Order():
+                order = f"ORDER BY {self.listed(node.expressions)}"
+                return order if node.this is None else f"{self.text(node.this)} {order}"
+            case exp.Ordered():
+                descending, nulls_first = bool(node.args.get("desc")), bool(node.args.get("nulls_first"))
+                nulls = "" if descending == nulls_first else " NULLS FIRST" if nulls_first else " NULLS LAST"
+                return f"{self.text(node.this)}{' DESC' if descending else ''}{nulls}"
+            case exp.Filter():
+                return f"{self.text(node.this)} FILTER (WHERE {self.text(node.expression.this)})"
+            case exp.WithinGroup():
+                return f"{self.text(node.this)} WITHIN GROUP ({self.text(node.expression)})"
+            case exp.RespectNulls():
+                return f"{self.text(node.this)} RESPECT NULLS"
+            case exp.Window():
+                is_name = node.args.get("alias") and "partition_by" not in node.args
+                return f"{self.text(node.this)} OVER {self.name(node.args['alias']) if is_name else self.window(node)}"
+            case exp.Rollup() | exp.Cube() | exp.GroupingSets():
+                return f"{'GROUPING SETS' if isinstance(node, exp.GroupingSets) else node.key.upper()} ({self.listed(node.expressions)})"
+        # Syntax without a rule here.  `printer.exact_text` refuses it unless the parser reads it back.
+        return node.sql(dialect="postgres")
+
+    def window(self, node: exp.Expr) -> str:
+        """Print the definition of a window, with its parentheses."""
+        args = node.args
+        parts = [self.name(args["alias"])] if args.get("alias") else []
+        parts += [f"PARTITION BY {self.listed(args['partition_by'])}"] if args.get("partition_by") else []
+        parts += [self.text(args["order"])] if args.get("order") else []
+        if (frame := args.get("spec")) is not None:
+            start, end = self._frame_bound(frame, "start"), self._frame_bound(frame, "end")
+            parts += [str(frame.args["kind"]).upper(), f"BETWEEN {start} AND {end}" if end else start]
+            parts += [f"EXCLUDE {frame.args['exclude'].name.upper()}"] if frame.args.get("exclude") else []
+        return f"({' '.join(parts)})"
+
+    def _frame_bound(self, frame: exp.Expr, side: str) -> str:
+        value = frame.args.get(side)
+        text = self.operand(value) if isinstance(value, exp.Expr) else str(value or "").upper()
+        return f"{text} {str(frame.args.get(f'{side}_side') or '').upper()}".strip()
+
+
+def _are_typed_alike(items: Sequence[exp.Expr]) -> bool:
+    """Tell whether the items of IN make an array of the type that they are compared as: all are numbers, or all literals with a type."""
+    return all(item.is_number for item in items) or all(isinstance(item, exp.Cast) and item.this.is_string for item in items)

@@ -1,0 +1,43 @@
+"""What the binder decides about the literals and names of a tree that is going to be stored.
+
+The binder copies and rebuilds trees, so nodes are known by their positions.  It takes notes only inside `noting`.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+from dsdb.sql.types.sql_type import SqlType
+
+
+class Notes:
+    """The decisions of one binding, by position of the node."""
+
+    def __init__(self) -> None:
+        self.types: dict[int, set[SqlType]] = {}
+        """The types that a quoted literal got.  The operand of BETWEEN or CASE can get several."""
+        self.columns: dict[int, list[tuple[str, ...] | None]] = {}
+        """The columns that a name or `*` stands for, each by a dotted name that finds only it; None if there is no such name."""
+        self.used: set[str] = set()
+        """Engine names of all these columns."""
+
+
+_notes: ContextVar[Notes | None] = ContextVar("notes of the binder", default=None)
+current_notes = _notes.get
+
+
+@contextmanager
+def noting() -> Iterator[Notes]:
+    """Let the binder take notes."""
+    notes = Notes()
+    token = _notes.set(notes)
+    try:
+        yield notes
+    finally:
+        _notes.reset(token)
+
+
+def note_type(position: int | None, type_: SqlType) -> None:
+    """Note the type that the context gives to a literal."""
+    if position is not None and (notes := _notes.get()) is not None:
+        notes.types.setdefault(position, set()).add(type_.plain)

@@ -1,0 +1,166 @@
+"""Converts between the three ways in which a tree names users' types, their labels, and relations in constants.
+
+    stored        '8589934592'::pg_enum."57"       '16390'::regclass
+    resolved      'calm' as the type itself        '16390'::regclass         for the binder; it looks up no name
+    named         'calm'::app.mood                 'app.t'::regclass         for clients
+
+Texts that released versions stored have names.  A name without a schema stands for the type of a column of the table, or else for one in
+the table's schema, in `public`, or in any other schema, in this order.
+
+Invariants:
+- What a stored text means does not depend on the search_path of its reader.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.scalars.type_names import type_from, type_node
+from dsdb.sql.bind.stored.expression_printer import without_parentheses
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_ids import descriptor_id
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA
+from dsdb.sql.errors import SqlError, UndefinedObjectError
+from dsdb.sql.names import quoted_name
+from dsdb.sql.types.array_format import items_of_text
+from dsdb.sql.types.enum_labels import EnumLabels
+from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType, TypeName, array_of
+from dsdb.sql.types.text_format import format_text
+
+FindType: TypeAlias = Callable[[Sequence[str]], SqlType | None]
+"""Returns a user's type by its dotted name."""
+
+
+def resolve_types(tree: exp.Expr, find_type: FindType) -> None:
+    """Put users' types in the place of their names or ids, and labels in the place of their numbers.
+
+    Raises UndefinedObjectError for an id or a number that the catalogue lacks.
+    """
+    for node in _named_types(tree):
+        parts = [part.name for part in node.args["kind"].find_all(exp.Identifier, bfs=False)]
+        found = find_type(parts)
+        if found is None or found.labels is None:
+            continue  # a type of PostgreSQL that sqlglot does not know, or the row type of a table
+        if parts[0] == LABEL_SCHEMA and len(parts) == 2 and (literal := _literal_of(node)) is not None:
+            try:
+                _convert(literal, node, {str(number): label for number, label in found.labels.values}.__getitem__, TEXT)
+            except KeyError:
+                raise UndefinedObjectError(f"a stored expression uses a label that type {found} does not have yet") from None
+        node.replace(type_node(found))
+
+
+def stored_types(table: TableDescriptor | None, names: Names | None) -> FindType:
+    """Return the function that finds the types in a table's stored texts.  Without `names` it knows only those of the columns."""
+
+    def candidates() -> Iterator[EnumLabels]:
+        columns, schema_id = ((), 0) if table is None else (table.columns, table.schema_id)
+        yield from (labels for column in columns if (labels := (column.type.element or column.type).labels) is not None)
+        yield from sorted(_all_types(names), key=lambda labels: (labels.schema_id != schema_id, labels.schema_id))
+
+    def find(parts: Sequence[str]) -> SqlType | None:
+        *schemas, name = parts
+        if schemas in ([TYPE_SCHEMA], [LABEL_SCHEMA]):
+            found = next((labels for labels in candidates() if labels.type_id == int(name)), None)
+            if found is None:
+                raise UndefinedObjectError(f"type {name}, which a stored expression uses, does not exist")
+        elif schemas and names is not None:
+            return names.type(parts[-2:])
+        else:
+            found = next((labels for labels in candidates() if labels.name == name), None)
+        return None if found is None else SqlType(TypeName.ENUM, labels=found)
+
+    return find
+
+
+def used_types(tree: exp.Expr) -> list[EnumLabels]:
+    """Return the users' types in a resolved tree."""
+    return [labels for _, labels in _resolved_types(tree)]
+
+
+def put_ids(tree: exp.Expr) -> None:
+    """Put ids in the place of the users' types of a resolved tree, and numbers in the place of their labels."""
+    for node, labels in _resolved_types(tree):
+        literal = _literal_of(node)
+        if literal is not None:
+            _convert(literal, node, labels.number, BIGINT)
+        node.replace(_type_name(TYPE_SCHEMA if literal is None else LABEL_SCHEMA, str(labels.type_id)))
+
+
+def put_type_names(tree: exp.Expr, names: Names) -> None:
+    """Put names in the place of the users' types of a resolved tree: with a schema, unless `names` finds the type without."""
+    for node, labels in _resolved_types(tree):
+        node.replace(_type_name(*_type_parts(labels, names)))
+
+
+def put_constant_names(tree: exp.Expr, names: Names) -> None:
+    """Put names in the place of the oids in constants of type regclass, regtype and regnamespace."""
+    for cast in tree.find_all(exp.Cast):
+        if cast.this.is_string and cast.this.name.isdecimal():
+            parts = _parts_of_oid(descriptor_id(int(cast.this.name)), type_of_name(cast.to), names)
+            if parts:
+                cast.this.set("this", ".".join(map(quoted_name, parts)))
+
+
+def type_of_name(node: exp.Expr) -> SqlType | None:
+    """Return the type of a resolved name; None for the row type of a table."""
+    try:
+        return type_from(node)
+    except SqlError:
+        return None
+
+
+def _parts_of_oid(number: int, type_: SqlType | None, names: Names) -> tuple[str, ...]:
+    match None if type_ is None else type_.name:
+        case TypeName.REGCLASS if (found := names.catalog.table_by_id(number) or names.catalog.sequence_by_id(number)) is not None:
+            return (found.name,) if names.relation((found.name,)) == found else (names.schema_of(found), found.name)
+        case TypeName.REGTYPE:
+            return next((_type_parts(labels, names) for labels in _all_types(names) if labels.type_id == number), ())
+        case TypeName.REGNAMESPACE if (schema := names.catalog.schema_by_id(number)) is not None:
+            return (schema.name,)
+    return ()
+
+
+def _all_types(names: Names | None) -> Sequence[EnumLabels]:
+    database = None if names is None else names.catalog.database(names.database)
+    return () if database is None else database.types
+
+
+def _type_parts(labels: EnumLabels, names: Names) -> tuple[str, ...]:
+    visible = names.type((labels.name,))
+    if visible is not None and visible.labels is not None and visible.labels.type_id == labels.type_id:
+        return (labels.name,)
+    schema = names.catalog.schema_by_id(labels.schema_id) if labels.schema_id else None
+    return (PUBLIC_SCHEMA if schema is None else schema.name, labels.name)
+
+
+def _type_name(*parts: str) -> exp.DataType:
+    names = [exp.Identifier(this=part, quoted=False) for part in parts]
+    return exp.DataType(this=exp.DType.USERDEFINED, kind=exp.Dot.build(names) if len(names) > 1 else names[0])
+
+
+def _named_types(tree: exp.Expr) -> list[exp.DataType]:
+    return [node for node in tree.find_all(exp.DataType) if isinstance(node.args.get("kind"), exp.Identifier | exp.Dot)]
+
+
+def _resolved_types(tree: exp.Expr) -> list[tuple[exp.DataType, EnumLabels]]:
+    types = [(node, type_of_name(node)) for node in _named_types(tree)]
+    return [(node, found.labels) for node, found in types if found is not None and found.labels is not None]
+
+
+def _literal_of(node: exp.Expr) -> exp.Expr | None:
+    """Return the quoted literal that is cast to a type or to its array; None if there is none."""
+    while isinstance(node.parent, exp.DataType):
+        node = node.parent
+    value = without_parentheses(node.parent.this) if isinstance(node.parent, exp.Cast) else None
+    return value if value is not None and value.is_string else None
+
+
+def _convert(literal: exp.Expr, type_name: exp.Expr, convert: Callable[[str], str | int], result: SqlType) -> None:
+    """Convert the value of a literal, or each item of its array."""
+    if isinstance(type_name.parent, exp.DataType):
+        items = tuple([None if item is None else convert(item) for item in items_of_text(literal.name)])
+        literal.set("this", format_text(items, array_of(result)))
+    else:
+        literal.set("this", str(convert(literal.name)))

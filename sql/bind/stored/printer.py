@@ -1,0 +1,225 @@
+"""Prints parsed queries and expressions as SQL: the only source of stored texts, and of the definitions that clients are shown.
+
+sqlglot's generator translates between dialects, and changes the meaning of some trees: it prints `a !~ 'x' IS NULL` as
+`NOT a ~ 'x' IS NULL`.
+
+Invariants:
+- The parser reads the result of `exact_text` back as the same tree.  Otherwise there is no result, but an error.
+
+Not here: scalar expressions (`expression_printer`), and which names objects have in a text (`object_names`).
+"""
+
+from collections.abc import Iterator
+
+from sqlglot import exp
+
+from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Style, without_parentheses
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.parse.parser import parse_expression, parse_stored
+
+_NESTED_BLANKS = 8
+"""Indentation of each level of sub-queries in PostgreSQL's styles."""
+
+
+def expression_text(tree: exp.Expr, style: Style = Style.PLAIN) -> str:
+    """Print an expression."""
+    return _Printer(style).text(tree)
+
+
+def query_text(tree: exp.Expr, style: Style = Style.PLAIN) -> str:
+    """Print a query.  In PostgreSQL's styles it has several lines, and begins with a blank."""
+    return _Printer(style).body(tree)
+
+
+def parse_query(text: str) -> exp.Expr:
+    """Parse the text of a query."""
+    tree = parse_stored(text).tree
+    assert isinstance(tree, exp.Expr), text
+    return tree
+
+
+def exact_text(tree: exp.Expr, *, is_query: bool = False) -> str:
+    """Print a tree to be stored.  Raises FeatureNotSupportedError if the parser would read another tree from the text."""
+    text = query_text(tree) if is_query else expression_text(tree)
+    try:
+        is_exact = list(_shape(tree)) == list(_shape(parse_query(text) if is_query else parse_expression(text)))
+    except SqlSyntaxError:
+        is_exact = False
+    if not is_exact:
+        raise FeatureNotSupportedError("this syntax is not supported in a stored definition", detail=f"It would be stored as {text}")
+    return text
+
+
+_WITHOUT_MEANING = frozenset({"quoted", "typed", "safe", "offset", "value_constructor", "limit_options", "direction"})
+"""Plain parts of nodes in which two spellings of the same thing differ."""
+
+
+def _shape(tree: exp.Expr) -> Iterator[object]:
+    """Yield all that decides the meaning of a tree, node by node."""
+    printer, pending = _Printer(Style.POSTGRES), [tree]
+    while pending:
+        node = without_parentheses(pending.pop())
+        if isinstance(node, exp.DataType):
+            yield printer.type_name(node)
+        elif isinstance(node, exp.Literal):
+            yield (node.is_string, node.name)
+        elif isinstance(node, exp.Extract | exp.Collate):
+            word, value = (node.this, node.expression) if isinstance(node, exp.Extract) else (node.expression, node.this)
+            yield (node.key, word.name.lower())
+            pending.append(value)
+        else:
+            yield node.key
+            for name, value in sorted(node.args.items()):
+                parts = value if isinstance(value, list) else [value]
+                if parts and isinstance(parts[0], exp.Expr) and name != "limit_options":
+                    yield (name, len(parts))
+                    pending += parts
+                elif value and name not in _WITHOUT_MEANING and str(value).upper() != "BOTH":
+                    yield (name, value if isinstance(node, exp.Identifier | exp.Anonymous) else str(value).upper())
+
+
+class _Printer(ExpressionPrinter):
+    """Prints queries.  PostgreSQL's styles begin a line for each clause and column, with the indentation of its pg_get_viewdef()."""
+
+    def __init__(self, style: Style) -> None:
+        super().__init__(style)
+        self._depth = 0
+
+    def query(self, node: exp.Expr) -> str:
+        """Print a sub-query without its parentheses."""
+        self._depth += 1
+        text = self.body(node)
+        self._depth -= 1
+        return text
+
+    def body(self, node: exp.Expr) -> str:
+        """Print a query with all its clauses."""
+        text = self._with(node.args["with_"]) if node.args.get("with_") else self._line(None)
+        match node:
+            case exp.Select():
+                text += self._select(node)
+            case exp.SetOperation():
+                word = node.key.upper() + ("" if node.args.get("distinct") else " ALL")
+                text += f"{self.body(node.this).lstrip()}{self._line(0)}{word}{self._line(1)}{self.body(node.expression).lstrip()}"
+            case exp.Values():
+                text += f"VALUES {self._rows(node)}"
+            case _:
+                text += f"({self.query(node.this)})"
+        return text + self._ending(node)
+
+    def _line(self, blanks: int | None) -> str:
+        """Return what precedes a clause.  blanks: its indentation; None for the first clause."""
+        if self.style is Style.PLAIN:
+            return "" if blanks is None else " "
+        return " " if blanks is None else "\n" + " " * (self._depth * _NESTED_BLANKS + blanks)
+
+    def _with(self, node: exp.With) -> str:
+        parts = []
+        for each in node.expressions:
+            how = {None: "", True: "MATERIALIZED ", False: "NOT MATERIALIZED "}[each.args.get("materialized")]
+            edge = self._line(_NESTED_BLANKS).strip(" ") and self._line(_NESTED_BLANKS)
+            parts.append(f"{self._alias(each.args['alias'])} AS {how}({edge}{self.query(each.this)}{edge})")
+        return f"{self._line(None)}WITH {'RECURSIVE ' if node.args.get('recursive') else ''}{', '.join(parts)}{self._line(1)}"
+
+    def _select(self, node: exp.Select) -> str:
+        args, text = node.args, "SELECT"
+        if (distinct := args.get("distinct")) is not None:
+            on = distinct.args.get("on")
+            text += " DISTINCT" if on is None else f" DISTINCT ON ({self.listed(on.expressions if isinstance(on, exp.Tuple) else [on])})"
+        if node.expressions:
+            text += " " + f",{self._line(4)}".join(map(self._output, node.expressions))
+        if args.get("from_"):
+            text += f"{self._line(3)}FROM {self._joined(args['from_'].this, args.get('joins') or [])}"
+        if args.get("where"):
+            text += f"{self._line(2)}WHERE {self.text(args['where'].this)}"
+        if args.get("group"):
+            text += f"{self._line(2)}GROUP BY {self.listed(args['group'].expressions)}"
+        if args.get("having"):
+            text += f"{self._line(1)}HAVING {self.text(args['having'].this)}"
+        if args.get("windows"):
+            text += f"{self._line(2)}WINDOW " + ", ".join([f"{self.name(each.this)} AS {self.window(each)}" for each in args["windows"]])
+        return text
+
+    def _output(self, node: exp.Expr) -> str:
+        return f"{self.text(node.this)} AS {self.name(node.args['alias'])}" if isinstance(node, exp.Alias) else self.text(node)
+
+    def _rows(self, node: exp.Values) -> str:
+        return ", ".join([f"({self.listed(row.expressions if isinstance(row, exp.Tuple) else [row])})" for row in node.expressions])
+
+    def _ending(self, node: exp.Expr) -> str:
+        """Print ORDER BY, OFFSET and LIMIT."""
+        order, limit, offset = (node.args.get(name) for name in ("order", "limit", "offset"))
+        text = "" if order is None else f"{self._line(2)}{self.text(order)}"
+        skipped = "" if offset is None else f"{self._line(1)}OFFSET {self.operand(offset.expression)}"
+        if isinstance(limit, exp.Fetch):
+            count, options = limit.args.get("count"), limit.args.get("limit_options")
+            end = "WITH TIES" if options is not None and options.args.get("with_ties") else "ONLY"
+            return f"{text}{skipped}{self._line(1)}FETCH FIRST {'' if count is None else self.operand(count, Level.ATOM) + ' '}ROWS {end}"
+        return text + skipped + ("" if limit is None else f"{self._line(1)}LIMIT {self.operand(limit.expression)}")
+
+    # ---- FROM ----
+
+    def _joined(self, first: exp.Expr, joins: list[exp.Join]) -> str:
+        """Print an item of FROM and those that follow it."""
+        before, text = "", self._item(first)
+        for join in joins:
+            words = [str(join.args[name]) for name in ("method", "side", "kind") if join.args.get(name)]
+            on, using = join.args.get("on"), join.args.get("using")
+            if not words and on is None and not using:
+                before, text = f"{before}{text},{self._line(4)}", self._item(join.this)
+                continue
+            if self.style is not Style.PLAIN:
+                words = [word for word in words if word not in ("INNER", "OUTER")]
+            text += f"{self._line(5)}{' '.join([*words, 'JOIN'])} {self._item(join.this)}"
+            if on is not None:
+                text += f" ON ({self.text(on)})" if self.style is Style.POSTGRES else f" ON {self.text(on)}"
+            if using:
+                text += f" USING ({', '.join(map(self.name, using))})"
+            text = f"({text})" if self.style is Style.POSTGRES else text
+        return before + text
+
+    def _item(self, node: exp.Expr) -> str:
+        """Print an item of FROM with the joins that are nested in it."""
+        if node.args.get("joins"):
+            alone = node.copy()
+            alone.set("joins", None)
+            return self._joined(alone, node.args["joins"])
+        text, alias, numbers = self._source(node), node.args.get("alias"), node.args.get("offset")
+        if node.args.get("ordinality") or (isinstance(node, exp.Unnest) and numbers):
+            text += " WITH ORDINALITY"
+        if alias is not None:
+            # The parser takes the last name of an alias of unnest() for that of the row numbers.
+            more = [numbers] if isinstance(numbers, exp.Identifier) else []
+            text += f"{' AS ' if self.style is Style.PLAIN or not alias.name else ' '}{self._alias(alias, more)}"
+        if (sample := node.args.get("sample")) is not None:
+            text += f" TABLESAMPLE {sample.args['method'].name.lower()} ({self.text(sample.args['percent'])})"
+        return text
+
+    def _source(self, node: exp.Expr) -> str:
+        match node:
+            case exp.Table():
+                parts = [part for name in ("catalog", "db", "this") if (part := node.args.get(name)) is not None]
+                name = ".".join([self.name(part) if isinstance(part, exp.Identifier) else self.text(part) for part in parts])
+                return f"ONLY {name}" if node.args.get("only") else name
+            case exp.Lateral():
+                return f"LATERAL {self._item(node.this)}"
+            case exp.Subquery() if isinstance(node.this, exp.Table) or node.this.args.get("alias") or _has_joins(node.this):
+                inner = self._item(node.this)
+                return inner if self.style is Style.POSTGRES and node.this.args.get("joins") else f"({inner})"
+            case exp.Subquery():
+                return f"({self.query(node.this)})"
+            case exp.Values():
+                return f"({self.query(node)})"
+        return self.text(node)
+
+    def _alias(self, node: exp.Expr, more: list[exp.Identifier] | None = None) -> str:
+        columns = [
+            f"{self.name(each.this)} {self.type_name(each.args['kind'])}" if isinstance(each, exp.ColumnDef) else self.name(each)
+            for each in (*(node.args.get("columns") or ()), *(more or ()))
+        ]
+        return (self.name(node.this) if node.name else "") + (f"({', '.join(columns)})" if columns else "")
+
+
+def _has_joins(node: exp.Expr) -> bool:
+    """Tell whether a node is an item of FROM with joins after it, rather than a query with joins inside it."""
+    return bool(node.args.get("joins")) and not isinstance(node, exp.Select)

@@ -1,0 +1,85 @@
+"""Reads stored texts into trees for the binder.
+
+Invariants:
+- The trees have no positions, which would be wrong in the statement that uses them.
+- Their types and tables are those of the definition, whatever they are called and whatever search_path is.
+"""
+
+from collections.abc import Sequence
+from functools import lru_cache
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import Marks
+from dsdb.sql.bind.queries.references import REFERENCE, named_tables
+from dsdb.sql.bind.scalars.coerce import IN_UTC
+from dsdb.sql.bind.stored.expression_printer import is_keyword_value
+from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
+from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.policies import PolicyDescriptor
+from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
+from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.types.enum_labels import EnumLabels
+
+_PLACE = "place"
+"""Mark of a table in a parsed text: the place of its reference."""
+
+
+def stored_tree(text: str, use: Use, table: TableDescriptor, names: Names | None, references: Sequence[ViewReference] = ()) -> exp.Expr:
+    """Return the tree of a text of a table.  names: None if only the types of the columns are known.  Raises UndefinedObjectError."""
+    tree = _parsed(text, use).copy()
+    resolve_types(tree, stored_types(table, names))
+    for node in tree.find_all(exp.Table) if references else ():
+        if node._meta and _PLACE in node._meta:
+            node._meta = Marks({REFERENCE: references[node._meta[_PLACE]]})
+    return tree
+
+
+def view_query(view: TableDescriptor, names: Names) -> exp.Expr:
+    """Return the query of a view, in which the tables have their references."""
+    assert view.query is not None, view.name
+    return stored_tree(view.query, Use.QUERY, view, names, view.references)
+
+
+def policy_condition(table: TableDescriptor, policy: PolicyDescriptor, names: Names, *, of_new_rows: bool) -> exp.Expr:
+    """Return a condition of a policy, with the present names of the table's columns."""
+    text, references = policy.condition(of_new_rows=of_new_rows), policy.condition_references(of_new_rows=of_new_rows)
+    assert text is not None, policy.name
+    tree = stored_tree(text, Use.POLICY, table, names, references)
+    present = {name: table.column_by_id(column_id).name for column_id, name in policy.columns}
+    for column in own_columns(tree):
+        if present[column.name] != column.name:
+            column.set("this", exp.Identifier(this=present[column.name], quoted=False))
+    return tree
+
+
+def own_columns(tree: exp.Expr) -> list[exp.Column]:
+    """Return the columns outside sub-queries, which are those of the expression's table."""
+    found = tree.dfs(prune=lambda node: isinstance(node, exp.Query))
+    return [node for node in found if isinstance(node, exp.Column) and not is_keyword_value(node)]
+
+
+def uses_type(stored: StoredText, table: TableDescriptor, labels: EnumLabels, names: Names) -> bool:
+    """Tell whether a stored text has a type, by its id or by its name."""
+    if labels.type_id in ids_in(stored.text):
+        return True
+    may_name = labels.name.split('"')[0].lower() in stored.text.lower()
+    return may_name and any(each.type_id == labels.type_id for each in used_types(stored_tree(stored.text, stored.use, table, names)))
+
+
+@lru_cache(1_024)
+def _parsed(text: str, use: Use) -> exp.Expr:
+    tree = parse_query(text) if use is Use.QUERY else parse_expression(text)
+    tables = named_tables(tree)
+    for node in tree.walk():
+        if node._meta:
+            node._meta.pop("start", None)
+        if node.is_string and use in (Use.CHECK, Use.POLICY):
+            # Released versions stored times without a zone, and read those of these clauses in UTC.
+            node.meta[IN_UTC] = True
+    for place, node in enumerate(tables):
+        node.meta[_PLACE] = place
+    return tree

@@ -1,0 +1,201 @@
+"""Shows stored expressions and queries as SQL with the present names of all objects.
+
+    stored            SELECT t.a FROM public.t
+    t renamed         SELECT u.a FROM public.u
+    a renamed, too    SELECT u.b AS a FROM public.u
+    the same with USING, NATURAL, or a text of a released version:     SELECT a FROM (SELECT b AS a FROM public.u) AS t
+
+Invariants:
+- A shown text defines an equal expression or query, in a session with the search_path that it was shown for.
+"""
+
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
+from dsdb.sql.bind.queries.references import reference_of
+from dsdb.sql.bind.stored.expression_printer import Style, without_parentheses
+from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, type_of_name
+from dsdb.sql.bind.stored.printer import expression_text, query_text
+from dsdb.sql.bind.stored.reading import own_columns, policy_condition, stored_tree, view_query
+from dsdb.sql.bind.stored.writing import identifier
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.policies import PolicyDescriptor
+from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
+from dsdb.sql.types.sql_type import TIMESTAMPTZ
+from dsdb.sql.types.time_format import CLOCK_WORDS
+
+
+class Display(NamedTuple):
+    """Shows texts to one client.  names: objects that its search_path finds have no schema; zone: the time zone of constants."""
+
+    names: Names
+    style: Style = Style.PLAIN
+    zone: str = "UTC"
+
+    def expression(self, text: str, table: TableDescriptor) -> str:
+        """Show an expression of a table."""
+        return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names)), self.style)
+
+    def key(self, text: str, table: TableDescriptor) -> str:
+        """Show an expression as a key of an index, where all but calls need parentheses."""
+        is_call = isinstance(without_parentheses(stored_tree(text, Use.DEFAULT, table, self.names)), exp.Anonymous)
+        shown = self.expression(text, table)
+        return shown if is_call and self.style is not Style.PLAIN else f"({shown})"
+
+    def policy(self, table: TableDescriptor, policy: PolicyDescriptor, *, of_new_rows: bool) -> str | None:
+        """Show USING or WITH CHECK of a policy; None without the clause."""
+        if (policy.check if of_new_rows else policy.using) is None:
+            return None
+        return expression_text(self._named(policy_condition(table, policy, self.names, of_new_rows=of_new_rows)), self.style)
+
+    def query(self, view: TableDescriptor) -> str:
+        """Show the query of a view."""
+        tree = self._named(view_query(view, self.names))
+        return query_text(tree if self.style is Style.PLAIN else _with_output_names(tree, view), self.style)
+
+    def _named(self, tree: exp.Expr) -> exp.Expr:
+        for cast in tree.find_all(exp.Cast) if self.zone != "UTC" else ():
+            if cast.this.is_string and type_of_name(cast.to) == TIMESTAMPTZ and cast.this.name.strip().lower() not in CLOCK_WORDS:
+                cast.this.set("this", text_in_zone(f":{self.zone}", moment_in_zone(":UTC", cast.this.name)))
+        put_constant_names(tree, self.names)
+        put_type_names(tree, self.names)
+        _Tables(tree, self.names).put_names()
+        return tree
+
+
+def display_for_dumps(catalog: Catalog, table: TableDescriptor) -> Display:
+    """Return the display for SQL that any session can run: each object has its schema."""
+    database = catalog.descriptor("database", table.database_id)
+    assert database is not None, "a table is in a database"
+    return Display(Names(catalog, table.database_id, database.name, ()))
+
+
+class _Tables:
+    """Gives the tables of a stored tree, and their columns, their present names."""
+
+    def __init__(self, tree: exp.Expr, names: Names) -> None:
+        self._tree = tree
+        self._names = names
+        own = set() if isinstance(tree, exp.Query | exp.Values) else set(map(id, own_columns(tree)))
+        self._columns = [node for node in tree.find_all(exp.Column) if id(node) not in own]
+        joins = list(tree.find_all(exp.Join))
+        self._bare = {node.name for node in self._columns if not node.table}
+        """Names without a table, which could stand for the column of any table."""
+        self._bare.update(name.name for join in joins for name in join.args.get("using") or ())
+        self._takes_all = any(join.args.get("method") for join in joins) or any(
+            item.is_star for select in tree.find_all(exp.Select) for item in select.expressions
+        )
+        """Whether NATURAL or `*` depends on which columns a table has."""
+        self._ctes = {cte.alias for cte in tree.find_all(exp.CTE)}
+        self._aliases = {alias.name for alias in tree.find_all(exp.TableAlias)}
+
+    def put_names(self) -> None:
+        """Change the tree in place."""
+        by_name: dict[str, list[exp.Table]] = {}
+        for node in self._tree.find_all(exp.Table):
+            by_name.setdefault(node.alias_or_name, []).append(node)
+        taken = {*by_name, *self._aliases, *self._bare}
+        for name, nodes in by_name.items():
+            references = [reference_of(node) for node in nodes]
+            others = sum(alias.name == name for alias in self._tree.find_all(exp.TableAlias)) - sum(bool(node.alias) for node in nodes)
+            # Then `name.column` certainly is a column of this table.
+            is_sure = not others and len({each and each.table_id for each in references}) == 1
+            qualified = [column for column in self._columns if column.table == name and not column.is_star] if is_sure else None
+            found = [(node, each, table) for node, each in zip(nodes, references) if each and (table := self._table_of(each))]
+            if found and qualified is not None and all(self._may_rename(*each) for each in found):
+                table = found[0][2]
+                is_free = not any(node.alias for node in nodes) and table.name not in taken and name not in self._bare
+                taken.add(table.name)
+                renames = {old: table.column_by_id(number).name for _, each, _ in found for number, old in each.columns}
+                for column in qualified:
+                    _rename(column, table.name if is_free else name, renames.get(column.name, column.name))
+                for node in nodes:
+                    self._put_name(node, table, alias=None if is_free else name)
+            else:
+                for node, reference, table in found:
+                    self._put_columns(node, reference, table)
+
+    def _table_of(self, reference: ViewReference) -> TableDescriptor | None:
+        return self._names.catalog.table_by_id(reference.table_id)
+
+    def _changed(self, reference: ViewReference, table: TableDescriptor) -> set[str]:
+        """Return the names that stand for other columns of a table than when the text was stored."""
+        present = {(column.column_id, column.name) for column in table.columns if not column.hidden}
+        return {name for _, name in present.symmetric_difference(reference.columns)}
+
+    def _may_rename(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> bool:
+        """Tell whether the query keeps its meaning if only the names of qualified columns change."""
+        changed = self._changed(reference, table)
+        has_list = bool(node.args.get("alias") and node.args["alias"].columns)
+        return not changed or not (self._takes_all or has_list or changed & self._bare)
+
+    def _put_name(self, node: exp.Table, table: TableDescriptor, *, alias: str | None) -> None:
+        if alias not in (None, table.name) and not node.alias:
+            node.set("alias", exp.TableAlias(this=node.this.copy()))
+        if node.name != table.name:
+            node.set("this", identifier(table.name))
+        is_visible = self._names.relation((table.name,)) == table and table.name not in self._ctes
+        node.set("db", None if is_visible else identifier(self._names.schema_of(table)))
+
+    def _put_columns(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> None:
+        """Name a table, in a sub-query that has its columns under their stored names if these have changed."""
+        if not self._changed(reference, table):
+            self._put_name(node, table, alias=node.alias_or_name)
+            return
+        alias, joins = node.args.get("alias") or exp.TableAlias(this=node.this.copy()), node.args.get("joins")
+        inner = exp.Table(this=node.this.copy(), sample=node.args.get("sample"))
+        self._put_name(inner, table, alias=None)
+        outputs = [_aliased(exp.Column(this=identifier(table.column_by_id(number).name)), old) for number, old in reference.columns]
+        select = exp.Select(expressions=outputs or [exp.Literal.number(1)], from_=exp.From(this=inner))
+        node.replace(exp.Subquery(this=select, alias=alias, joins=joins))
+
+
+def _rename(column: exp.Column, table: str, name: str) -> None:
+    """Give a column other names.  As an output of a query it keeps its old one."""
+    old = column.name
+    if column.table != table:
+        column.set("table", identifier(table))
+    column.set("db", None)
+    column.set("catalog", None)
+    if name == old:
+        return
+    item: exp.Expr = column
+    while item.parent is not None and not isinstance(item.parent, exp.Select):
+        item = item.parent
+    before = output_name(item, None) if item.arg_key == "expressions" else None
+    column.set("this", identifier(name))
+    if before is not None and output_name(item, None) != before:
+        item.replace(_aliased(item.copy(), before))
+
+
+def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
+    """Return a view's query whose columns have the view's names, as pg_dump expects."""
+    names, first = [column.name for column in view.columns if not column.hidden], tree
+    while isinstance(first, exp.SetOperation | exp.Subquery):
+        first = first.this
+    items = first.expressions if isinstance(first, exp.Select) else []
+    if len(items) != len(names) or any(item.is_star for item in items):
+        is_same = isinstance(first, exp.Values) and names == [f"column{number}" for number in range(1, len(names) + 1)]
+        return tree if is_same else _wrapped(tree, view, names)
+    bare = {node.name for node in tree.find_all(exp.Column) if not node.table and node.find_ancestor(exp.Order, exp.Group, exp.Distinct)}
+    changes = [(old, new) for item, new in zip(items, names) if (old := output_name(item, None)) not in (new, UNNAMED)]
+    if any(bare.intersection(pair) for pair in changes):
+        return _wrapped(tree, view, names)
+    first.set("expressions", [_aliased(item.unalias(), name) for item, name in zip(items, names)])
+    return tree
+
+
+def _wrapped(tree: exp.Expr, view: TableDescriptor, names: list[str]) -> exp.Expr:
+    alias = exp.TableAlias(this=identifier(view.name), columns=list(map(identifier, names)))
+    outputs = [exp.Column(this=identifier(name), table=identifier(view.name)) for name in names]
+    return exp.Select(expressions=outputs, from_=exp.From(this=exp.Subquery(this=tree, alias=alias)))
+
+
+def _aliased(item: exp.Expr, name: str) -> exp.Expr:
+    return item if isinstance(item, exp.Column) and item.name == name else exp.Alias(this=item, alias=identifier(name))

@@ -1,0 +1,139 @@
+"""Checks the expressions that a statement adds to a table, and makes their stored texts.
+
+    DEFAULT, CHECK, USING              may depend on the session that computes them
+    generated columns, indexes         immutable: the row alone decides their values
+
+Not here: how a text is made (`dsdb.sql.bind.stored.writing`), and views and policies (`dsdb.sql.execute.objects.stored_queries`).
+"""
+
+from collections.abc import Mapping
+from copy import copy
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.bind.queries.group_by import is_same
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.stored.reading import stored_tree
+from dsdb.sql.bind.stored.writing import Bind, resolved, stored_text
+from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, StoredText, Use, texts_of
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, UndefinedParameterError
+from dsdb.sql.execute.dml.target_table import Target
+from dsdb.sql.execute.sequences.calls import has_sequence_calls
+from dsdb.sql.execute.show.backend_calls import session_call
+from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.functions.registry import OVERLOADS, Volatility
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.sql_type import SqlType
+
+_NOT_IMMUTABLE = {
+    Use.GENERATED: "generation expression is not immutable",
+    Use.INDEX_KEY: "functions in index expression must be marked IMMUTABLE",
+    Use.INDEX_PREDICATE: "functions in index predicate must be marked IMMUTABLE",
+}
+_OTHER_ZONE = "Pacific/Kiritimati"
+"""A zone far from UTC.  An expression depends on the time zone if it binds differently there."""
+
+
+def text_to_store(tree: exp.Expr, bind: Bind, binder: StatementBinder, *, is_query: bool = False) -> str:
+    """Return the stored text of an expression or query.  Raises SqlErrors."""
+    if (parameter := tree.find(exp.Parameter)) is not None:
+        raise UndefinedParameterError(f"there is no parameter ${parameter.name}", position=position_of(parameter))
+    if (call := session_call(tree)) is not None:
+        raise FeatureNotSupportedError(f"{call.name}() is not supported in a stored expression or query", position=position_of(call))
+    if has_sequence_calls(tree):
+        message = "functions of sequences are not supported in a stored expression or query"
+        raise FeatureNotSupportedError(message, hint="A whole DEFAULT can be nextval(…).", position=position_of(tree))
+    with binder.formats():
+        tree = resolved(tree, bind, binder.names, binder.session.now, is_query=is_query)
+    return stored_text(tree, binder.names, has_ids=binder.catalog.format >= FORMAT_OF_TYPE_IDS, is_query=is_query)
+
+
+def stored_expression(
+    node: exp.Expr, use: Use, table: TableDescriptor, binder: StatementBinder, column: ColumnDescriptor | None = None
+) -> str:
+    """Check an expression for a table, and return its stored text.  column: the one that gets its value.  Raises SqlErrors."""
+    target = Target(table, binder.database.name, schema=binder.names.schema_of(table))
+
+    def bind(tree: exp.Expr) -> None:
+        binder.compile(binder.bind_for(tree, use, QueryScope((), ()) if use is Use.DEFAULT else target.scope, column), target.columns)
+
+    text = text_to_store(node, bind, binder)
+    check_immutable(StoredText(use, text, column or table), table, binder)
+    return text
+
+
+def key_type(text: str, table: TableDescriptor, binder: StatementBinder) -> SqlType:
+    """Return the type of the stored key of an index."""
+    return type_of(_bound(StoredText(Use.INDEX_KEY, text, table), table, binder))
+
+
+def check_immutable(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> None:
+    """Check that the row alone decides the value of a generated column or of an index.  Raises InvalidObjectDefinitionError."""
+    if stored.use not in _NOT_IMMUTABLE:
+        return
+    bound = _bound(stored, table, binder.in_zone("UTC"))
+    # The values of now() and its relatives are parameters of a statement.
+    if _volatilities(bound) - {Volatility.IMMUTABLE} or bound.find(exp.Parameter) is not None:
+        raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use])
+    if binder.session.settings["check_immutability"] == "on":
+        if _depends_on_zone(stored, table, binder):
+            raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use], hint="Name a time zone, as in (t AT TIME ZONE 'UTC')::date.")
+        if _depends_on_user(stored, table, binder):
+            raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use])
+
+
+def needs_session(old: TableDescriptor, new: TableDescriptor, binder: StatementBinder) -> bool:
+    """Tell whether a change checks or computes rows in a way that depends on the session's time zone, user or other settings.
+
+    The steps of a job have none of these, and other sessions would compute converted values with their own.
+    """
+    known = texts_of(old)
+    for stored in texts_of(new):
+        is_filled = isinstance(stored.holder, ColumnDescriptor) and stored.holder.is_filling
+        is_checked = isinstance(stored.holder, CheckDescriptor) and stored.holder.is_valid
+        if stored in known or stored.use is Use.GENERATED or not (is_checked or is_filled):
+            continue
+        table = old if stored.use is Use.CONVERSION else new
+        bound = _bound(stored, table, binder)
+        if Volatility.STABLE in _volatilities(bound) or _depends_on_user(stored, table, binder):
+            return True
+        if not is_same(bound, _bound(stored, table, binder.in_zone("UTC"))):
+            return True
+    return False
+
+
+def is_volatile(bound: exp.Expr) -> bool:
+    """Tell whether an expression has another value with each call, as random() has."""
+    return Volatility.VOLATILE in _volatilities(bound)
+
+
+def _bound(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> exp.Expr:
+    column = stored.holder if isinstance(stored.holder, ColumnDescriptor) else None
+    tree = stored_tree(stored.text, stored.use, table, binder.names)
+    return binder.bind_for(tree, stored.use, Target(table, binder.database.name).stored_scope, column)
+
+
+def _depends_on_zone(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> bool:
+    return not is_same(*[_bound(stored, table, binder.in_zone(zone)) for zone in ("UTC", _OTHER_ZONE)])
+
+
+def _depends_on_user(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> bool:
+    """Tell whether an expression has current_user or a relative, which the binder replaces by their values."""
+    watched, is_asked = copy(binder), False
+
+    def settings() -> Mapping[str, str | None]:
+        nonlocal is_asked
+        is_asked = True
+        return binder.context.settings()
+
+    watched.context = copy(binder.context)
+    watched.context.settings = settings
+    _bound(stored, table, watched)
+    return is_asked
+
+
+def _volatilities(bound: exp.Expr) -> set[Volatility]:
+    calls = [OVERLOADS.get(key) for node in bound.walk() if (key := call_of(node)) is not None]
+    return {called.volatility for called in calls if called is not None}

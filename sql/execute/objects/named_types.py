@@ -1,0 +1,92 @@
+"""Migrates stored texts that have enum types and labels by name, before a statement changes these names.
+
+    CHECK (m <> 'ok')    ─▶    m <> '8589934592'::pg_enum."57"
+
+Released versions stored such texts, and so does this version until the catalogue has FORMAT_OF_TYPE_IDS.  They stay valid as long as no
+type, label or schema is renamed.
+
+Invariants:
+- A migrated text means what it meant.  Only its enums change: nobody knows in which time zone its other literals were written.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.references import named_tables
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.stored.object_names import used_types
+from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.bind.stored.reading import stored_tree
+from dsdb.sql.bind.stored.writing import resolved, stored_text
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.policies import PolicyDescriptor
+from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.stored.texts import StoredText, Use, with_texts
+from dsdb.sql.errors import DependentObjectsError, ObjectInUseError
+from dsdb.sql.execute.dml.target_table import Target
+from dsdb.sql.execute.objects.stored_queries import bind_alone, row_scope
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.types.enum_labels import EnumLabels
+
+_replace = msgspec.structs.replace
+
+
+def with_type_ids(table: TableDescriptor, words: Sequence[str], binder: StatementBinder) -> TableDescriptor:
+    """Return a table whose texts have ids, as far as they contain one of some names or labels.  Raises SqlErrors."""
+    # A quote or a backslash has several spellings.
+    parts = [max(word.replace('"', "'").replace("\\", "'").split("'"), key=len).lower() for word in words]
+    root = binder.as_root()
+    return with_texts(table, lambda each: _migrated(each, table, root) if any(part in each.text.lower() for part in parts) else each.text)
+
+
+def replace_idle(editor: CatalogEditor, old: TableDescriptor, new: TableDescriptor) -> None:
+    """Replace a table because of a change of a type, whoever owns it.  Raises ObjectInUseError."""
+    if new == old:
+        return
+    if old.pending:
+        raise ObjectInUseError(f'table "{old.name}" is being changed', hint="Wait for the schema change to end (SHOW JOBS).")
+    editor.replace_table(old, _replace(new, version=old.version + 1))
+
+
+def migrate_types(types: Sequence[EnumLabels], editor: CatalogEditor, session: SessionState) -> None:
+    """Migrate all texts of the session's database that name some types.  Raises SqlErrors."""
+    binder = StatementBinder(editor.catalog, session, (), 0)
+    for table in editor.catalog.relations(binder.database.database_id) if types else ():
+        if isinstance(table, TableDescriptor) and (new := with_type_ids(table, [labels.name for labels in types], binder)) != table:
+            replace_idle(editor, table, new)
+            editor.excused.add(("table", table.table_id))
+
+
+def _migrated(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> str:
+    use, text, holder = stored
+    references: Sequence[ViewReference] = table.references if use is Use.QUERY else ()
+    scope = None
+    if isinstance(holder, PolicyDescriptor):
+        references = holder.using_references if text == holder.using else holder.check_references
+        columns = tuple([_replace(table.column_by_id(column_id), name=name) for column_id, name in holder.columns])
+        scope = row_scope(_replace(table, columns=columns), binder)
+
+    def bind(tree: exp.Expr) -> None:
+        if use in (Use.QUERY, Use.POLICY):
+            bind_alone(tree, scope, binder)
+        else:
+            columns = QueryScope((), ()) if use is Use.DEFAULT else Target(table, binder.database.name).stored_scope
+            binder.bind_for(tree, use, columns, holder if isinstance(holder, ColumnDescriptor) else None)
+
+    tree = resolved(stored_tree(text, use, table, binder.names, references), bind, binder.names, 0, only_enums=True)
+    if not used_types(tree):
+        return text
+    new = stored_text(tree, binder.names, has_ids=True, is_query=use is Use.QUERY)
+    if _tables(new, use) != _tables(text, use):
+        # References go by the order of the text, in which the printer puts OFFSET before LIMIT.
+        raise DependentObjectsError(f'cannot rename: "{table.name}" depends on the name', hint="Create the view or policy anew.")
+    return new
+
+
+def _tables(text: str, use: Use) -> list[tuple[str, str]]:
+    return [(node.db, node.name) for node in named_tables(parse_query(text) if use is Use.QUERY else parse_expression(text))]

@@ -1,0 +1,91 @@
+"""Stores the query of a view, or the condition of a policy: its text, and the tables and columns that its names mean now.
+
+    SELECT * FROM t    ─▶  SELECT t.a, t.b FROM public.t    references: t = table 57 with columns 1 (a), 2 (b)
+"""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.change_functions import ChangesSource
+from dsdb.sql.bind.queries.query import bind_query
+from dsdb.sql.bind.queries.reads import used_columns
+from dsdb.sql.bind.queries.references import named_tables
+from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
+from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState
+from dsdb.sql.bind.scalars.coerce import coerce_condition
+from dsdb.sql.bind.stored.notes import noting
+from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
+from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.execute.ddl.stored_definitions import text_to_store
+from dsdb.sql.execute.dml.target_table import Target
+from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.parse.parser import parse_expression, position_of
+from dsdb.sql.plan.select import query_state
+from dsdb.sql.rows.client_tables import is_given
+
+_replace = msgspec.structs.replace
+
+
+class StoredQuery(NamedTuple):
+    """A text to store.  references: its tables, in the order of the text; bound: what it binds to."""
+
+    text: str
+    references: tuple[ViewReference, ...]
+    bound: BoundQuery
+
+
+def row_scope(table: TableDescriptor, binder: StatementBinder) -> QueryScope:
+    """Return the columns of a policy's table, under engine names that differ from those of its sub-queries."""
+    relation = Target(table, binder.database.name, schema=binder.names.schema_of(table)).relation
+    columns = tuple([_replace(column, engine_name=f"own_{column.engine_name}") for column in relation.columns])
+    return QueryScope((_replace(relation, columns=columns),), columns)
+
+
+def bind_alone(tree: exp.Expr, scope: QueryScope | None, binder: StatementBinder) -> tuple[QueryState, BoundQuery]:
+    """Bind a query, or with `scope` a condition, without rights and policies.  Raises SqlErrors."""
+    context = binder.context.within("this clause")
+    context.access = None
+    state = query_state(binder.catalog, binder.database.database_id, context)
+    if scope is None:
+        return state, bind_query(state, tree, Environment())
+    return state, BoundQuery(tree=exp.Select(expressions=[coerce_condition(state.scalar(tree, scope, Clause.WHERE), "POLICY")]), columns=())
+
+
+def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBinder) -> StoredQuery:
+    """Store a query, or with `scope` a condition.  Raises SqlErrors."""
+
+    def bind(each: exp.Expr) -> Mapping[int, NamedTable]:
+        state, _ = bind_alone(each, scope, binder)
+        _check_sources(state, "a view" if scope is None else "a policy")
+        return state.named
+
+    with binder.formats():
+        text = text_to_store(tree, bind, binder, is_query=scope is None)
+        # Only the stored text has the final order of the tables.
+        stored = parse_query(text) if scope is None else parse_expression(text)
+        resolve_types(stored, stored_types(None, binder.names))
+        with noting() as notes:
+            state, bound = bind_alone(stored, scope, binder)
+    used, references = used_columns(state, bound) | notes.used, list[ViewReference]()
+    for node in named_tables(stored):
+        table, ids = msgspec.structs.astuple(state.named[position_of(node) or 0])
+        columns = tuple([(number, table.column_by_id(number).name) for engine_name, number in ids.items() if engine_name in used])
+        references.append(ViewReference(table_id=table.table_id, schema=node.db, name=table.name, columns=columns))
+    return StoredQuery(text, tuple(references), bound)
+
+
+def _check_sources(state: QueryState, what: str) -> None:
+    for source in state.sources:
+        if is_given(source.table):
+            raise FeatureNotSupportedError(f"{what} cannot read a table that the client sends")
+        if is_virtual(source.table) and not virtual_schema(source.table):
+            raise FeatureNotSupportedError(f"{what} cannot read a sequence")
+        if isinstance(source, ChangesSource):
+            raise FeatureNotSupportedError(f"{what} cannot call diff() or changes()")
