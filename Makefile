@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test test-long lint model sim sim-many mutants differential regress applications bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo test test-long lint model sim sim-many mutants differential lives regress applications bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -122,6 +122,11 @@ $(VENV)/.installed-uv: $(STAMP)
 # make regress [SCRIPTS="date json"] [SUITE=../shared/conformance]: PostgreSQL's regression scripts, beside PostgreSQL
 regress: $(STAMP)
 	$(BIN)/python -m tests.differential.regress $(SCRIPTS) $(if $(SUITE),--suite $(SUITE))
+
+# make lives [MINUTES=5] [SEED=1] [RELEASE=86c58855] [KEEP_GOING=1] [REPLAY=file]: generated lives of a database, beside PostgreSQL
+lives: $(STAMP)
+	$(BIN)/python -m tests.lives --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(RELEASE),--release $(RELEASE)) \
+		$(if $(KEEP_GOING),--keep-going) $(if $(REPLAY),--replay $(REPLAY))
 
 # make mutants [NAMES="tombstones low"] [TABLE=FILE]
 mutants: $(STAMP)

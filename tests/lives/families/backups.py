@@ -1,0 +1,148 @@
+"""Backups and dumps: each copy equals the database at its moment, in rows, definitions and rights."""
+
+import contextlib
+import subprocess
+from collections.abc import Iterator
+
+from tests.lives.contents import expect_contents, read_contents
+from tests.lives.draw import Draw, kind
+from tests.lives.families.past import Moment, timestamp_now
+from tests.lives.life import SESSION_START, DifferenceError, Life, command, without_names
+from tests.lives.script import Command, call
+from tests.lives.servers import DATABASE
+
+COPY = "copied"
+"""The database into which copies go."""
+NOT_COVERED = "22023"
+SCHEMA_CHANGES = r"^(CREATE|ALTER|DROP|TRUNCATE|REFRESH|SELECT \* INTO)"
+"""Statements after which moments before the next backup may not be restorable."""
+
+
+class Chain:
+    """The latest full backup and its increments."""
+
+    def __init__(self) -> None:
+        self.folder = ""
+        self.last: Moment | None = None
+        """That of the last backup."""
+        self.began = 0
+        """Place of the full backup in the script."""
+        self.between: list[Moment] = []
+        """Moments after the full backup."""
+
+
+def _moment(life: Life) -> Moment:
+    return Moment(timestamp_now(life), len(life.script), life.schema(), read_contents(life, life.schema(), life.inspector.ours))
+
+
+@contextlib.contextmanager
+def _copy(life: Life) -> Iterator[None]:
+    try:
+        yield
+    finally:
+        life.inspector.ours.run(f"DROP DATABASE IF EXISTS {COPY}")
+
+
+def _compare_copy(life: Life, moment: Moment, kinds: str) -> None:
+    with contextlib.closing(life.servers.connect("psycopg", len(life.script) % 3 + 1, COPY)) as client:
+        client.run(SESSION_START)
+        expect_contents(read_contents(life, moment.schema, client, kinds), moment.contents)
+
+
+@kind(3)
+def back_up(draw: Draw) -> Iterator[Command]:
+    chain = draw.life.memory(Chain)
+    if chain.last is None or draw.chance(0.15):
+        yield call("backup")
+    elif draw.chance(0.5):
+        yield call("moment")
+        return
+    else:
+        yield call("increment")
+    if draw.chance(0.6):
+        yield call("restore_moment" if chain.between else "restore")
+
+
+@kind()
+def restore_earlier(draw: Draw) -> Iterator[Command]:
+    chain = draw.life.memory(Chain)
+    if chain.between:
+        yield call("increment")
+        yield call("restore_moment")
+    elif chain.last:
+        yield call("restore")
+
+
+@command
+def backup(life: Life) -> None:
+    chain, folder = life.memory(Chain), str(life.directory / f"backup{len(life.script)}")
+    life.ask(f"BACKUP INTO '{folder}'")
+    chain.folder, chain.began, chain.between, chain.last = folder, len(life.script), [], _moment(life)
+
+
+@command
+def increment(life: Life) -> str | None:
+    chain = life.memory(Chain)
+    if chain.last is None:
+        return "skipped"
+    life.ask(f"BACKUP INTO '{chain.folder}' INCREMENTAL")
+    chain.last = _moment(life)
+    return None
+
+
+@command
+def moment(life: Life) -> None:
+    """Remember the database, for `restore_moment` after the next increment."""
+    life.memory(Chain).between.append(_moment(life))
+
+
+@command
+def restore(life: Life) -> str | None:
+    """Check and restore the last backup."""
+    chain = life.memory(Chain)
+    if chain.last is None:
+        return "skipped"
+    life.ask(f"CHECK BACKUP '{chain.folder}'")
+    with _copy(life):
+        life.ask(f"RESTORE FROM '{chain.folder}' INTO {COPY}")
+        _compare_copy(life, chain.last, "rvmS")
+    return None
+
+
+@command
+def restore_moment(life: Life) -> str | None:
+    """Restore the oldest remembered moment, and forget it."""
+    chain = life.memory(Chain)
+    if chain.last is None or not chain.between or chain.between[0].place > chain.last.place:
+        return "skipped"
+    wanted = chain.between.pop(0)
+    with _copy(life):
+        allowed = [NOT_COVERED] if life.has_run(SCHEMA_CHANGES, chain.began) else []
+        answer = life.ask(f"RESTORE FROM '{chain.folder}' AS OF SYSTEM TIME {wanted.timestamp} INTO {COPY}", or_else=allowed)
+        if not answer.sqlstate:
+            # Sequences are not transactional, so they have no state at a past moment.
+            _compare_copy(life, wanted, "rvm")
+    return answer.sqlstate
+
+
+@kind()
+def dump_and_load(draw: Draw) -> Command:
+    return call("dump", draw.one("parquet", "parquet", "csv", "jsonl", "arrow"))
+
+
+@command
+def dump(life: Life, file_format: str) -> None:
+    """Dump the database and load the dump, by the commands of the nodes' version."""
+    folder, address = str(life.directory / f"dump{len(life.script)}"), life.servers.cluster.nodes[len(life.script) % 3].address
+    _run_dsdb(life, "dump", folder, "--format", file_format, "--url", f"dsdb://{address}/{DATABASE}")
+    with _copy(life):
+        life.ask(f"CREATE DATABASE {COPY}")
+        _run_dsdb(life, "import", "--dump", folder, "--url", f"dsdb://{address}/{COPY}")
+        # As with pg_dump, materialized views are computed anew, and views may read them.
+        _compare_copy(life, _moment(life), "rS" if life.schema().of_kind("m") else "rvS")
+
+
+def _run_dsdb(life: Life, *arguments: str) -> None:
+    done = subprocess.run([*life.servers.python, "-m", "dsdb.cli", *arguments], capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise DifferenceError(f"dsdb {arguments[0]} fails: {without_names(done.stderr.strip())}", done.stderr[-1000:])

@@ -1,0 +1,101 @@
+"""Queries of tables and views, COPY TO, prepared statements and cursors; and the comparison of all rows."""
+
+from collections.abc import Iterator
+
+from tests.lives.contents import read_rows
+from tests.lives.draw import Draw, kind, listed
+from tests.lives.families.tables import keyable
+from tests.lives.families.writes import parameter
+from tests.lives.life import Life, command, expect_rows
+from tests.lives.script import Command, Statement, call
+
+
+@kind(10)
+def select(draw: Draw) -> str:
+    relation = draw.relation("rvm")
+    items = f"{draw.any_expression(relation.columns)} AS {draw.one('e', 'call$x')}, *" if draw.chance(0.4) else "*"
+    lock = draw.maybe(" FOR UPDATE", 0.1 if relation.kind == "r" else 0)
+    return f"SELECT {items} FROM {draw.name(relation)}{draw.where(relation.columns)}{lock}"
+
+
+@kind(3)
+def select_in_order(draw: Draw) -> str:
+    relation = draw.relation("rvm")
+    columns = draw.some(keyable(relation.columns))
+    order = listed(f"{column}{draw.one('', ' DESC', ' NULLS FIRST')}" for column in columns)
+    return f"SELECT {listed(columns)} FROM {draw.name(relation)}{draw.where(relation.columns)} ORDER BY {order}{draw.maybe(' LIMIT 3')}"
+
+
+@kind(3)
+def select_parameters(draw: Draw) -> Statement:
+    relation = draw.relation("rvm")
+    column = draw.pick(relation.columns)
+    if column.sort == "int" and draw.chance(0.4):
+        return Statement(f"SELECT * FROM {draw.name(relation)} WHERE {column} = ANY ($1)", ([1, 2, 3, 20],))
+    return Statement(f"SELECT * FROM {draw.name(relation)} WHERE {column} {draw.one('=', '>=')} $1", (parameter(draw, column),))
+
+
+@kind(2)
+def aggregate(draw: Draw) -> str:
+    relation = draw.relation("rvm")
+    group, column = draw.pick(keyable(relation.columns)), draw.pick(relation.columns)
+    function = "sum" if column.sort in ("int", "numeric") else "max" if column.sort in ("text", "date", "enum", "timestamptz") else "count"
+    return f"SELECT {group}, count(*), {function}({column}) FROM {draw.name(relation)}{draw.where(relation.columns)} GROUP BY 1"
+
+
+@kind(3)
+def join(draw: Draw) -> str:
+    left, right = draw.relation("rvm"), draw.relation("rvm")
+    column = draw.pick(left.columns)
+    tables = (
+        f"{draw.name(left)} AS p {draw.maybe('LEFT ')}JOIN {draw.name(right)} AS q ON p.{column} = q.{draw.matching(column, right.columns)}"
+    )
+    return f"SELECT p.{draw.pick(left.columns)}, q.{draw.pick(right.columns)} FROM {tables}{draw.where(left.columns, 'p.')}"
+
+
+@kind(2)
+def copy_to(draw: Draw) -> str:
+    table = draw.relation()
+    source = draw.one(draw.name(table), f"(SELECT * FROM {draw.name(table)}{draw.where(table.columns)})")
+    return f"COPY {source} TO STDOUT (FORMAT csv)"
+
+
+@kind(2)
+def prepare(draw: Draw) -> str:
+    """Prepare a statement, which `execute` runs after other changes."""
+    table, name = draw.relation(), draw.fresh(("p1", "p2", "p3"), draw.schema.prepared)
+    return f"PREPARE {name} AS SELECT count(*), count({draw.pick(table.columns)}) FROM {draw.name(table)}"
+
+
+@kind(3)
+def execute(draw: Draw) -> str:
+    return f"{'EXECUTE' if draw.chance(0.85) else 'DEALLOCATE'} {draw.pick(draw.schema.prepared)}"
+
+
+@kind()
+def read_by_cursor(draw: Draw) -> Iterator[str]:
+    table = draw.relation()
+    column = draw.pick(keyable(table.columns))
+    yield f"DECLARE reader CURSOR WITH HOLD FOR SELECT {column} FROM {draw.name(table)} ORDER BY 1"
+    yield "FETCH 2 FROM reader"
+    yield f"DELETE FROM {draw.name(table)} WHERE {draw.condition(table.columns)}"
+    yield "FETCH ALL FROM reader"
+    yield "CLOSE reader"
+
+
+@kind()
+def watch_sessions(draw: Draw) -> str:
+    return f"SELECT count(*) >= 0 AS works FROM (SELECT DISTINCT pid FROM {draw.one('pg_stat_activity', 'pg_locks')}) AS pids"
+
+
+@kind(2)
+def compare_rows(draw: Draw) -> Command:
+    return call("rows")
+
+
+@command
+def rows(life: Life) -> None:
+    """Compare the rows of all tables and views."""
+    ours, theirs = read_rows(life.schema(), life.inspector.ours), read_rows(life.schema(), life.inspector.theirs)
+    for name in theirs:
+        expect_rows("other rows", name, ours[name], theirs[name], ends_life=True)

@@ -1,0 +1,55 @@
+"""Sequences: by themselves, in defaults, and owned by columns."""
+
+from collections.abc import Iterator
+
+from tests.lives.draw import Draw, habit, kind, literal
+from tests.lives.life import Life, command
+from tests.lives.script import Command, call
+
+NAMES = ("s", "Numbers", "s2")
+
+
+@kind(2)
+def create_sequence(draw: Draw) -> str:
+    options = draw.maybe(" AS int") + draw.maybe(" INCREMENT 3") + draw.maybe(" START 20") + draw.maybe(" MAXVALUE 25 CYCLE", 0.1)
+    return f"CREATE SEQUENCE {draw.new_name(NAMES)}{options}"
+
+
+@kind(3)
+def use_sequence(draw: Draw) -> str:
+    name = draw.name(draw.relation("S"))
+    next_value = f"SELECT nextval({literal(name)})"
+    return draw.one(next_value, next_value, f"SELECT setval({literal(name)}, 21)", f"SELECT last_value, is_called FROM {name}")
+
+
+@kind()
+def alter_sequence(draw: Draw) -> str:
+    sequence = draw.pick(draw.schema.of_kind("S") if draw.life.in_transaction is None else ())
+    return f"ALTER SEQUENCE {draw.name(sequence)} {draw.one('RESTART', 'RESTART WITH 22', 'INCREMENT 2', 'OWNED BY NONE')}"
+
+
+@kind(3)
+def attach_sequence(draw: Draw) -> Iterator[str]:
+    sequence, table = draw.relation("S"), draw.relation()
+    column = draw.pick(each for each in table.columns if each.sort == "int")
+    if draw.chance(0.7):
+        yield f"ALTER TABLE {draw.name(table)} ALTER {column} SET DEFAULT nextval({literal(draw.name(sequence))})"
+    if draw.chance(0.5):
+        yield f"ALTER SEQUENCE {draw.name(sequence)} OWNED BY {draw.name(table)}.{column}"
+
+
+@habit
+def realign(draw: Draw) -> Iterator[str | Command]:
+    if draw.life.sequences_may_differ and draw.schema.has_sequence_defaults:
+        if draw.life.in_transaction:
+            yield "ROLLBACK"
+        yield call("align_sequences")
+    draw.life.sequences_may_differ = False
+
+
+@command
+def align_sequences(life: Life) -> None:
+    """Give dsdb's sequences the positions of PostgreSQL's."""
+    for sequence in life.schema().of_kind("S"):
+        [[last, is_called]] = life.inspector.theirs.run(f"SELECT last_value, is_called::text FROM {sequence}").rows
+        life.ask(f"SELECT setval({literal(str(sequence))}, {last}, {is_called})")

@@ -1,0 +1,73 @@
+"""Sessions and their settings: the time zone, the search path, settings of the application, start-up options, and resets."""
+
+from collections.abc import Iterator
+
+from tests.lives.clients import DRIVERS
+from tests.lives.draw import Draw, habit, kind, listed
+from tests.lives.life import SESSION_START, Life, Session, command
+from tests.lives.schema import quoted
+from tests.lives.script import Command, call
+from tests.lives.servers import NODES
+
+ZONES = ("UTC", "Asia/Tokyo", "America/New_York", "Asia/Kolkata")
+OPTIONS = ("", "-c TimeZone=Asia/Tokyo", '-c search_path="Shop",public', "-c search_path=app,public -c app.shop=3")
+_SHOWN = "SELECT current_user::text, current_schemas(false)::text, current_setting('TimeZone') AS zone"
+
+
+def _set(draw: Draw) -> str:
+    return "SET LOCAL" if draw.life.in_transaction and draw.chance(0.4) else "SET"
+
+
+@kind(5)
+def set_time_zone(draw: Draw) -> str:
+    return f"{_set(draw)} TIME ZONE '{draw.pick(ZONES)}'"
+
+
+@kind(4)
+def set_search_path(draw: Draw) -> str:
+    return f"{_set(draw)} search_path = {listed(map(quoted, draw.some(draw.schema.schemas, 3)))}"
+
+
+@kind(2)
+def set_own_setting(draw: Draw) -> str:
+    value = draw.one(1, 2, 3)
+    return draw.one(f"{_set(draw)} app.shop = '{value}'", f"SELECT set_config('app.shop', '{value}', false)")
+
+
+@kind()
+def set_read_only(draw: Draw) -> Iterator[str]:
+    if draw.chance(0.4):
+        yield "SET default_transaction_read_only = on"
+
+
+@kind(3)
+def reset(draw: Draw) -> Iterator[str]:
+    yield draw.one("RESET ALL", "DISCARD ALL", "RESET search_path", "RESET TimeZone", "SET TIME ZONE DEFAULT")
+    yield _SHOWN
+    yield SESSION_START
+
+
+@kind()
+def show_settings(draw: Draw) -> str:
+    return draw.one(_SHOWN, "SHOW search_path", "SHOW TimeZone", "SHOW is_superuser", "SHOW transaction_read_only", "SHOW app.shop")
+
+
+@habit
+def write_again(draw: Draw) -> Iterator[str]:
+    if draw.schema.is_read_only and draw.chance(0.4):
+        yield "RESET default_transaction_read_only"
+
+
+@kind(2)
+def reconnect(draw: Draw) -> Command:
+    driver = draw.pick(DRIVERS)
+    options = draw.pick(OPTIONS) if driver != "native" else ""
+    return call("connect", draw.pick(draw.life.sessions), driver, draw.random.randint(1, NODES), options)
+
+
+@command
+def connect(life: Life, name: str, driver: str, node: str, options: str = "") -> None:
+    """Open a session, in place of the one of that name."""
+    if name in life.sessions:
+        life.sessions[name].close()
+    life.sessions[name] = Session(life.servers, driver, int(node), options)

@@ -1,0 +1,146 @@
+"""INSERT, UPDATE, DELETE and COPY FROM, with constants and with parameters."""
+
+from collections.abc import Iterator
+
+from tests.lives.draw import Draw, UnfitError, kind, listed
+from tests.lives.schema import Column, Relation
+from tests.lives.script import Statement
+
+
+def _given(draw: Draw, table: Relation, *, takes_numbers: bool = True) -> list[Column]:
+    """Choose the columns of an INSERT.  takes_numbers: its rows have an order, so that defaults may use sequences."""
+
+    def is_needed(column: Column) -> bool:
+        return column.is_counter or (column.is_required and not column.default) or ("nextval" in column.default and not takes_numbers)
+
+    columns = [each for each in table.columns if not each.is_generated and (is_needed(each) or draw.chance(0.5 if each.default else 0.85))]
+    if not columns:
+        raise UnfitError
+    return columns
+
+
+def _into(draw: Draw, table: Relation, columns: list[Column]) -> str:
+    overriding = " OVERRIDING SYSTEM VALUE" if any(column.identity == "a" for column in columns) else ""
+    return f"INSERT INTO {draw.name(table)} ({listed(columns)}){overriding}"
+
+
+def _returning(draw: Draw) -> str:
+    return draw.maybe(" RETURNING *", 0.5)
+
+
+def _settable(draw: Draw, table: Relation) -> list[Column]:
+    return [each for each in table.columns if not each.is_generated and each.identity != "a" and (not each.is_key or draw.chance(0.3))]
+
+
+def insert_rows(draw: Draw, table: Relation, count: int, ending: str = "") -> str:
+    columns = _given(draw, table)
+    rows = [f"({listed(draw.value(column) for column in columns)})" for _ in range(count)]
+    return f"{_into(draw, table, columns)} VALUES {listed(rows)}{ending}"
+
+
+@kind(16)
+def insert(draw: Draw) -> str:
+    return insert_rows(draw, draw.relation(), draw.one(1, 1, 1, 2, 3), _returning(draw))
+
+
+@kind(5)
+def insert_parameters(draw: Draw) -> Statement:
+    table = draw.relation()
+    columns = _given(draw, table)
+    places = listed(f"${number}" for number in range(1, len(columns) + 1))
+    return Statement(f"{_into(draw, table, columns)} VALUES ({places}){_returning(draw)}", tuple(parameter(draw, each) for each in columns))
+
+
+def parameter(draw: Draw, column: Column) -> object:
+    if not column.is_required and draw.chance(0.1):
+        return None
+    return int(draw.text_for(column)) if column.sort == "int" else draw.text_for(column)
+
+
+@kind(5)
+def upsert(draw: Draw) -> str:
+    table = draw.relation()
+    target, column = table.key or [draw.pick(each for each in table.columns if each.is_unique)], draw.pick(_settable(draw, table))
+    change = f"DO UPDATE SET {column} = {draw.one(f'excluded.{column}', draw.value(column))}"
+    return insert_rows(
+        draw, table, draw.one(1, 1, 2), f" ON CONFLICT ({listed(target)}) {draw.one('DO NOTHING', change, change)} RETURNING *"
+    )
+
+
+@kind(2)
+def insert_series(draw: Draw) -> str:
+    """Insert enough rows for several columnar blocks."""
+    table = draw.relation()
+    columns, first = _given(draw, table, takes_numbers=False), draw.one(12, 60, 200)
+    items = [
+        "i" if column.sort == "int" else "i::text" if column.sort == "text" else f"CAST({draw.constant(column)} AS {column.type})"
+        for column in columns
+    ]
+    return f"{_into(draw, table, columns)} SELECT {listed(items)} FROM generate_series({first}, {first + 24}) AS series (i)"
+
+
+@kind(2)
+def insert_query(draw: Draw) -> str:
+    table, source = draw.relation(), draw.relation("rvm")
+    columns = _given(draw, table, takes_numbers=False)
+    sorts = {column.sort for column in source.columns} - {"enum"}
+    items = [draw.expression(each.sort, source.columns) if each.sort in sorts else draw.value(each) for each in columns]
+    return f"{_into(draw, table, columns)} SELECT {listed(items)} FROM {draw.name(source)}{draw.where(source.columns)}"
+
+
+def _assignment(draw: Draw, table: Relation, column: Column) -> str:
+    if "nextval" not in column.default and not column.is_counter and draw.chance(0.1):
+        return f"{column} = DEFAULT"
+    if column.sort == "int" and draw.chance(0.3):
+        return f"{column} = {column} + 100"
+    if column.sort != "enum" and not column.is_key and not column.is_unique and draw.chance(0.4):
+        return f"{column} = {draw.expression(column.sort, table.columns)}"
+    return f"{column} = {draw.value(column)}"
+
+
+@kind(10)
+def update(draw: Draw) -> str:
+    table = draw.relation()
+    changes = listed(_assignment(draw, table, column) for column in draw.some(_settable(draw, table)))
+    return f"UPDATE {draw.name(table)} SET {changes}{draw.where(table.columns)}{_returning(draw)}"
+
+
+@kind(2)
+def update_parameters(draw: Draw) -> Statement:
+    table = draw.relation()
+    column, key = draw.pick(_settable(draw, table)), draw.pick(table.key or table.columns)
+    return Statement(f"UPDATE {draw.name(table)} SET {column} = $1 WHERE {key} = $2", (parameter(draw, column), parameter(draw, key)))
+
+
+@kind(3)
+def write_by_other_table(draw: Draw) -> str:
+    table, other = draw.relation(), draw.relation("rvm")
+    column = draw.pick(table.columns)
+    match, changed = draw.matching(column, other.columns), draw.pick(_settable(draw, table))
+    change = f"UPDATE {draw.name(table)} AS p SET {changed} = CAST({draw.value(changed)} AS {changed.type})"
+    joined = f"{draw.name(other)} AS q WHERE p.{column} = q.{match}"
+    return draw.one(
+        f"{change} WHERE {column} IN (SELECT {match} FROM {draw.name(other)}{draw.where(other.columns)})",
+        f"{change} FROM {joined}",
+        f"DELETE FROM {draw.name(table)} AS p USING {joined} AND {draw.condition(other.columns, 'q.')}",
+    )
+
+
+@kind(4)
+def delete(draw: Draw) -> str:
+    table = draw.relation()
+    return f"DELETE FROM {draw.name(table)}{draw.where(table.columns) or draw.where(table.columns)}{_returning(draw)}"
+
+
+@kind(3)
+def copy_from(draw: Draw) -> Iterator[Statement]:
+    table = draw.relation()
+    columns = _given(draw, table, takes_numbers=False)
+
+    def field(column: Column) -> str:
+        return "" if not column.is_required and draw.chance(0.15) else '"' + draw.text_for(column).replace('"', '""') + '"'
+
+    data = "".join(",".join(map(field, columns)) + "\n" for _ in range(draw.one(1, 2, 3)))
+    if draw.session.driver != "native" and draw.chance(0.15):
+        data += draw.one("\n", '"cut')
+    yield Statement(f"COPY {draw.name(table)} ({listed(columns)}) FROM STDIN (FORMAT csv, DELIMITER ',')", (data,))
