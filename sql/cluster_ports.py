@@ -172,6 +172,10 @@ class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     state: str
     since_us: int
     statement: str
+    host: str = ""
+    """The client's address; empty if unknown."""
+    statement_began_us: int | None = None
+    """Wall clock when the running or last statement began."""
 
     @property
     def pid(self) -> int:
@@ -257,6 +261,8 @@ class LockInfo(msgspec.Struct, frozen=True, kw_only=True):
     holder_node: int
     since_us: int
     waiters: int
+    waiting: tuple[bytes, ...] = ()
+    """Attempt ids of the transactions that wait for it, in the order of its queue."""
 
 
 class StoreInfo(msgspec.Struct, frozen=True, kw_only=True):

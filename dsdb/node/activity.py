@@ -162,6 +162,7 @@ class Activity:
                 holder_node=node_of_attempt(entry.attempt),
                 since_us=now_us - int((now - entry.since) * 1_000_000),
                 waiters=entry.waiters,
+                waiting=entry.waiting,
             )
             for range_id, entry in self._store.locks()
         ]

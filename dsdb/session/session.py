@@ -214,6 +214,8 @@ class Session:
             state="active" if is_running else _IDLE_STATES[self.state.status],
             since_us=now_us - int((now - since) * 1_000_000),
             statement=without_passwords(self._statement),
+            host=self.state.host,
+            statement_began_us=now_us - int((now - self._began) * 1_000_000) if self._statement else None,
         )
 
     def describe(self, node_id: int, now_us: int) -> OpenTransactionInfo | None:

@@ -2,11 +2,12 @@
 
     database, schema, table, sequence     16384 + id
     schema public                         2200, as in PostgreSQL
-    index, constraint, default            2³¹ + 512 · id of the table + a number within the table
+    rule of a view, policy, label of an enum, array of an enum, default: each kind in a range of its own from 2²⁹ on
+    index, constraint                     2³¹ + 512 · id of the table + a number within the table
 
 Invariants:
-- An object keeps its oid while it exists.
-- Two objects of one kind have different oids, unless the ids of their tables differ by a multiple of 4,194,304.
+- An object keeps its oid while it exists, except for policies, labels and defaults.
+- Two objects have different oids, unless the ids of their tables differ by more than 65,535.  An index and its constraint have the same.
 
 Not here: the oids of PostgreSQL's own objects (`pg_catalog`, `types.type_ids`).
 """
@@ -15,6 +16,7 @@ from collections.abc import Iterable, Sequence
 from zlib import crc32
 
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of
@@ -23,7 +25,12 @@ FIRST_OID = 16_384
 """The least oid of an object that a user has created."""
 PUBLIC_OID = 2_200
 ROOT_OID = 10
-_ENUM_ARRAYS_FROM = 1 << 30
+_KIND_OIDS = 1 << 28
+"""Size of the range of each of the following kinds."""
+_RULES_FROM, _POLICIES_FROM, _ENUM_ARRAYS_FROM, _LABELS_FROM, _DEFAULTS_FROM = (number * _KIND_OIDS for number in range(2, 7))
+_POLICIES_OF_TABLE = 64
+_LABELS_OF_TYPE = 4_096
+_COLUMNS_OF_TABLE = 1_600
 _PARTS_FROM = 1 << 31
 _PARTS_OF_TABLE = 512
 _TABLES = (1 << 31) // _PARTS_OF_TABLE
@@ -46,6 +53,31 @@ def type_oid(type_: SqlType) -> int:
     if type_.element is not None and type_.element.labels is not None:
         return _ENUM_ARRAYS_FROM + type_.element.labels.type_id
     return entry_of(type_).oid if type_.labels is None else object_oid(type_.labels.type_id)
+
+
+def schema_oid(schema_id: int) -> int:
+    """Return the oid of a schema.  schema_id: 0 for `public`."""
+    return object_oid(schema_id) if schema_id else PUBLIC_OID
+
+
+def rule_oid(view: TableDescriptor) -> int:
+    """Return the oid of the rule that stands for a view's query."""
+    return _RULES_FROM + view.table_id % _KIND_OIDS
+
+
+def policy_oid(table: TableDescriptor, policy: PolicyDescriptor) -> int:
+    """Return the oid of a policy.  It changes if an earlier policy of the table is dropped."""
+    return _POLICIES_FROM + (table.table_id * _POLICIES_OF_TABLE + table.policies.index(policy)) % _KIND_OIDS
+
+
+def label_oid(type_id: int, place: int) -> int:
+    """Return the oid of an enum's label.  It changes if a label is added before it."""
+    return _LABELS_FROM + (type_id * _LABELS_OF_TYPE + place) % _KIND_OIDS
+
+
+def default_oid(table: TableDescriptor, number: int) -> int:
+    """Return the oid of the default of the column with a number."""
+    return _DEFAULTS_FROM + (table.table_id * _COLUMNS_OF_TABLE + number) % _KIND_OIDS
 
 
 def descriptor_id(oid: int) -> int:

@@ -59,6 +59,7 @@ _TYPES = {
     "oidvector": OIDVECTOR,
     "regproc": REGPROC,
     "regtype": REGTYPE,
+    "regtype[]": array_of(REGTYPE),
     "text[]": array_of(TEXT),
     "timestamptz": TIMESTAMPTZ,
 }
@@ -150,7 +151,7 @@ _COLUMNS = {
     "pg_policy 3256": """
         oid:oid polname:name polrelid:oid polcmd:char polpermissive:bool polroles:oid[] polqual polwithcheck""",
     "pg_prepared_statements 12095": """
-        name statement prepare_time:timestamptz parameter_types:oid[] from_sql:bool generic_plans:int8 custom_plans:int8""",
+        name statement prepare_time:timestamptz parameter_types:regtype[] from_sql:bool generic_plans:int8 custom_plans:int8""",
     "pg_prepared_xacts 12090": "transaction:int8 gid prepared:timestamptz owner:name database:name",
     "pg_proc 1255": """
         oid:oid proname:name pronamespace:oid proowner:oid prolang:oid procost:float4 prorows:float4 provariadic:oid

@@ -413,7 +413,7 @@ def _plan_of_session(tree: SessionStatement, binder: StatementBinder) -> Plan:
         case ExecuteStatement():
             raise UndefinedPreparedStatementError(f'prepared statement "{tree.name}" does not exist')
         case DeclareStatement():
-            return DeclarePlan(tree.options, _plan_statement(tree.query, binder))
+            return DeclarePlan(tree.options, _plan_statement(tree.query, binder), tree.query.text)
         case FetchStatement():
             return FetchPlan(tree)
         case CloseStatement():

@@ -105,11 +105,11 @@ SIGNATURES = """
     pg_tablespace_size(oid) -> int8
     pg_total_relation_size(regclass) -> int8
     shobj_description(oid, text) -> text
-    to_regclass(text) -> oid
-    to_regnamespace(text) -> oid
-    to_regproc(text) -> oid
-    to_regrole(text) -> oid
-    to_regtype(text) -> oid
+    to_regclass(text) -> regclass
+    to_regnamespace(text) -> regnamespace
+    to_regproc(text) -> regproc
+    to_regrole(text) -> regrole
+    to_regtype(text) -> regtype
 """
 VISIBLE = (
     *("table", "type", "function", "operator", "collation", "conversion", "opclass", "opfamily", "statistics_obj"),

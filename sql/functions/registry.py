@@ -52,7 +52,7 @@ TYPE_CODES: Mapping[str, TypeName] = {
     "json": TypeName.JSON,
     "jsonb": TypeName.JSONB,
     "oid": TypeName.OID,
-    "regclass": TypeName.REGCLASS,
+    **{name.name.lower(): name for name in sorted(OBJECT_NAMES)},
 }
 _PREFERRED = frozenset({TypeName.BOOL, TypeName.DOUBLE, TypeName.TEXT, TypeName.TIMESTAMPTZ, TypeName.INTERVAL, TypeName.VARBIT})
 _CATEGORIES = {

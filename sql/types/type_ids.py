@@ -59,6 +59,7 @@ _ENTRIES = """
     record 2249 2287 -1 P f d x 0 2290 2291 2402 2403
     cstring 2275 1263 -2 P f c p 0 2292 2293 2500 2501
     any 2276 0 4 P f i p 0 2294 2295 0 0
+    anyarray 2277 0 -1 P f d x 0 2296 2297 2502 2503
     void 2278 0 4 P f i p 0 2298 2299 3120 3121
     trigger 2279 0 4 P f i p 0 2300 2301 0 0
     internal 2281 0 8 P f d p 0 2304 2305 0 0
@@ -111,13 +112,20 @@ def entry_of(type_: SqlType) -> TypeEntry:
     """Return what pg_type says of a type."""
     if type_.element is None or type_.name in VECTORS:
         return ENTRIES[type_.name]
-    item = ENTRIES[type_.element.name]
-    changes = {"name": f"_{item.name}", "oid": item.array, "array": 0, "size": -1, "category": "A", "is_preferred": False, "storage": "x"}
-    return msgspec.structs.replace(item, **changes, reader=ARRAY_READER, writer=ARRAY_WRITER, receiver=ARRAY_RECEIVER, sender=ARRAY_SENDER)
+    return array_entry(ENTRIES[type_.element.name])
+
+
+def array_entry(item: TypeEntry) -> TypeEntry:
+    """Return what pg_type says of the arrays of a type."""
+    category, alignment = "P" if item.name == "record" else "A", "d" if item.alignment == "d" else "i"
+    functions = (ARRAY_READER, ARRAY_WRITER, ARRAY_RECEIVER, ARRAY_SENDER)
+    return TypeEntry(f"_{item.name}", item.array, 0, -1, category, False, alignment, "x", item.collation, *functions)
 
 
 ARRAY_READER, ARRAY_WRITER, ARRAY_RECEIVER, ARRAY_SENDER = 750, 751, 2400, 2401
-"""Oids of the functions array_in and array_out."""
+"""Oids of the functions array_in, array_out, array_recv and array_send."""
+ENUM_FUNCTIONS = (3506, 3507, 3532, 3533)
+"""The same for enum types."""
 
 
 def short_name(type_: SqlType) -> str:
@@ -161,3 +169,20 @@ def type_text(oid: int, modifier: int | None) -> str:
 
 _BY_OID = {oid: name for name, oid in TYPE_IDS.items() if name is not TypeName.UNKNOWN}
 _ARRAYS = {entry.array: entry.oid for entry in TYPE_ENTRIES if entry.array}
+
+_CLASSES_FROM = 10_000
+_SORTED_AS = {"varchar": "text", **dict.fromkeys(("regclass", "regnamespace", "regproc", "regrole", "regtype"), "oid")}
+"""Types that take the operator class of another one."""
+_CLASS_NAMES = {"anyenum": "enum", "anyarray": "array"}
+OPERATOR_CLASSES = {
+    entry.oid: (number, f"{_CLASS_NAMES.get(entry.name, entry.name)}_ops")
+    for number, entry in enumerate(TYPE_ENTRIES, start=_CLASSES_FROM)
+    if entry.name in _CLASS_NAMES or not (entry.category in "PX" or entry.name in (*_SORTED_AS, "json", "int2vector"))
+}
+"""Oid and name of the default operator class of B-trees, by oid of its type."""
+
+
+def operator_class_of(type_: SqlType) -> int:
+    """Return the oid of the operator class that sorts a type; 0 if it has none."""
+    name = "anyarray" if type_.is_array else entry_of(type_).name
+    return OPERATOR_CLASSES.get(_BY_NAME[_SORTED_AS.get(name, name)].oid, (0, ""))[0]

@@ -67,6 +67,12 @@ def test_lock_waits_name_waiter_and_holder(tmp_path: Path) -> None:
         with ThreadPoolExecutor(1) as pool:
             waiting = pool.submit(rows, second, take)
             wait_until(lambda: rows(looker, "SELECT waiters FROM system.locks") == [(1,)])
+            activity = """
+                SELECT w.wait_event_type, h.wait_event_type, h.xact_start <= h.query_start, h.client_addr, pg_blocking_pids(h.pid)
+                FROM pg_stat_activity w JOIN pg_stat_activity h ON h.pid = ANY (pg_blocking_pids(w.pid))"""
+            assert rows(looker, activity) == [("Lock", "Client", True, "127.0.0.1", [])]
+            held = "SELECT granted, state FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE relation = 't'::regclass ORDER BY 1"
+            assert rows(looker, held) == [(False, "active"), (True, "idle in transaction")]
             first.execute("COMMIT")
             assert waiting.result(timeout=10) == [("x", 42)]
         wait_until(lambda: rows(looker, blocked) == [("t", "(x, 42)", 0, 1, True, 2, "idle", take)])

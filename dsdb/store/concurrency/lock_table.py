@@ -49,7 +49,13 @@ class LockEntry(NamedTuple):
     attempt: AttemptId
     since: float
     """When it was locked, by the store's clock."""
-    waiters: int
+    waiting: tuple[AttemptId, ...]
+    """The attempts that wait for it, in the order of its queue."""
+
+    @property
+    def waiters(self) -> int:
+        """The number of waiting claims."""
+        return len(self.waiting)
 
 
 class _Held:
@@ -339,5 +345,6 @@ class LockTable:
     def entries(self) -> list[LockEntry]:
         """Return all locks, in key order."""
         return [
-            LockEntry(key, self._held[key].attempt, self._held[key].taken_at, len(self._queues.get(key, ()))) for key in sorted(self._held)
+            LockEntry(key, held.attempt, held.taken_at, tuple([claim.attempt for claim in self._queues.get(key, ())]))
+            for key, held in sorted(self._held.items())
         ]

@@ -38,7 +38,10 @@ class Cursor:
         is_scrollable: bool | None = False,
         is_binary: bool = False,
         is_held: bool = False,
+        statement: str = "",
     ) -> None:
+        self.statement = statement
+        """The text of its query."""
         self.columns = columns
         self.batches = batches
         self.is_binary = is_binary
@@ -49,7 +52,7 @@ class Cursor:
         self.number = 0
         """How many cursors the session had opened with it."""
         self.position = 0
-        self._is_scrollable = is_scrollable
+        self.is_scrollable = is_scrollable
         # Batches that were read, and for each the number of its last row.
         self._read: list[pa.RecordBatch] = []
         self._ends: list[int] = []
@@ -67,7 +70,7 @@ class Cursor:
         assert row >= 1, row
         if row <= self._forgotten:
             raise _only_forward()
-        if self._is_scrollable and self.batches.is_streaming:
+        if self.is_scrollable and self.batches.is_streaming:
             await self.batches.hold()
         while self._last < row:
             batch = await anext(self.batches, None)
@@ -82,7 +85,7 @@ class Cursor:
 
     def _forget(self, row: int) -> None:
         """Forget batches before a row, unless the cursor may go back to them."""
-        kept_bytes_max = {True: sys.maxsize, None: KEPT_BYTES_MAX, False: 0}[self._is_scrollable]
+        kept_bytes_max = {True: sys.maxsize, None: KEPT_BYTES_MAX, False: 0}[self.is_scrollable]
         count = 0
         if kept_bytes_max == KEPT_BYTES_MAX and not self._holding.cover(self._read_bytes):
             kept_bytes_max = self._holding.size
@@ -131,7 +134,7 @@ class Cursor:
 
     def check_back(self, row: int) -> None:
         """Raise ObjectNotInStateError if the cursor cannot go back to a row."""
-        if (self._is_scrollable is False and row <= self.position) or 1 <= row <= self._forgotten:
+        if (self.is_scrollable is False and row <= self.position) or 1 <= row <= self._forgotten:
             raise _only_forward()
 
     async def close(self) -> None:

@@ -44,6 +44,10 @@ class OpenCursors:
     def __contains__(self, name: str) -> bool:
         return name in self._cursors
 
+    def named(self) -> list[tuple[str, Cursor]]:
+        """Return the cursors with their names, oldest first."""
+        return list(self._cursors.items())
+
     def note_result(self, batches: WaitingBatches) -> None:
         """Remember a result, whose rest waits as soon as another statement runs."""
         self._results.append(weakref.ref(batches))

@@ -16,7 +16,8 @@ from dsdb.sql.parse.session.cursors import CloseStatement, CursorOptions, FetchS
 class DeclarePlan:
     """DECLARE.  The query begins at once, but its rows are read when they are fetched."""
 
-    def __init__(self, options: CursorOptions, query: Plan) -> None:
+    def __init__(self, options: CursorOptions, query: Plan, text: str) -> None:
+        self._text = text
         self._options = options
         self._query = query
         self.is_writing = query.is_writing
@@ -38,6 +39,7 @@ class DeclarePlan:
             is_scrollable=options.is_scrollable,
             is_binary=options.is_binary,
             is_held=options.is_held,
+            statement=self._text,
         )
         cursors.add(options.name, cursor)
         return Result("DECLARE CURSOR", notices=found.notices)

@@ -11,25 +11,11 @@ import msgspec
 
 from dsdb.sql.functions import BY_NAME, FunctionKind, Overload
 from dsdb.sql.functions.registry import TYPE_CODES
-from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, ARRAY_WRITER, TYPE_ENTRIES, TYPE_IDS
+from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, ARRAY_WRITER, ENUM_FUNCTIONS, TYPE_ENTRIES, TYPE_IDS
 
 _FIRST_OID = 8_000
-_WITH_UNDERSCORE = (
-    "date",
-    "time",
-    "timestamp",
-    "timestamptz",
-    "interval",
-    "bit",
-    "varbit",
-    "numeric",
-    "record",
-    "any",
-    "void",
-    "uuid",
-    "json",
-    "jsonb",
-)
+_WITH_UNDERSCORE = ("date", "time", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb")
+"""Types whose functions are named like `date_in`, as are those of all pseudo-types."""
 _ANY, _ANY_ELEMENT = 2_276, 2_283
 
 
@@ -62,13 +48,14 @@ FUNCTION_ENTRIES = tuple([entry for entry in _ENTRIES if entry not in OPERATOR_E
 def _names() -> Iterator[tuple[int, str]]:
     yield from ((entry.oid, entry.name) for entry in FUNCTION_ENTRIES)
     for entry in TYPE_ENTRIES:
-        between = "_" if entry.name in _WITH_UNDERSCORE else ""
+        between = "_" if entry.name in _WITH_UNDERSCORE or entry.category == "P" else ""
         yield entry.reader, f"{entry.name}{between}in"
         yield entry.writer, f"{entry.name}{between}out"
         yield entry.receiver, f"{entry.name}{between}recv"
         yield entry.sender, f"{entry.name}{between}send"
     yield from ((ARRAY_RECEIVER, "array_recv"), (ARRAY_SENDER, "array_send"))
-    yield from ((ARRAY_READER, "array_in"), (ARRAY_WRITER, "array_out"), (2_597, "domain_in"), (3_506, "enum_in"), (3_834, "range_in"))
+    yield from ((ARRAY_READER, "array_in"), (ARRAY_WRITER, "array_out"), (2_597, "domain_in"), (3_834, "range_in"))
+    yield from zip(ENUM_FUNCTIONS, ("enum_in", "enum_out", "enum_recv", "enum_send"))
 
 
 FUNCTION_NAMES = {oid: name for oid, name in _names() if oid}

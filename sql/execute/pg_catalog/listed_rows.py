@@ -3,10 +3,13 @@
 from collections.abc import Iterator
 
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.object_ids import type_oid
+from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.pg_catalog.definitions import index_definition
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted, relation_oid
+from dsdb.sql.execute.sequences.show_sequences import position_of_sequence, type_of_sequence
 from dsdb.sql.execute.show.view_text import view_text
 
 
@@ -24,6 +27,7 @@ def table_rows(shown: Shown, wanted: Wanted) -> Rows:
                 "tablename": table.name,
                 "tableowner": shown.owner(table),
                 "hasindexes": bool(shown.indexes_of(table)),
+                "hasrules": False,
                 "hastriggers": bool(table.foreign_keys or table.referenced_by),
                 "rowsecurity": table.has_row_security,
             }
@@ -60,21 +64,29 @@ def index_rows(shown: Shown, wanted: Wanted) -> Rows:
             }
 
 
-def sequence_rows(shown: Shown, wanted: Wanted) -> Rows:
-    """Yield pg_sequences."""
+async def sequence_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
+    """Return pg_sequences.  last_value is NULL before the first value, and for users without a right to read it.  Raises PortError."""
+    rows: list[Fields] = []
     for found in shown.relations(wanted, "", "sequencename"):
         if isinstance(found, SequenceDescriptor):
-            yield {
-                "schemaname": shown.schema_name(found),
-                "sequencename": found.name,
-                "sequenceowner": shown.owner(found),
-                "start_value": found.start,
-                "min_value": found.minimum,
-                "max_value": found.maximum,
-                "increment_by": found.increment,
-                "cycle": found.is_cyclic,
-                "cache_size": found.cache,
-            }
+            may_read = bool(shown.access.rights(found) & (Right.SELECT | Right.USAGE))
+            last_value, is_called = await position_of_sequence(shown.execution, found) if may_read else (None, False)
+            rows.append(
+                {
+                    "schemaname": shown.schema_name(found),
+                    "sequencename": found.name,
+                    "sequenceowner": shown.owner(found),
+                    "data_type": type_oid(type_of_sequence(shown.catalog, found)),
+                    "start_value": found.start,
+                    "min_value": found.minimum,
+                    "max_value": found.maximum,
+                    "increment_by": found.increment,
+                    "cycle": found.is_cyclic,
+                    "cache_size": found.cache,
+                    "last_value": last_value if is_called else None,
+                }
+            )
+    return rows
 
 
 def table_statistics_rows(shown: Shown, wanted: Wanted) -> Rows:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import object_oid, role_oid
+from dsdb.sql.catalog.object_ids import object_oid, policy_oid, role_oid
 from dsdb.sql.catalog.policies import ALL, DELETE, INSERT, SELECT, UPDATE, PolicyDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID
 from dsdb.sql.execute.pg_catalog.relation_rows import Rows
@@ -11,7 +11,6 @@ from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted
 from dsdb.sql.execute.show.view_text import policy_text
 
 _COMMANDS = {ALL: "*", SELECT: "r", INSERT: "a", UPDATE: "w", DELETE: "d"}
-_POLICIES_OF_TABLE = 64
 
 
 def _policies(shown: Shown, wanted: Wanted, ids: str, names: str) -> Iterator[tuple[TableDescriptor, PolicyDescriptor]]:
@@ -23,7 +22,7 @@ def policy_rows(shown: Shown, wanted: Wanted) -> Rows:
     """Yield pg_policy."""
     for table, policy in _policies(shown, wanted, "polrelid", ""):
         yield {
-            "oid": object_oid(table.table_id) * _POLICIES_OF_TABLE % 2**31 + table.policies.index(policy),
+            "oid": policy_oid(table, policy),
             "polname": policy.name,
             "polrelid": object_oid(table.table_id),
             "polcmd": _COMMANDS[policy.command],

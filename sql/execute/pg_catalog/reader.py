@@ -4,7 +4,7 @@ Invariants:
 - An oid without an object gives NULL, as in PostgreSQL, because objects may be gone since a client has read their oids.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import cached_property
 from typing import Any
 
@@ -14,6 +14,7 @@ from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.pg_catalog import definitions
 from dsdb.sql.execute.pg_catalog.access_lists import default_list, listed_rights
+from dsdb.sql.execute.pg_catalog.activity_rows import open_transactions
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, FunctionEntry
 from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
@@ -26,6 +27,9 @@ from dsdb.sql.functions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.names import name_parts
 from dsdb.sql.types.type_ids import type_text
 
+FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids"})
+"""The functions whose results need other nodes."""
+
 
 class StatementReader:
     """Implements `CatalogReader`."""
@@ -33,9 +37,12 @@ class StatementReader:
     def __init__(self, execution: Execution) -> None:
         self._execution = execution
 
-    async def load_sizes(self) -> None:
-        """Ask the nodes for the sizes of the ranges, which functions such as pg_table_size() need."""
-        self._shown.range_sizes = await range_sizes(self._execution)
+    async def fetch(self, functions: Collection[str]) -> None:
+        """Ask the nodes for what some of the FETCHING_FUNCTIONS need, because functions cannot wait."""
+        if any(name in SIZE_FUNCTIONS for name in functions):
+            self._shown.range_sizes = await range_sizes(self._execution)
+        if "pg_blocking_pids" in functions:
+            self._shown.blockers = (await open_transactions(self._shown)).blockers()
 
     @cached_property
     def _shown(self) -> Shown:
@@ -180,8 +187,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "format_type": lambda shown, oid, modifier: None if oid is None else shown.type_text(oid, modifier),
     "getdatabaseencoding": lambda _: "UTF8",
     "obj_description": _description,
-    # Nodes count the transactions that wait for a lock, but do not name them.
-    "pg_blocking_pids": lambda *_: None,
+    "pg_blocking_pids": lambda shown, pid: shown.blockers.get(pid, ()),
     "pg_char_to_encoding": lambda _, name: _UTF8 if name.upper().replace("-", "") == "UTF8" else -1,
     "pg_encoding_to_char": lambda _, number: "UTF8" if number == _UTF8 else "",
     "pg_get_constraintdef": _constraint,

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import TypeAlias
 
+from sqlglot import exp
+
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
     ColumnDescriptor,
@@ -11,24 +13,24 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, row_constraint_oids, type_oid
-from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
+from dsdb.sql.catalog.object_ids import default_oid, role_oid, row_constraint_oids, type_oid
+from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
+from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
 from dsdb.sql.execute.show.definitions import default_text
-from dsdb.sql.types.sql_type import INT, SqlType
-from dsdb.sql.types.type_ids import ENTRIES, TYPE_IDS, entry_of, type_modifier
+from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.type_ids import entry_of, operator_class_of, type_modifier
 from dsdb.storage.datum import Datum
 
 Fields: TypeAlias = dict[str, Datum]
-"""A row by column name.  Columns that it lacks are 0, false or NULL."""
+"""A row by column name.  Columns that it lacks are NULL in views, and 0, false or NULL in tables."""
 Rows: TypeAlias = Iterator[Fields]
 
 PG_CLASS, PG_CONSTRAINT = CATALOG_TABLES["pg_class"].table_id, CATALOG_TABLES["pg_constraint"].table_id
 _HEAP, _BTREE, _HASH = 2, 403, 405
-_DEFAULT_OIDS_FROM = 1 << 31
-_COLUMNS_MAX = 1_600
 _ACTIONS = {
     ForeignKeyAction.NO_ACTION: "a",
     ForeignKeyAction.RESTRICT: "r",
@@ -36,7 +38,6 @@ _ACTIONS = {
     ForeignKeyAction.SET_NULL: "n",
     ForeignKeyAction.SET_DEFAULT: "d",
 }
-_SEQUENCE_COLUMNS = 3
 _CONSTRAINT_KINDS = "cfpu"
 """Values of pg_constraint.contype."""
 
@@ -51,14 +52,14 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
             "relowner": role_oid(relation.owner_id),
             "relpersistence": persistence(shown, relation),
             "relispopulated": True,
-            "relreplident": "d",
+            "relreplident": "n",
             "relfilenode": relation_oid(relation),
             "relacl": shown_list(shown, "r" if isinstance(relation, TableDescriptor) else "s", relation.owner_id, relation.grants),
         }
         if isinstance(relation, TableDescriptor):
             yield common | _table_class(shown, relation)
         else:
-            yield common | {"relkind": "S", "relnatts": _SEQUENCE_COLUMNS, "reltuples": 1.0}
+            yield common | {"relkind": "S", "relnatts": len(sequence_table(relation).columns), "reltuples": 1.0}
     for found in shown.indexes(wanted) if "i" in wanted.get("relkind", "i") else ():
         yield {
             "oid": found.oid,
@@ -84,7 +85,8 @@ def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
         "relnatts": sum(not column.hidden for column in table.columns),
         "relhasindex": bool(shown.indexes_of(table)),
         "relchecks": sum(check.not_null is None for check in table.checks),
-        "relhasrules": is_view,
+        "relhasrules": is_view or table.is_materialized,
+        "relreplident": "n" if is_view else "d",
         "relhastriggers": bool(table.foreign_keys or table.referenced_by),
         "reltuples": -1.0 if is_view else _row_count(shown, table),
         "relispopulated": table.is_populated,
@@ -106,27 +108,26 @@ def _row_count(shown: Shown, table: TableDescriptor) -> float:
 
 
 def attribute_rows(shown: Shown, wanted: Wanted) -> Rows:
-    """Yield pg_attribute: the columns of tables and views, and the keys of indexes."""
-    for table in shown.tables(wanted, "attrelid", ""):
-        oid = relation_oid(table)
-        common: Fields = {"attislocal": True, "attcacheoff": -1, "attstattarget": -1}
+    """Yield pg_attribute: the columns of tables, views and sequences, and the keys of indexes."""
+    for relation in shown.relations(wanted, "attrelid", ""):
+        table = relation if isinstance(relation, TableDescriptor) else sequence_table(relation)
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
-            own: Fields = {"attrelid": oid, "attnum": number}
+            own: Fields = {"attrelid": relation_oid(relation), "attnum": number}
             own["attacl"] = shown_list(shown, "r", table.owner_id, table.grants, column.column_id)
-            yield common | _type_columns(column.type) | _attribute(column) | own
+            own["attnotnull"] = not column.nullable or table is not relation
+            yield _type_columns(column.type) | _attribute(column) | own
     for found in shown.indexes(wanted, "attrelid", ""):
         types = {column.column_id: (column.name, column.type) for column in found.table.columns}
         types |= {part.column_id: (part.word, part.type) for part in found.index.expressions}
         for number, column_id in enumerate([*(part.column_id for part in found.index.columns), *found.index.stored], start=1):
             name, type_ = types[column_id]
-            yield _type_columns(type_) | {"attrelid": found.oid, "attname": name, "attnum": number, "attislocal": True}
+            yield _type_columns(type_) | {"attrelid": found.oid, "attname": name, "attnum": number}
 
 
 def _attribute(column: ColumnDescriptor) -> Fields:
     identity = column.identity
     return {
         "attname": column.name,
-        "attnotnull": not column.nullable,
         "atthasdef": column.default is not None or column.generated is not None or (identity is not None and identity.is_default),
         "attidentity": "" if identity is None or identity.is_default else "a" if identity.always else "d",
         "attgenerated": "" if column.generated is None else "s",
@@ -143,6 +144,10 @@ def _type_columns(type_: SqlType) -> Fields:
         "attalign": entry.alignment,
         "attstorage": entry.storage,
         "attcollation": entry.collation,
+        "attndims": int(type_.is_array),
+        "attislocal": True,
+        "attcacheoff": -1,
+        "attstattarget": -1,
         "attcompression": "",
         "attidentity": "",
         "attgenerated": "",
@@ -158,8 +163,7 @@ def default_rows(shown: Shown, wanted: Wanted) -> Rows:
             if text is not None and is_number:
                 text = text.removesuffix(")") + "::regclass)"
             if text is not None:
-                oid = _DEFAULT_OIDS_FROM + (table.table_id * _COLUMNS_MAX + number) % _DEFAULT_OIDS_FROM
-                yield {"oid": oid, "adrelid": relation_oid(table), "adnum": number, "adbin": text}
+                yield {"oid": default_oid(table, number), "adrelid": relation_oid(table), "adnum": number, "adbin": text}
 
 
 def index_rows(shown: Shown, wanted: Wanted) -> Rows:
@@ -190,7 +194,7 @@ def _index(found: Index) -> Fields:
         "indislive": True,
         "indkey": tuple([numbers.get(column_id, 0) for column_id in (*keys, *index.stored)]),
         "indcollation": tuple([entry_of(types[column_id]).collation for column_id in keys]),
-        "indclass": tuple([0 for _ in keys]),
+        "indclass": tuple([operator_class_of(types[column_id]) for column_id in keys]),
         "indoption": tuple([3 if part.descending else 0 for part in index.columns]),
         "indexprs": ", ".join([each.text for each in index.expressions]) or None,
         "indpred": index.predicate,
@@ -228,7 +232,7 @@ def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
             if isinstance(constraint, ForeignKeyDescriptor):
                 yield common | {"oid": oid} | _foreign_key(shown, table, constraint)
             elif constraint.not_null is None:
-                yield common | {"oid": oid} | _check(constraint)
+                yield common | {"oid": oid} | _check(table, constraint)
 
 
 def _constrained(shown: Shown, wanted: Wanted) -> Iterator[TableDescriptor]:
@@ -245,23 +249,36 @@ def _constrained(shown: Shown, wanted: Wanted) -> Iterator[TableDescriptor]:
         yield from (table for table in shown.tables(wanted, "conrelid", "") if not is_virtual(table))
 
 
-def _check(found: CheckDescriptor) -> Fields:
-    return {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "conbin": found.expression, "connoinherit": False}
+def _check(table: TableDescriptor, found: CheckDescriptor) -> Fields:
+    numbers = {table.column_by_id(column_id).name: number for column_id, number in attribute_numbers(table).items()}
+    key = tuple([numbers[name] for name in columns_in_order(found.expression) if name in numbers])
+    own: Fields = {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "connoinherit": False}
+    return own | {"conbin": found.expression, "conkey": key or None}
+
+
+def columns_in_order(text: str) -> list[str]:
+    """Return the names of the columns in an expression, in the order in which it first names them."""
+    return list(dict.fromkeys(column.name for column in parse_expression(text).find_all(exp.Column, bfs=False)))
+
+
+def parent_index(shown: Shown, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:
+    """Return the table and the unique index that a foreign key refers to."""
+    parent = shown.catalog.table_by_id(found.parent_id)
+    assert parent is not None, "a parent table cannot be dropped alone"
+    keys = [each for each in shown.indexes_of(parent) if each.is_constraint or (each.index.unique and each.index.predicate is None)]
+    return parent, next((each for each in keys if {part.column_id for part in each.index.columns} == set(found.parent_columns)), None)
 
 
 def _foreign_key(shown: Shown, table: TableDescriptor, found: ForeignKeyDescriptor) -> Fields:
-    parent = shown.catalog.table_by_id(found.parent_id)
-    assert parent is not None, "a parent table cannot be dropped alone"
-    numbers, theirs, wanted = attribute_numbers(table), attribute_numbers(parent), set(found.parent_columns)
-    keys = [index.index for index in shown.indexes_of(parent) if index.is_constraint or index.index.unique]
-    key = next((index for index in keys if {part.column_id for part in index.columns} == wanted), None)
+    parent, key = parent_index(shown, found)
+    numbers, theirs = attribute_numbers(table), attribute_numbers(parent)
     return {
         "conname": found.name,
         "contype": "f",
         "condeferrable": found.is_deferrable,
         "condeferred": found.is_deferred,
         "convalidated": found.is_valid,
-        "conindid": 0 if key is None else index_oid(parent, key),
+        "conindid": 0 if key is None else key.oid,
         "confrelid": relation_oid(parent),
         "confupdtype": _ACTIONS[found.on_update],
         "confdeltype": _ACTIONS[found.on_delete],
@@ -277,9 +294,7 @@ def sequence_rows(shown: Shown, wanted: Wanted) -> Rows:
         if isinstance(found, SequenceDescriptor):
             yield {
                 "seqrelid": relation_oid(found),
-                "seqtypid": next(
-                    (entry.oid for name, entry in ENTRIES.items() if str(SqlType(name)) == found.data_type), TYPE_IDS[INT.name]
-                ),
+                "seqtypid": type_oid(type_of_sequence(shown.catalog, found)),
                 "seqstart": found.start,
                 "seqincrement": found.increment,
                 "seqmax": found.maximum,
@@ -309,24 +324,3 @@ def description_rows(shown: Shown, wanted: Wanted) -> Rows:
     for wish in wanted.get("objoid", ()):
         if isinstance(wish, int) and (constraint := shown.row_constraint(wish)) is not None:
             yield from row(wish, PG_CONSTRAINT, 0, constraint[1].comment)
-
-
-def dependency_rows(shown: Shown, wanted: Wanted) -> Rows:
-    """Yield pg_depend: the columns that own sequences."""
-    for sequence in shown.relations(wanted, "objid", ""):
-        if isinstance(sequence, SequenceDescriptor) and sequence.owner_table_id is not None:
-            table = shown.catalog.table_by_id(sequence.owner_table_id)
-            for column in () if table is None else table.columns:
-                identity = column.identity
-                if identity is not None and identity.sequence_id != sequence.sequence_id:
-                    identity = None
-                if identity is not None or column.column_id == sequence.owner_column_id:
-                    assert table is not None, "it has columns"
-                    yield {
-                        "classid": PG_CLASS,
-                        "objid": relation_oid(sequence),
-                        "refclassid": PG_CLASS,
-                        "refobjid": object_oid(table.table_id),
-                        "refobjsubid": attribute_numbers(table).get(column.column_id, 0),
-                        "deptype": "a" if identity is None or identity.is_default else "i",
-                    }

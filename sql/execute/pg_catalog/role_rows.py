@@ -71,3 +71,12 @@ def group_rows(shown: Shown, _: Wanted) -> Rows:
                 "grantor": role_oid(ROOT.role_id),
                 "admin_option": membership.is_admin,
             }
+
+
+def group_list_rows(shown: Shown, _: Wanted) -> Rows:
+    """Yield pg_group: the roles that cannot log in, with their members."""
+    roles = shown.catalog.roles()
+    for group in roles:
+        if not group.can_login:
+            members = [role_oid(role.role_id) for role in roles if any(each.role_id == group.role_id for each in role.member_of)]
+            yield {"groname": group.name, "grosysid": role_oid(group.role_id), "grolist": tuple(members)}

@@ -1,7 +1,11 @@
-"""Rows of the tables about what the server has: schemas, databases, roles, types, functions, settings and the like."""
+"""Rows of the tables about what the server has: schemas, databases, functions, settings and the like."""
+
+import datetime
+import functools
+import zoneinfo
 
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
-from dsdb.sql.catalog.object_ids import PUBLIC_OID, ROOT_OID, object_oid, role_oid, type_oid
+from dsdb.sql.catalog.object_ids import PUBLIC_OID, ROOT_OID, object_oid, role_oid
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.execute.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, KINDS, OPERATOR_ENTRIES
@@ -10,18 +14,9 @@ from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.execute.session_state import DEFAULT_SETTINGS, SETTING_DESCRIPTIONS
 from dsdb.sql.functions import FunctionKind, Volatility
 from dsdb.sql.names import KEYWORDS
-from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
-from dsdb.sql.types.type_ids import (
-    ARRAY_READER,
-    ARRAY_RECEIVER,
-    ARRAY_SENDER,
-    ARRAY_WRITER,
-    ENTRIES,
-    TYPE_ENTRIES,
-    TYPE_IDS,
-    TypeEntry,
-    entry_of,
-)
+from dsdb.sql.types.calendar import SECOND_MICROSECONDS
+from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.type_ids import TYPE_ENTRIES, TYPE_IDS
 
 _DATABASE_GRANTS = DatabaseDescriptor(database_id=0, name="").grants
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
@@ -30,13 +25,9 @@ TABLESPACE = "pg_default"
 _TABLESPACE_ID = 1_663
 _ACCESS_METHODS = (("heap", 2, "t"), ("btree", 403, "i"), ("hash", 405, "i"))
 _COLLATIONS = (("default", 100, "d"), ("C", 950, "c"), ("POSIX", 951, "c"))
-_BTREE = 403
 
-_CLASSES_FROM = 10_000
 _OPERATORS_FROM = 12_400
 _VOLATILITIES = {Volatility.IMMUTABLE: "i", Volatility.STABLE: "s", Volatility.VOLATILE: "v"}
-OPERATOR_CLASSES = {entry.oid: number for number, entry in enumerate(TYPE_ENTRIES, start=_CLASSES_FROM)}
-"""Oid of the class of operators that sorts a type, by oid of the type."""
 
 
 def namespace_rows(shown: Shown, _: Wanted) -> Rows:
@@ -108,78 +99,6 @@ def collation_rows(_: Shown, __: Wanted) -> Rows:
         common: Fields = {"collnamespace": _CATALOG_ID, "collowner": ROOT_OID, "collisdeterministic": True, "collencoding": -1}
         locale = None if provider == "d" else name
         yield common | {"oid": oid, "collname": name, "collprovider": provider, "collcollate": locale, "collctype": locale}
-
-
-def operator_class_rows(_: Shown, __: Wanted) -> Rows:
-    """Yield pg_opclass."""
-    for entry in TYPE_ENTRIES:
-        yield {
-            "oid": OPERATOR_CLASSES[entry.oid],
-            "opcmethod": _BTREE,
-            "opcname": f"{entry.name}_ops",
-            "opcnamespace": _CATALOG_ID,
-            "opcowner": ROOT_OID,
-            "opcintype": entry.oid,
-            "opcdefault": True,
-        }
-
-
-def enum_rows(shown: Shown, _: Wanted) -> Rows:
-    """Yield pg_enum: the labels of enum types."""
-    number = 0
-    for labels in shown.database.types:
-        for place, label in enumerate(labels.labels, start=1):
-            number += 1
-            yield {"oid": number, "enumtypid": object_oid(labels.type_id), "enumsortorder": float(place), "enumlabel": label}
-
-
-_ENUM: Fields = {"typtype": "e", "typcategory": "E", "typispreferred": False, "typinput": 3506, "typoutput": 3507}
-"""What pg_type says of each enum type, where it differs from anyenum."""
-
-
-def type_rows(shown: Shown, _: Wanted) -> Rows:
-    """Yield pg_type."""
-    for labels in shown.database.types:
-        schema = object_oid(labels.schema_id) if labels.schema_id else PUBLIC_OID
-        names: Fields = {"oid": object_oid(labels.type_id), "typname": labels.name, "typnamespace": schema}
-        type_ = SqlType(TypeName.ENUM, labels=labels)
-        array = type_oid(array_of(type_))
-        yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | names | {"typarray": array}
-        yield (
-            _type(entry_of(array_of(type_))) | names | {"oid": array, "typname": f"_{labels.name}", "typelem": names["oid"], "typtype": "b"}
-        )
-    for entry in TYPE_ENTRIES:
-        yield _type(entry)
-        if entry.array:
-            changes: Fields = {"oid": entry.array, "typname": f"_{entry.name}", "typlen": -1, "typcategory": "A", "typarray": 0}
-            changes |= {"typelem": entry.oid, "typinput": ARRAY_READER, "typoutput": ARRAY_WRITER, "typbyval": False, "typstorage": "x"}
-            changes |= {"typreceive": ARRAY_RECEIVER, "typsend": ARRAY_SENDER}
-            yield _type(entry) | changes | {"typispreferred": False, "typtype": "b"}
-
-
-def _type(entry: TypeEntry) -> Fields:
-    return {
-        "oid": entry.oid,
-        "typname": entry.name,
-        "typnamespace": _CATALOG_ID,
-        "typowner": ROOT_OID,
-        "typlen": entry.size,
-        "typbyval": 0 < entry.size <= 8,
-        "typtype": "p" if entry.category in "PX" else "b",
-        "typcategory": entry.category,
-        "typispreferred": entry.is_preferred,
-        "typisdefined": True,
-        "typdelim": ",",
-        "typarray": entry.array,
-        "typinput": entry.reader,
-        "typoutput": entry.writer,
-        "typreceive": entry.receiver,
-        "typsend": entry.sender,
-        "typalign": entry.alignment,
-        "typstorage": entry.storage,
-        "typtypmod": -1,
-        "typcollation": entry.collation,
-    }
 
 
 def function_rows(_: Shown, __: Wanted) -> Rows:
@@ -258,6 +177,21 @@ def setting_rows(shown: Shown, _: Wanted) -> Rows:
             "boot_val": default,
             "reset_val": default,
         }
+
+
+def time_zone_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_timezone_names, with the offsets of this moment."""
+    now = datetime.datetime.fromtimestamp(shown.execution.services.now() / SECOND_MICROSECONDS, datetime.UTC)
+    for name in _zone_names():
+        if name in wanted.get("name", (name,)):
+            local = now.astimezone(zoneinfo.ZoneInfo(name))
+            offset = (local.utcoffset() or datetime.timedelta()) // datetime.timedelta(microseconds=1)
+            yield {"name": name, "abbrev": local.tzname(), "utc_offset": (0, 0, offset), "is_dst": bool(local.dst())}
+
+
+@functools.cache
+def _zone_names() -> list[str]:
+    return sorted(zoneinfo.available_timezones())
 
 
 def no_rows(_: Shown, __: Wanted) -> Rows:

@@ -30,6 +30,7 @@ from dsdb.sql.catalog.object_ids import (
     object_oid,
     role_oid,
     row_constraint_oids,
+    schema_oid,
     table_ids_of_part,
     type_oid,
 )
@@ -86,6 +87,8 @@ class Shown:
         self.user = execution.session.user
         self.range_sizes: Sequence[tuple[Span, int]] = ()
         """Size of each range in bytes, if the statement needs them."""
+        self.blockers: Mapping[int, tuple[int, ...]] = {}
+        """The processes that each waiting one waits for, if the statement needs them."""
         self.names = Names(self.catalog, self.database.database_id, self.database.name, execution.session.search_path)
 
     @cached_property
@@ -131,7 +134,7 @@ class Shown:
         """Return the oid of the schema that a relation is in."""
         if isinstance(relation, TableDescriptor) and is_virtual(relation):
             return SCHEMA_OIDS[virtual_schema(relation)]
-        return object_oid(relation.schema_id) if relation.schema_id else PUBLIC_OID
+        return schema_oid(relation.schema_id)
 
     def schema_name(self, relation: Relation) -> str:
         """Return the name of the schema that a relation is in."""

@@ -6,13 +6,22 @@ Invariants:
 - A table may give more rows than wanted, never fewer: the query still checks its conditions.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.pg_catalog import TABLE_OID
-from dsdb.sql.execute.pg_catalog import listed_rows, policy_rows, relation_rows, role_rows, server_rows
-from dsdb.sql.execute.pg_catalog.activity_rows import ACTIVITY_TABLES
-from dsdb.sql.execute.pg_catalog.relation_rows import Rows
+from dsdb.sql.execute.pg_catalog import (
+    activity_rows,
+    dependency_rows,
+    listed_rows,
+    policy_rows,
+    relation_rows,
+    role_rows,
+    server_rows,
+    session_rows,
+    type_rows,
+)
+from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.table.table_rows import Row
@@ -26,30 +35,35 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_attribute": relation_rows.attribute_rows,
     "pg_auth_members": role_rows.group_rows,
     "pg_authid": role_rows.role_rows,
+    "pg_cast": type_rows.cast_rows,
     "pg_class": relation_rows.class_rows,
     "pg_collation": server_rows.collation_rows,
     "pg_constraint": relation_rows.constraint_rows,
+    "pg_cursors": session_rows.cursor_rows,
     "pg_database": server_rows.database_rows,
     "pg_default_acl": server_rows.default_acl_rows,
-    "pg_depend": relation_rows.dependency_rows,
+    "pg_depend": dependency_rows.dependency_rows,
     "pg_description": relation_rows.description_rows,
-    "pg_enum": server_rows.enum_rows,
+    "pg_enum": type_rows.enum_rows,
     "pg_get_keywords": server_rows.keyword_rows,
+    "pg_group": role_rows.group_list_rows,
     "pg_index": relation_rows.index_rows,
     "pg_indexes": listed_rows.index_rows,
     "pg_language": server_rows.language_rows,
     "pg_matviews": listed_rows.materialized_view_rows,
     "pg_namespace": server_rows.namespace_rows,
-    "pg_opclass": server_rows.operator_class_rows,
+    "pg_opclass": type_rows.operator_class_rows,
     "pg_operator": server_rows.operator_rows,
     "pg_policies": policy_rows.listed_policy_rows,
     "pg_policy": policy_rows.policy_rows,
+    "pg_prepared_statements": session_rows.prepared_statement_rows,
     "pg_proc": server_rows.function_rows,
+    "pg_rewrite": dependency_rows.rule_rows,
     "pg_roles": role_rows.role_rows,
     "pg_sequence": relation_rows.sequence_rows,
-    "pg_sequences": listed_rows.sequence_rows,
     "pg_settings": server_rows.setting_rows,
     "pg_shadow": role_rows.user_rows,
+    "pg_shdepend": dependency_rows.role_dependency_rows,
     "pg_stat_all_indexes": listed_rows.index_statistics_rows,
     "pg_stat_all_tables": listed_rows.table_statistics_rows,
     "pg_stat_user_indexes": listed_rows.index_statistics_rows,
@@ -58,22 +72,32 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_statio_user_tables": listed_rows.table_statistics_rows,
     "pg_tables": listed_rows.table_rows,
     "pg_tablespace": server_rows.tablespace_rows,
-    "pg_type": server_rows.type_rows,
+    "pg_timezone_names": server_rows.time_zone_rows,
+    "pg_type": type_rows.type_rows,
     "pg_user": role_rows.user_rows,
     "pg_views": listed_rows.view_rows,
 }
-"""The tables that can have rows."""
+"""The tables whose rows follow from the catalogue and the session."""
+_FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]] = {
+    "pg_locks": activity_rows.lock_rows,
+    "pg_sequences": listed_rows.sequence_rows,
+    "pg_stat_activity": activity_rows.activity_rows,
+    "pg_stat_database": activity_rows.database_rows,
+}
+"""The tables whose rows need other nodes.  Tables in neither list are empty."""
+_VIEWS_FROM = 12_000
+"""The least oid of a view.  Columns of views can be NULL, and most columns of tables cannot."""
 
 
 async def catalog_rows(execution: Execution, table: TableDescriptor, positions: Sequence[int], wanted: Wanted) -> Sequence[Row]:
     """Return rows of a table with the columns at some positions.  Raises PortError."""
     shown = Shown(execution)
-    if table.name in ACTIVITY_TABLES:
-        rows = iter(await ACTIVITY_TABLES[table.name](shown))
+    if table.name in _FETCHED_TABLES:
+        rows = iter(await _FETCHED_TABLES[table.name](shown, wanted))
     else:
         rows = _TABLES.get(table.name, server_rows.no_rows)(shown, wanted)
     used = [table.columns[position] for position in positions]
-    columns = [(column.name, table.table_id if column.name == TABLE_OID else _missing(column.type)) for column in used]
+    columns = [(column.name, table.table_id if column.name == TABLE_OID else _missing(table, column.type)) for column in used]
     # Each row costs more from here on, so rows that the query would drop are dropped now.
     for column in table.columns:
         if column.name in wanted and (column.type.is_integer or column.type.is_text):
@@ -90,6 +114,8 @@ def _chosen(rows: Rows, columns: Sequence[tuple[str, Datum]]) -> Iterator[Row]:
         yield tuple([row.get(name, missing) for name, missing in columns])
 
 
-def _missing(type_: SqlType) -> Datum:
-    """Return the value of a column that a row does not name."""
+def _missing(table: TableDescriptor, type_: SqlType) -> Datum:
+    """Return the value of a column that a row does not name.  In a view it is NULL, because 0 would claim a count that nobody keeps."""
+    if table.table_id >= _VIEWS_FROM:
+        return None
     return False if type_ == BOOL else 0 if type_.is_numeric else None

@@ -1,13 +1,10 @@
 """The plan of a query as a statement: run by the strategy that suits the moment, or described for EXPLAIN."""
 
-from sqlglot import exp
-
 from dsdb.sql.bind.bound import call_of
 from dsdb.sql.catalog.system_tables import shows_catalog
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.changes.query_inputs import ChangeInputs
-from dsdb.sql.execute.pg_catalog.reader import StatementReader
-from dsdb.sql.execute.pg_catalog.sizes import SIZE_FUNCTIONS
+from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
 from dsdb.sql.execute.query.index_lookup import use_indexes
 from dsdb.sql.execute.query.report import QueryReport
 from dsdb.sql.execute.query.select import QueryRun
@@ -48,18 +45,14 @@ class QueryPlan:
         if query.virtual and as_of is not None:
             raise FeatureNotSupportedError("virtual tables have no past: AS OF SYSTEM TIME is not supported for them")
         self.query = query
-        self._needs_sizes = query.gateway is not None and any(_is_size(node) for node in query.gateway.walk())
+        calls = () if query.gateway is None else map(call_of, query.gateway.walk())
+        self._fetching = FETCHING_FUNCTIONS.intersection(key.partition("(")[0] for key in calls if key is not None)
         self.is_reading = bool(query.leaves or query.changes) or any(shows_catalog(virtual.table) for virtual in query.virtual)
 
     async def run(self, execution: Execution, *, strategy: Strategy | None = None, report: QueryReport | None = None) -> Result:
         """Run it as `run_query` does."""
         if self.is_reading:
             await execution.check_and_release_catalog()
-        if self._needs_sizes and isinstance(reader := execution.session.caller.reader, StatementReader):
-            await reader.load_sizes()
+        if self._fetching and isinstance(reader := execution.session.caller.reader, StatementReader):
+            await reader.fetch(self._fetching)
         return await run_query(self.query, execution, strategy=strategy, report=report)
-
-
-def _is_size(node: exp.Expr) -> bool:
-    key = call_of(node)
-    return key is not None and key.partition("(")[0] in SIZE_FUNCTIONS

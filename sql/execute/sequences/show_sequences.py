@@ -8,7 +8,7 @@ from dsdb.sql.execute.services import Execution, current_database
 from dsdb.sql.names import quoted_name
 from dsdb.sql.ports import Transaction
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import BIGINT, BOOL, TEXT
+from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, SMALLINT, TEXT, SqlType
 
 SEQUENCE_COLUMNS = [
     *(("sequence_name", TEXT), ("create_statement", TEXT), ("last_value", BIGINT), ("is_called", BOOL)),
@@ -42,16 +42,23 @@ async def position_of_sequence(execution: Execution, sequence: SequenceDescripto
         next_value = await execution.peek_next_value(sequence)
     else:
         next_value = await execution.services.sequences.peek(sequence, past)
-    is_called = sequence.minimum <= next_value - sequence.increment <= sequence.maximum
+    is_called = next_value != sequence.start and sequence.minimum <= next_value - sequence.increment <= sequence.maximum
     return next_value - sequence.increment if is_called else next_value, is_called
 
 
 def owner_of(catalog: Catalog, sequence: SequenceDescriptor) -> tuple[TableDescriptor | None, ColumnDescriptor | None]:
     """Return the table and column that own a sequence, if any."""
-    for table in catalog.tables(sequence.database_id):
-        if table.table_id == sequence.owner_table_id:
-            for column in table.columns:
-                uses_it = column.identity is not None and column.identity.sequence_id == sequence.sequence_id
-                if column.column_id == sequence.owner_column_id or (sequence.owner_column_id is None and uses_it):
-                    return table, column
+    table = None if sequence.owner_table_id is None else catalog.table_by_id(sequence.owner_table_id)
+    for column in () if table is None else table.columns:
+        uses_it = column.identity is not None and column.identity.sequence_id == sequence.sequence_id
+        if column.column_id == sequence.owner_column_id or (sequence.owner_column_id is None and uses_it):
+            return table, column
     return None, None
+
+
+def type_of_sequence(catalog: Catalog, sequence: SequenceDescriptor) -> SqlType:
+    """Return the type of a sequence's values.  That of SERIAL or IDENTITY is the type of its column."""
+    _, column = owner_of(catalog, sequence)
+    if column is not None and column.identity is not None and sequence.owner_column_id is None and column.type.is_integer:
+        return column.type
+    return next((type_ for type_ in (SMALLINT, INT) if str(type_) == sequence.data_type), BIGINT)

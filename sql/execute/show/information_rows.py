@@ -25,6 +25,7 @@ from dsdb.sql.catalog.rights import EVERY_RIGHT
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.execute.sequences.show_sequences import owner_of, type_of_sequence
 from dsdb.sql.execute.services import Execution, current_database
 from dsdb.sql.execute.show.definitions import default_text
 from dsdb.sql.parse.parser import parse_expression
@@ -123,11 +124,7 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
         if table.is_materialized:
             continue
         for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
-            labels, short = column.type.labels, short_name(column.type)
-            place, shown_type = "pg_catalog", "ARRAY" if column.type.is_array else str(column.type.plain)
-            if labels is not None:
-                schema = shown.catalog.schema_by_id(labels.schema_id)
-                place, short, shown_type = PUBLIC_SCHEMA if schema is None else schema.name, labels.name, "USER-DEFINED"
+            shown_type, place, short = _type_names(shown, column.type)
             yield (
                 *(*shown.place(table), column.name, position, _default(column, shown.catalog), _yes(column.nullable)),
                 *(shown_type, *_sizes(column.type)),
@@ -136,6 +133,25 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
                 *_identity(column, shown.catalog),
                 *("NEVER" if column.generated is None else "ALWAYS", column.generated, _yes(table.query is None)),
             )
+
+
+def _type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
+    """Return data_type, udt_schema and udt_name."""
+    labels = (type_.element or type_).labels
+    if labels is None:
+        return "ARRAY" if type_.is_array else str(type_.plain), PG_CATALOG, short_name(type_)
+    schema = shown.catalog.schema_by_id(labels.schema_id)
+    place = PUBLIC_SCHEMA if schema is None else schema.name
+    return ("ARRAY", place, f"_{labels.name}") if type_.is_array else ("USER-DEFINED", place, labels.name)
+
+
+def _element_types(shown: ShownDatabase) -> Iterator[Row]:
+    for table in shown.tables:
+        for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
+            if column.type.element is not None and not table.is_materialized:
+                shown_type, place, short = _type_names(shown, column.type.element)
+                own = (*shown.place(table), "TABLE", str(position), shown_type)
+                yield (*own, *(None,) * 15, shown.name, place, short, None, None, None, None, f"a{position}")
 
 
 def _default(column: ColumnDescriptor, catalog: Catalog) -> str | None:
@@ -165,15 +181,24 @@ def _identity(column: ColumnDescriptor, catalog: Catalog) -> Row:
     if column.identity is None or sequence is None or column.identity.is_default:
         return ("NO", None, None, None, None, None, "NO")
     generation = "ALWAYS" if column.identity.always else "BY DEFAULT"
-    return ("YES", generation, *map(str, (sequence.start, sequence.increment, sequence.maximum, sequence.minimum)), "NO")
+    numbers = (sequence.start, sequence.increment, sequence.maximum, sequence.minimum)
+    return ("YES", generation, *map(str, numbers), _yes(sequence.is_cyclic))
+
+
+def _listed_sequences(shown: ShownDatabase) -> Iterator[SequenceDescriptor]:
+    """Yield the sequences, without those of identity columns."""
+    for sequence in shown.sequences:
+        _, column = owner_of(shown.catalog, sequence)
+        identity = None if column is None else column.identity
+        if identity is None or identity.sequence_id != sequence.sequence_id or (identity.is_default and not (column and column.hidden)):
+            yield sequence
 
 
 def _sequences(shown: ShownDatabase) -> Iterator[Row]:
-    of_columns = {column.identity.sequence_id for table in shown.tables for column in table.columns if column.identity is not None}
-    for sequence in shown.sequences:
-        if sequence.sequence_id not in of_columns:
-            numbers = (sequence.start, sequence.minimum, sequence.maximum, sequence.increment)
-            yield (*shown.place(sequence), "bigint", 64, 2, 0, *map(str, numbers), "NO")
+    for sequence in _listed_sequences(shown):
+        type_ = type_of_sequence(shown.catalog, sequence)
+        numbers = (sequence.start, sequence.minimum, sequence.maximum, sequence.increment)
+        yield (*shown.place(sequence), str(type_), _BITS[type_.name], 2, 0, *map(str, numbers), _yes(sequence.is_cyclic))
 
 
 def _table_constraints(shown: ShownDatabase) -> Iterator[Row]:
@@ -248,7 +273,7 @@ def _constraint_column_usage(shown: ShownDatabase) -> Iterator[Row]:
 
 def _constraint_table_usage(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
-        for name in [index.name for index in _unique_keys(table)] + [check.name for check in _checks(table)]:
+        for name in [index.name for index in _unique_keys(table)]:
             yield (*shown.place(table), *shown.of_table(table, name))
         for key in table.foreign_keys:
             parent = shown.catalog.table_by_id(key.parent_id)
@@ -259,7 +284,7 @@ def _constraint_table_usage(shown: ShownDatabase) -> Iterator[Row]:
 def _check_constraints(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         for check in _checks(table):
-            yield (*shown.of_table(table, check.name), f"({check.expression})")
+            yield (*shown.of_table(table, check.name), f"({check.expression}){'' if check.is_valid else ' NOT VALID'}")
 
 
 _COLUMN_RIGHTS = (Right.INSERT, Right.REFERENCES, Right.SELECT, Right.UPDATE)
@@ -267,7 +292,7 @@ _TABLE_RIGHTS = (*_COLUMN_RIGHTS, Right.DELETE, Right.TRIGGER, Right.TRUNCATE)
 
 
 def _table_privileges(shown: ShownDatabase) -> Iterator[Row]:
-    for table in shown.tables:
+    for table in (table for table in shown.tables if not table.is_materialized):
         for grantor, grantee, right, is_grantable in _rights(shown, table, 0, _TABLE_RIGHTS):
             yield (grantor, grantee, *shown.place(table), right.name, _yes(is_grantable), _yes(right is Right.SELECT))
 
@@ -281,12 +306,22 @@ def _role_table_grants(shown: ShownDatabase) -> Iterator[Row]:
 def _column_privileges(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         for column in table.columns:
-            if not column.hidden:
+            if not column.hidden and not table.is_materialized:
                 for grantor, grantee, right, is_grantable in _rights(shown, table, column.column_id, _COLUMN_RIGHTS):
                     yield (grantor, grantee, *shown.place(table), column.name, right.name, _yes(is_grantable))
 
 
-def _rights(shown: ShownDatabase, table: TableDescriptor, column_id: int, known: Sequence[Right]) -> Iterator[tuple[str, str, Right, bool]]:
+def _usage_privileges(shown: ShownDatabase) -> Iterator[Row]:
+    for sequence in shown.sequences:
+        # PostgreSQL lists the owner's right only once there are others.
+        if sequence.grants:
+            for grantor, grantee, right, is_grantable in _rights(shown, sequence, 0, (Right.USAGE,)):
+                yield (grantor, grantee, *shown.place(sequence), "SEQUENCE", right.name, _yes(is_grantable))
+
+
+def _rights(
+    shown: ShownDatabase, table: TableDescriptor | SequenceDescriptor, column_id: int, known: Sequence[Right]
+) -> Iterator[tuple[str, str, Right, bool]]:
     """Yield grantor, grantee, right, and whether the grantee may grant it, if the user is one of the two.  column_id: 0 for the table."""
     held: dict[tuple[int, int], tuple[Right, Right]] = {(table.owner_id, table.owner_id): (EVERY_RIGHT, EVERY_RIGHT)}
     for grant in table.grants:
@@ -322,6 +357,7 @@ def _no_rows(_: ShownDatabase) -> Iterator[Row]:
 
 
 _TABLES: dict[str, Callable[[ShownDatabase], Iterator[Row]]] = {
+    "administrable_role_authorizations": lambda shown: (row for row in _applicable_roles(shown) if row[2] == "YES"),
     "applicable_roles": _applicable_roles,
     "character_sets": lambda shown: iter([(None, None, "UTF8", "UCS", "UTF8", shown.name, None, None)]),
     "check_constraints": _check_constraints,
@@ -330,6 +366,7 @@ _TABLES: dict[str, Callable[[ShownDatabase], Iterator[Row]]] = {
     "columns": _columns,
     "constraint_column_usage": _constraint_column_usage,
     "constraint_table_usage": _constraint_table_usage,
+    "element_types": _element_types,
     "enabled_roles": _enabled_roles,
     "information_schema_catalog_name": lambda shown: iter([(shown.name,)]),
     "key_column_usage": _key_column_usage,
@@ -340,6 +377,7 @@ _TABLES: dict[str, Callable[[ShownDatabase], Iterator[Row]]] = {
     "table_constraints": _table_constraints,
     "table_privileges": _table_privileges,
     "tables": _tables,
+    "usage_privileges": _usage_privileges,
     "view_table_usage": _view_tables,
     "views": _views,
 }

@@ -119,10 +119,13 @@ oid | amname | amhandler | amtype
 405 | hash | - | i
 SELECT 3
 
-SELECT refobjid::regclass, refobjsubid, deptype FROM pg_depend; SELECT relname FROM pg_class WHERE relname OPERATOR(pg_catalog.~) '^(p|v)$' COLLATE pg_catalog.default ORDER BY 1;
+SELECT refobjid::regclass, refobjsubid, deptype FROM pg_depend WHERE classid = 'pg_rewrite'::regclass ORDER BY 2, 3; SELECT relname FROM pg_class WHERE relname OPERATOR(pg_catalog.~) '^(p|v)$' COLLATE pg_catalog.default ORDER BY 1;
 ---
 refobjid | refobjsubid | deptype
-SELECT 0
+v | 0 | i
+v | 0 | n
+p | 1 | n
+SELECT 3
 relname
 p
 v

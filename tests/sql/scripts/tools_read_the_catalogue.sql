@@ -97,13 +97,13 @@ SELECT 1
 SELECT relname, idx_blks_hit FROM pg_statio_all_tables;
 ---
 relname | idx_blks_hit
-orders | 0
+orders | NULL
 SELECT 1
 
 SELECT pg_is_wal_replay_paused(), pg_blocking_pids(1);
 ---
 pg_is_wal_replay_paused | pg_blocking_pids
-f | NULL
+f | {}
 SELECT 1
 
 # A sample has each row by chance.

@@ -1,0 +1,81 @@
+"""Rows of the tables about types: pg_type, pg_enum, pg_cast and pg_opclass."""
+
+from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, schema_oid, type_oid
+from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
+from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
+from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
+from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, OPERATOR_CLASSES, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry
+
+_CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
+_BTREE = 403
+_CASTS_FROM = 13_100
+_ELEMENTS = {"int2vector": TypeName.SMALLINT, "oidvector": TypeName.OID, "name": TypeName.INTERNAL_CHAR}
+"""Types that take subscripts although they are no array types, with the types of their items."""
+_ENUM: Fields = {"typtype": "e", "typcategory": "E", **dict(zip(("typinput", "typoutput", "typreceive", "typsend"), ENUM_FUNCTIONS))}
+"""What pg_type says of each enum type, where it differs from anyenum."""
+_CONTEXTS = {CastContext.IMPLICIT: "i", CastContext.ASSIGNMENT: "a", CastContext.EXPLICIT: "e"}
+
+
+def type_rows(shown: Shown, _: Wanted) -> Rows:
+    """Yield pg_type."""
+    for labels in shown.database.types:
+        type_ = SqlType(TypeName.ENUM, labels=labels)
+        oid, array = type_oid(type_), type_oid(array_of(type_))
+        place: Fields = {"typnamespace": schema_oid(labels.schema_id)}
+        yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | place | {"oid": oid, "typname": labels.name, "typarray": array}
+        own: Fields = {"oid": array, "typname": f"_{labels.name}", "typelem": oid}
+        yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
+    for entry in TYPE_ENTRIES:
+        yield _type(entry) | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
+        if entry.array:
+            yield _type(array_entry(entry)) | {"typelem": entry.oid}
+
+
+def _type(entry: TypeEntry) -> Fields:
+    return {
+        "oid": entry.oid,
+        "typname": entry.name,
+        "typnamespace": _CATALOG_ID,
+        "typowner": ROOT_OID,
+        "typlen": entry.size,
+        "typbyval": 0 < entry.size <= 8,
+        "typtype": "p" if entry.category in "PX" else "b",
+        "typcategory": entry.category,
+        "typispreferred": entry.is_preferred,
+        "typisdefined": True,
+        "typdelim": ",",
+        "typarray": entry.array,
+        "typinput": entry.reader,
+        "typoutput": entry.writer,
+        "typreceive": entry.receiver,
+        "typsend": entry.sender,
+        "typalign": entry.alignment,
+        "typstorage": entry.storage,
+        "typtypmod": -1,
+        "typcollation": entry.collation,
+    }
+
+
+def enum_rows(shown: Shown, _: Wanted) -> Rows:
+    """Yield pg_enum: the labels of enum types."""
+    for labels in shown.database.types:
+        for place, label in enumerate(labels.labels, start=1):
+            oids = {"oid": label_oid(labels.type_id, place), "enumtypid": object_oid(labels.type_id)}
+            yield {**oids, "enumsortorder": float(place), "enumlabel": label}
+
+
+def cast_rows(_: Shown, __: Wanted) -> Rows:
+    """Yield pg_cast.  As in PostgreSQL, it leaves out the casts from and to text, which all types have."""
+    types = [SqlType(name) for name, entry in ENTRIES.items() if entry.category not in "AP" and name is not TypeName.UNKNOWN]
+    pairs = [(source, target) for source in types for target in types if source != target and source.is_text == target.is_text]
+    for oid, (source, target) in enumerate(pairs, start=_CASTS_FROM):
+        if (context := cast_context(source, target)) is not None:
+            yield {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target), "castcontext": _CONTEXTS[context]}
+
+
+def operator_class_rows(_: Shown, __: Wanted) -> Rows:
+    """Yield pg_opclass."""
+    for type_id, (oid, name) in OPERATOR_CLASSES.items():
+        place: Fields = {"opcmethod": _BTREE, "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
+        yield place | {"oid": oid, "opcname": name, "opcintype": type_id, "opcdefault": True}

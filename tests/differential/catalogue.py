@@ -1,0 +1,194 @@
+"""Compares every column of `pg_catalog` and `information_schema` with PostgreSQL's, over one schema that has one of everything.
+
+    python -m tests.differential.catalogue [TABLE…]          prints the differences
+
+    read all tables ─▶ run catalogue_schema.sql ─▶ read them again ─▶ oids become names ─▶ rows are paired by their keys
+
+Rows that the schema adds must exist on both sides.  Rows that were there before, such as built-in types, are compared if both have them.
+`catalogue_differences` lists what may differ, with reasons.
+"""
+
+import re
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import psycopg
+from psycopg.conninfo import make_conninfo
+
+from dsdb.node.embedded import open_embedded
+from dsdb.sql.catalog.information_schema import INFORMATION_TABLES
+from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES
+from tests.differential.catalogue_differences import COLUMNS, ROWS, TABLES
+from tests.differential.postgres import run_postgres
+
+Row = dict[str, str | None]
+SCHEMA = Path(__file__).with_name("catalogue_schema.sql")
+DATABASE = "described"
+SOURCES = {
+    **{name: f"pg_catalog.{name}{'()' * (name in FUNCTION_TABLES)}" for name in CATALOG_TABLES},
+    **{name: f"information_schema.{name}" for name in INFORMATION_TABLES},
+}
+NAMES = {
+    "pg_am": ("amname",), "pg_attrdef": ("adrelid", "adnum"), "pg_authid": ("rolname",), "pg_class": ("relnamespace", "relname"),
+    "pg_collation": ("collname",), "pg_constraint": ("conrelid", "conname"), "pg_database": ("datname",),
+    "pg_default_acl": ("defaclrole", "defaclnamespace", "defaclobjtype"), "pg_enum": ("enumtypid", "enumlabel"),
+    "pg_language": ("lanname",), "pg_namespace": ("nspname",), "pg_opclass": ("opcmethod", "opcname"),
+    "pg_operator": ("oprname", "oprleft", "oprright"), "pg_opfamily": ("opfmethod", "opfname"), "pg_policy": ("polrelid", "polname"),
+    "pg_proc": ("proname", "proargtypes"), "pg_rewrite": ("ev_class", "rulename"), "pg_tablespace": ("spcname",),
+    "pg_trigger": ("tgrelid", "tgname"), "pg_type": ("typnamespace", "typname"), "pg_cast": ("castsource", "casttarget"),
+}  # fmt: skip
+"""The columns that identify an object, for the tables whose rows have oids."""
+VIEW_OIDS = {"relid": "pg_class", "indexrelid": "pg_class", "datid": "pg_database", "usesysid": "pg_authid", "grosysid": "pg_authid",
+             "grolist": "pg_authid"}  # fmt: skip
+"""The tables that columns of views refer to.  PostgreSQL itself lists those of tables."""
+CLASSES = {"objid": "classid", "refobjid": "refclassid", "objoid": "classoid"}
+"""Columns of oids, and the columns that name their tables."""
+VIEW_KEY = re.compile(r".*(name|schema)$|word$|grantee$|privilege_type$|(column_name|collection_type_identifier)$")
+TREES = {"adbin": "adrelid", "conbin": "conrelid", "indexprs": "indrelid", "indpred": "indrelid", "polqual": "polrelid",
+         "polwithcheck": "polrelid"}  # fmt: skip
+"""Columns of expressions, which clients read through pg_get_expr(), and the columns of their tables."""
+
+
+class Difference(NamedTuple):
+    """A value or row that differs.  column: empty for a row that one side lacks."""
+
+    table: str
+    column: str
+    key: str
+    ours: object
+    theirs: object
+
+    def __str__(self) -> str:
+        return f"{self.table}.{self.column} [{self.key}]: dsdb {self.ours!r}, PostgreSQL {self.theirs!r}"
+
+
+def text_rows(connection: psycopg.Connection[Any], query: str) -> list[Row]:
+    """Return the rows of a query as the server's texts."""
+    result = connection.execute(query).pgresult
+    names = [result.fname(column).decode() for column in range(result.nfields)]
+    values = ([result.get_value(row, column) for column in range(result.nfields)] for row in range(result.ntuples))
+    return [{name: None if value is None else value.decode() for name, value in zip(names, row)} for row in values]
+
+
+class Side:
+    """The catalogue of one server at one moment, with names for oids."""
+
+    def __init__(self, connection: psycopg.Connection[Any], references: Mapping[tuple[str, str], str]) -> None:
+        self._references = references
+        self._rows = {name: text_rows(connection, _query(name)) for name in SOURCES if name not in TABLES or name in NAMES}
+        self._objects = {name: {row["oid"]: row for row in self._rows[name]} for name in NAMES}
+
+    def rows(self, table: str, key: Sequence[str]) -> dict[str, Row]:
+        """Return the rows of a table by key."""
+        named = [{column: self._value(table, column, row) for column in row} for row in self._rows[table]]
+        return {" ".join(str(row[column]) for column in key): row for row in named}
+
+    def _value(self, table: str, column: str, row: Row) -> str | None:
+        value = row[column]
+        if column in CLASSES and CLASSES[column] in row:
+            target = self._objects["pg_class"].get(row[CLASSES[column]], {}).get("relname")
+        elif column == "oid":
+            target = "pg_authid" if table == "pg_roles" else table
+        else:
+            target = self._references.get((table, column), VIEW_OIDS.get(column))
+        return (
+            value if value is None or target not in NAMES else re.sub(r"^\d+|(?<=[{, ])\d+", lambda oid: self._name(target, oid[0]), value)
+        )
+
+    def _name(self, table: str, oid: str) -> str:
+        row = self._objects[table].get(oid)
+        return oid if row is None else ".".join(str(self._value(table, column, row)) for column in NAMES[table])
+
+
+def _query(table: str) -> str:
+    columns = [column.name for column in (CATALOG_TABLES.get(table) or INFORMATION_TABLES[table]).columns if not column.hidden]
+    items = [f"pg_get_expr({name}, {TREES[name]}) AS {name}" if name in TREES else f'"{name}"' for name in columns]
+    return f"SELECT {', '.join(items)} FROM {SOURCES[table]}"
+
+
+def _references(postgres: psycopg.Connection[Any]) -> dict[tuple[str, str], str]:
+    query = "SELECT fktable::text, fkcols[1], pktable::text FROM pg_get_catalog_foreign_keys() WHERE pkcols = '{oid}'"
+    return {(table, column): target for table, column, target in postgres.execute(query)}
+
+
+def _keys(postgres: psycopg.Connection[Any]) -> dict[str, list[str]]:
+    """Return the columns that pair the rows of each table."""
+    keys = dict(
+        postgres.execute(
+            "SELECT conrelid::regclass::text, array_agg(attname::text ORDER BY attnum)"
+            " FROM pg_constraint JOIN pg_attribute ON attrelid = conrelid AND attnum = ANY (conkey)"
+            " WHERE contype = 'p' AND connamespace = 'pg_catalog'::regnamespace GROUP BY 1"
+        ).fetchall()
+    )
+    for name, table in (CATALOG_TABLES | INFORMATION_TABLES).items():
+        columns = [column.name for column in table.columns if not column.hidden]
+        keys.setdefault(name, [column for column in columns if VIEW_KEY.match(column) and "udt" not in column] or columns)
+    return keys
+
+
+def _column_differences(ours: psycopg.Connection[Any], postgres: psycopg.Connection[Any]) -> Iterator[Difference]:
+    for table, source in SOURCES.items():
+        names = [[column.name for column in side.execute(f"SELECT * FROM {source} LIMIT 0").description] for side in (ours, postgres)]
+        if names[0] != names[1]:
+            yield Difference(table, "*", "names of columns", *names)
+
+
+def _row_differences(table: str, before: Sequence[Mapping[str, Row]], after: Sequence[Mapping[str, Row]]) -> Iterator[Difference]:
+    ours, theirs = after
+    for key in sorted(ours.keys() | theirs.keys()):
+        if key in ours and key in theirs:
+            yield from (
+                Difference(table, name, key, value, theirs[key][name]) for name, value in ours[key].items() if value != theirs[key][name]
+            )
+        elif key not in before[0] and key not in before[1]:
+            yield Difference(table, "", key, key in ours, key in theirs)
+
+
+def is_known(found: Difference) -> bool:
+    """Say whether `catalogue_differences` lists a difference."""
+    patterns = [pattern for table, pattern in ROWS if table in (found.table, "*")]
+    name = f"{found.table}.{found.column}"
+    return any(re.search(pattern, found.key) for pattern in patterns) or any(re.fullmatch(each, name) for each in COLUMNS)
+
+
+def differences(our_target: str, postgres_target: str) -> list[Difference]:
+    """Create the schema in a new database of both servers, and return all that differs."""
+    with psycopg.connect(postgres_target, autocommit=True) as postgres:
+        # In dsdb the first superuser, who owns all built-in objects, is `root`.
+        postgres.execute("UPDATE pg_authid SET rolname = 'root', rolreplication = false WHERE oid = 10")
+    targets = [make_conninfo(target, user="root") for target in (our_target, postgres_target)]
+    for target in targets:
+        with psycopg.connect(target, autocommit=True) as connection:
+            connection.execute(f"CREATE DATABASE {DATABASE}")
+    options = {"dbname": DATABASE, "autocommit": True, "prepare_threshold": None}
+    with psycopg.connect(targets[0], **options) as ours, psycopg.connect(targets[1], **options) as postgres:
+        references, keys = _references(postgres), _keys(postgres)
+        before = [Side(connection, references) for connection in (ours, postgres)]
+        for statement in re.split(r";\n", SCHEMA.read_text().partition("\n")[2])[:-1]:
+            ours.execute(statement)
+            postgres.execute(statement)
+        after = [Side(connection, references) for connection in (ours, postgres)]
+        found = list(_column_differences(ours, postgres))
+    for table in SOURCES:
+        if table not in TABLES:
+            found += _row_differences(table, *([side.rows(table, keys[table]) for side in sides] for sides in (before, after)))
+    return found
+
+
+def compare() -> list[Difference]:
+    """Start both servers, and return the differences that are not known.  Raises NoPostgresError."""
+    with run_postgres() as postgres:
+        node = open_embedded(None)
+        try:
+            found = differences(f"host=127.0.0.1 port={node.address[1]} dbname=defaultdb", postgres)
+        finally:
+            node.close()
+    return [each for each in found if not is_known(each)]
+
+
+if __name__ == "__main__":
+    unknown = [each for each in compare() if len(sys.argv) == 1 or each.table in sys.argv[1:]]
+    print(*unknown, f"{len(unknown)} differences", sep="\n")
+    sys.exit(bool(unknown))

@@ -1,0 +1,61 @@
+"""Where dsdb's catalogue differs from PostgreSQL's on purpose, each with its reason.  Everything else must be equal."""
+
+_STORAGE = "describes PostgreSQL's files, pages or transaction ids"
+_C_FUNCTIONS = "names functions or operators inside PostgreSQL's server"
+_NOT_COUNTED = "NULL: dsdb does not keep this count or time"
+_TEXT = "the same expression, but without PostgreSQL's line breaks, parentheses and casts"
+_ROW_TYPES = r"\w+\._?(every_type|customers|orders|notes|owed|large|counted)\b"
+
+TABLES = {
+    "pg_locks": "PostgreSQL also locks tables and transaction ids; tests/cluster compares row locks",
+    "pg_trigger": "PostgreSQL checks foreign keys by internal triggers",
+    "pg_get_keywords": "dsdb lists the words that it quotes, all as reserved",
+    "pg_stat_ssl": "empty: dsdb does not list the encryption of connections",
+    "pg_stat_gssapi": "empty: dsdb has no GSSAPI",
+}
+"""Tables that are not compared."""
+
+COLUMNS = {
+    r"pg_class\.(relfilenode|relpages|relallvisible|reltoastrelid|relfrozenxid|relminmxid)": _STORAGE,
+    r"pg_database\.(datfrozenxid|datminmxid)": _STORAGE,
+    r"pg_class\.reltuples|pg_stat_\w+_tables\.n_live_tup": "an estimate, which dsdb collects at other moments",
+    r"pg_class\.reltype": "tables have no row types",
+    r"pg_aggregate\.\w+|pg_am\.amhandler|pg_language\.lanvalidator|pg_cast\.(castfunc|castmethod)": _C_FUNCTIONS,
+    r"pg_type\.(typsubscript|typanalyze|typmodin|typmodout)|pg_opclass\.(opcfamily|opckeytype)": _C_FUNCTIONS,
+    r"pg_operator\.opr(code|com|negate|rest|join|canmerge|canhash)|pg_constraint\.con(pf|pp|ff)eqop": _C_FUNCTIONS,
+    r"pg_proc\.pro(src|lang|sqlbody|cost|support|leakproof|parallel)": _C_FUNCTIONS,
+    r"pg_proc\.pro(argnames|nargdefaults|argdefaults)": "functions have overloads, not named or optional arguments",
+    r"pg_proc\.pro(volatile|isstrict|rettype)": "true of dsdb's function, which gets the time zone as an argument, or has another type",
+    r"pg_cast\.castcontext": "true of dsdb, which casts among types of text, and among types of oids, more readily",
+    r"pg_attrdef\.adbin|pg_constraint\.conbin|pg_index\.ind(pred|exprs)|pg_indexes\.indexdef|check_constraints\.check_clause": _TEXT,
+    r"columns\.(column_default|generation_expression)": _TEXT,
+    r"pg_settings\.\w+": "describes dsdb's settings",
+    r"pg_rewrite\.ev_(action|qual)": "PostgreSQL's internal form of a query",
+    r"pg_stat(io)?_(all|user)_(tables|indexes)\.(?!.*(name|relid)$)\w+": _NOT_COUNTED,
+    r"pg_stat_database\.(?!dat|numbackends)\w+|pg_cursors\.creation_time": _NOT_COUNTED,
+    r"pg_prepared_statements\.(prepare_time|from_sql|generic_plans|custom_plans)": _NOT_COUNTED,
+    r"pg_stat_activity\.(client_port|backend_xmin)": _NOT_COUNTED,
+    r"pg_stat_activity\.(pid|\w+_start|state_change)": "of another process and moment",
+    r"pg_(cursors|prepared_statements)\.statement": "the query, without DECLARE or PREPARE",
+    r"pg_authid\.rolpassword|pg_shadow\.passwd": "nobody sees a password, not even as a verifier",
+    r"pg_sequences?\.(seqcache|cache_size)": "each node reserves a block of values for SERIAL and IDENTITY",
+    r"pg_namespace\.nsp(owner|acl)|schemata\.schema_owner": "`public` belongs to the database's owner, not to pg_database_owner",
+    r"pg_(mat)?views\.definition|views\.view_definition": _TEXT,
+}
+"""Patterns of `table.column`."""
+
+ROWS = {
+    ("*", "pg_toast"): _STORAGE,
+    ("pg_attribute", r" -\d$"): "tables have no system columns such as ctid",
+    ("pg_attribute", r"^(pg_catalog|information_schema)\."): "columns of the catalogue have the nearest type that dsdb has",
+    ("pg_class", r"^(pg_catalog|information_schema)\."): "the catalogue's tables are views",
+    ("pg_depend", r"^pg_catalog\.pg_trigger"): "PostgreSQL checks foreign keys by internal triggers",
+    ("pg_type", _ROW_TYPES): "tables have no row types",
+    ("pg_depend", rf"^pg_catalog\.pg_type {_ROW_TYPES}"): "tables have no row types",
+    ("*", r"pg_catalog\.pg_default_acl \w"): "default privileges are a part of their database",
+    ("*", r"owed (2$|total)"): "a sum of NUMERIC(p, s) has the type NUMERIC(38, s)",
+    ("pg_depend", r"pg_attrdef .* public\.mood "): "a default does not name the type of a label",
+    ("check_constraints", r"_not_null"): "NOT NULL is a property of columns",
+    ("table_constraints", r"_not_null"): "NOT NULL is a property of columns",
+}
+"""Tables, and patterns of the keys of their rows."""
