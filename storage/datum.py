@@ -6,7 +6,7 @@ Each kind has one Python type.  None is NULL in all of them:
     BOOL          bool
     INT           int                                             −2^63 … 2^63 − 1 (all three SQL integer types)
     FLOAT         float                                           IEEE 754 double; REAL is held rounded to single
-    DECIMAL       decimal.Decimal                                 finite, or NaN; trailing zeros (1.50) are kept
+    DECIMAL       decimal.Decimal                                 also NaN and infinite; trailing zeros (1.50) are kept
     TEXT          str                                             no NUL characters
     BYTES         bytes
     DATE          int                                             days since 1970-01-01; see `CALENDAR_BOUNDS` and `INFINITIES`

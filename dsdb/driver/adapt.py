@@ -106,7 +106,7 @@ def _dump_text(value: str) -> tuple[int, Any]:
 
 
 def _dump_decimal(value: decimal.Decimal) -> tuple[int, Any]:
-    if value.is_infinite() or value.is_snan():
+    if value.is_snan():
         raise DataError(f"the decimal {value} has no NUMERIC", sqlstate="22003")
     return _NUMERIC, str(value)
 

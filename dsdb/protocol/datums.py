@@ -130,7 +130,7 @@ def _decimal(value: Any) -> Datum:
         number = decimal.Decimal(value) if type(value) is str else None
     except decimal.InvalidOperation:
         number = None
-    if number is None or number.is_infinite() or number.is_snan() or abs(number.adjusted()) + len(value) > DECIMAL_DIGITS_MAX:
+    if number is None or number.is_snan() or abs(number.adjusted()) + len(value) > DECIMAL_DIGITS_MAX:
         raise ProtocolError(f"a parameter holds {value!r:.40} where a decimal is expected")
     return number
 

@@ -68,7 +68,16 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
         # Postgres keeps 15 significant digits (REAL: 6).  The engine's own cast would keep the double's inexact ones too.
         digits = 6 if source.name is TypeName.REAL else 15
         return f"CAST(printf('%.{digits}g', CAST({text} AS DOUBLE)) AS {engine_type(target)})"
+    if target.name is TypeName.REAL and source.name is TypeName.DOUBLE:
+        return _narrowed(text, source, target)
     return f"CAST({text} AS {engine_type(target)})"
+
+
+def _narrowed(text: str, source: SqlType, target: SqlType) -> str:
+    """Print a cast to a float.  Python takes the values that become 0 or infinite, because these can be errors."""
+    cast, udf = f"TRY_CAST({text} AS {engine_type(target)})", f"{CAST_UDFS[source.name, target.name]}({text})"
+    is_zero = f"{text} = 0" if source.is_float else f"ltrim({text}, '0.') = ''"
+    return f"(CASE WHEN ({cast} <> 0 AND isfinite({cast})) OR {is_zero} THEN {cast} WHEN {text} IS NOT NULL THEN {udf} END)"
 
 
 def _array_cast(text: str, source: SqlType, target: SqlType, explicit: bool) -> str:
@@ -124,7 +133,7 @@ def _plain_cast(text: str, source: SqlType, target: SqlType, explicit: bool) -> 
     if target.is_integer:
         udf, cast = f"{CAST_UDFS[source.name, target.name]}({text})", f"TRY_CAST({text} AS {engine_type(target)})"
         return f"(CASE WHEN regexp_full_match({text}, '-?[0-9]{{1,18}}') AND {cast} IS NOT NULL THEN {cast} ELSE {udf} END)"
-    return f"CAST({text} AS {engine_type(target)})"
+    return _narrowed(text, source, target) if target.is_float else f"CAST({text} AS {engine_type(target)})"
 
 
 _PLAIN_TEXTS = {
@@ -180,10 +189,11 @@ def _as_text(text: str, source: SqlType) -> str:
 
 
 def _fit_length(text: str, source: SqlType, target: SqlType, explicit: bool) -> str:
-    length = 1 if target.name is TypeName.INTERNAL_CHAR else target.length
+    if target.name is TypeName.INTERNAL_CHAR:
+        return f"(CASE WHEN strlen({text}) <= 1 THEN {text} ELSE {CAST_UDFS[TypeName.TEXT, target.name]}({text}) END)"
+    length = target.length
     if length is None:
         return text
-    explicit = explicit or target.name is TypeName.INTERNAL_CHAR
     cut = f"left({text}, {length})"
     if not explicit and not (source.length is not None and source.length <= length):
         problem = f"error('[22001] value too long for type {target}')"

@@ -88,7 +88,11 @@ def _define_functions() -> None:
         define(f"{name}(bit) -> int4", engine="CAST(length({0}) AS INTEGER)", evaluate=len)
     define("octet_length(bit) -> int4", engine="CAST((length({0}) + 7) // 8 AS INTEGER)", evaluate=lambda bits: (len(bits) + 7) // 8)
     define("bit_count(bit) -> int8", engine="length(replace({0}, '0', ''))", evaluate=lambda bits: bits.count("1"))
-    define("position(bit, bit) -> int4", engine="CAST(strpos({0}, {1}) AS INTEGER)", evaluate=lambda bits, part: bits.find(part) + 1)
+    define(
+        "position(bit, bit) -> int4",
+        engine="CAST(strpos({0}, {1}) * CAST({0} <> '' AS INTEGER) AS INTEGER)",
+        evaluate=lambda bits, part: bits.find(part) + 1 if bits else 0,
+    )
     define("get_bit(bit, int4) -> int4", engine="{udf}", evaluate=_bit_at)
     define("set_bit(bit, int4, int4) -> bit", engine="{udf}", evaluate=_with_bit)
     define("substring(bit, int4) -> bit", engine="{udf}", evaluate=_part)

@@ -18,21 +18,35 @@ from decimal import ROUND_HALF_UP, Decimal
 from functools import partial
 from typing import Any
 
-from dsdb.sql.errors import InvalidParameterError, NumericOutOfRangeError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, NumericOutOfRangeError
 from dsdb.sql.functions.infinite_times import with_infinities
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.types.calendar import check_date, check_timestamp, is_infinite_timestamp
 from dsdb.sql.types.json_text import json_typeof, normalised, sort_key, value_of
-from dsdb.sql.types.sql_type import BIT, JSONB, NUMERIC, OBJECT_NAMES, TEXT, VARBIT, VECTORS, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import (
+    BIT,
+    DOUBLE,
+    INTERNAL_CHAR,
+    JSONB,
+    NUMERIC,
+    OBJECT_NAMES,
+    REAL,
+    TEXT,
+    VARBIT,
+    VECTORS,
+    SqlType,
+    TypeName,
+    array_of,
+)
 from dsdb.sql.types.text_format import (
     EXACT,
     INTEGER_BOUNDS,
     fit_bits,
     fit_decimal,
+    fit_real,
     fit_string,
     format_text,
     parse_text,
-    round_real,
     text_reader,
 )
 from dsdb.sql.types.time_format import round_seconds
@@ -175,7 +189,7 @@ def _from_json(target: SqlType) -> Callable[[Any], Any] | None:
     """Return the cast from JSONB, or from JSON to JSONB."""
     if target.is_json:
         return normalised if target.name is TypeName.JSONB else None
-    wanted = "boolean" if target.name is TypeName.BOOL else "numeric"
+    wanted = "boolean" if target.name is TypeName.BOOL else "number"
     fit = None if target.name is TypeName.BOOL else cast_function(NUMERIC, target)
 
     def cast(text: str) -> Any:
@@ -195,8 +209,6 @@ def _to_decimal(source: SqlType, target: SqlType) -> Callable[[Any], Any]:
     digits = 6 if source.name is TypeName.REAL else 15
 
     def from_float(value: float) -> Decimal:
-        if math.isinf(value):
-            raise NumericOutOfRangeError("cannot convert infinity to numeric")
         return fit_decimal(Decimal(f"{value:.{digits}g}"), target)
 
     return from_float
@@ -216,8 +228,8 @@ def _to_integer(source: SqlType, target: SqlType) -> Callable[[Any], Any] | None
         return check(round(value))
 
     def from_decimal(value: Decimal) -> int:
-        if value.is_nan():
-            raise NumericOutOfRangeError(f"cannot convert NaN to {SqlType(target.name)}")
+        if not value.is_finite():
+            raise FeatureNotSupportedError(f"cannot convert {'NaN' if value.is_nan() else 'infinity'} to {SqlType(target.name)}")
         return check(int(value.to_integral_value(ROUND_HALF_UP, EXACT)))
 
     if source.is_float:
@@ -238,12 +250,14 @@ def _to_float(source: SqlType, target: SqlType) -> Callable[[Any], Any] | None:
             result = float(value)
         except OverflowError:
             raise NumericOutOfRangeError("value out of range: overflow") from None
-        if math.isinf(result) and not (isinstance(value, float) and math.isinf(value)):
+        if math.isinf(result) and value not in (math.inf, -math.inf):
             raise NumericOutOfRangeError("value out of range: overflow")
+        if value and not result:
+            raise NumericOutOfRangeError("value out of range: underflow")
         return result
 
     if target.name is TypeName.REAL:
-        return lambda value: round_real(to_double(value))
+        return lambda value: fit_real(to_double(value))
     return to_double
 
 
@@ -335,6 +349,10 @@ def _define_cast_udfs() -> dict[tuple[TypeName, TypeName], str]:
         cast = cast_function(source, target)
         assert cast is not None, name
         names[source.name, target.name] = define_udf(f"{source} to {target}", [source], target, cast)
+    for source, target in ((NUMERIC, REAL), (NUMERIC, DOUBLE), (DOUBLE, REAL), (TEXT, INTERNAL_CHAR)):
+        cast = cast_function(source, target)
+        assert cast is not None, target
+        names[source.name, target.name] = define_udf(f"{source} to {target.name.name.lower()}", [source], target, cast)
     for name in (TypeName.INT, TypeName.BIGINT):
         cast = cast_function(BIT, SqlType(name))
         assert cast is not None, name

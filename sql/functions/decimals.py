@@ -13,7 +13,7 @@ values have the scale s:
 p is at most 38, and a value that does not fit is an error (22003), never rounded.  All other expressions are DECIMAL without precision,
 "plain" DECIMAL for short: quotients, averages, roots, and expressions with a plain DECIMAL column.  In the engine a plain DECIMAL is text
 in Postgres's output format.  Macros and Python functions compute with it, and its `numeric_key` serves to compare and sort it, so that
-1.5 equals 1.50.
+1.5 equals 1.50.  Only a plain DECIMAL can be NaN, Infinity or -Infinity.
 
 Invariants:
 - The SQL of a DECIMAL(p, s) expression has the scale s in the engine too.
@@ -26,6 +26,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from decimal import ROUND_HALF_UP, Context, Decimal
+from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import DivisionByZeroError, LogarithmError, NumericOutOfRangeError, PowerError
@@ -48,14 +49,18 @@ _MAGNITUDE = """lpad(CAST((CASE WHEN strpos(p, '.') = 0 THEN length(p) ELSE strp
     || rtrim(replace(p, '.', ''), '0')"""
 ENGINE_MACROS = (
     f"numeric_magnitude(p) AS {_MAGNITUDE}",
-    # The first letter orders negative numbers (a), zero (b), positive numbers (c) and NaN (z).  The length of the whole part follows, then
-    # the digits, all complemented for a negative number.
-    """numeric_key(a) AS CASE WHEN a IS NULL THEN NULL WHEN a = 'NaN' THEN 'z'
+    # The first letter orders -Infinity (A), negative numbers (a), zero (b), positive numbers (c), Infinity (y) and NaN (z).  The length of
+    # the whole part follows, then the digits, all complemented for a negative number.
+    """numeric_key(a) AS CASE WHEN a IS NULL THEN NULL WHEN a = 'NaN' THEN 'z' WHEN a = 'Infinity' THEN 'y' WHEN a = '-Infinity' THEN 'A'
         WHEN a[1] = '-' THEN 'a' || translate(numeric_magnitude(a[2:]), '0123456789', '9876543210') || 'z'
         WHEN ltrim(a, '0.') = '' THEN 'b' ELSE 'c' || numeric_magnitude(a) END""",
     "numeric_canonical(a) AS CASE WHEN strpos(a, '.') = 0 THEN a ELSE rtrim(rtrim(a, '0'), '.') END",
     "numeric_scale(a) AS CASE WHEN strpos(a, '.') = 0 THEN 0 ELSE length(a) - strpos(a, '.') END",
-    # sum() adds the digits before and after the point separately.
+    # sum() adds the digits before and after the point separately, and values that are not finite as doubles.
+    "numeric_finite(a) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') THEN '0' ELSE a END",
+    "numeric_special(a) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') THEN CAST(a AS DOUBLE) END",
+    "numeric_total(special, finite) AS CASE WHEN special IS NULL THEN finite WHEN isnan(special) THEN 'NaN'"
+    " WHEN special > 0 THEN 'Infinity' ELSE '-Infinity' END",
     "numeric_whole(a) AS CAST(split_part(a, '.', 1) AS DECIMAL(38,0))",
     f"""numeric_fraction(a) AS CASE WHEN numeric_scale(a) > {SCALE_MAX} THEN error('[22003] too many digits to be summed')
         WHEN numeric_scale(a) = 0 THEN 0::DECIMAL(38,{SCALE_MAX})
@@ -165,9 +170,11 @@ def engine_sum(argument: str, type_: SqlType, clause: str = "") -> str:
     """Print sum() of a DECIMAL.  clause: the FILTER and OVER after the call."""
     if type_ != NUMERIC:
         return f"CAST(sum({argument}){clause} AS {engine_name(sum_aggregate_type([type_], ()))})"
-    parts = (f"sum(numeric_whole({argument}))", f"sum(numeric_fraction({argument}))", f"max(numeric_scale({argument}))")
+    finite = f"numeric_finite({argument})"
+    parts = (f"sum(numeric_whole({finite}))", f"sum(numeric_fraction({finite}))", f"max(numeric_scale({argument}))")
     whole, fraction, scale = (f"{part}{clause}" for part in parts)
-    return f"{_SUM_UDF}(CAST({whole} AS VARCHAR), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
+    total = f"{_SUM_UDF}(CAST({whole} AS VARCHAR), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
+    return f"numeric_total(sum(numeric_special({argument})){clause}, {total})"
 
 
 def engine_quotient(total: str, count: str) -> str:
@@ -178,9 +185,12 @@ def engine_quotient(total: str, count: str) -> str:
 def engine_distinct(name: str, argument: str, clause: str) -> str:
     """Print sum(DISTINCT …) or avg(DISTINCT …) of a plain DECIMAL."""
     values = f"list(DISTINCT numeric_canonical({argument})){clause}"
-    whole, fraction, scale = (f"list_transform({values}, lambda v : numeric_{part}(v))" for part in ("whole", "fraction", "scale"))
+    whole, fraction, scale = (
+        f"list_transform({values}, lambda v : numeric_{part}(numeric_finite(v)))" for part in ("whole", "fraction", "scale")
+    )
     parts = f"CAST(list_sum({whole}) AS VARCHAR), CAST(list_sum({fraction}) AS VARCHAR), CAST(list_max({scale}) AS INTEGER)"
-    return f"{_SUM_UDF}({parts})" if name == "sum" else engine_quotient(f"{_SUM_UDF}({parts})", f"len({values})")
+    total = f"numeric_total(sum(numeric_special({argument})){clause}, {_SUM_UDF}({parts}))"
+    return total if name == "sum" else engine_quotient(total, f"list_count({values})")
 
 
 def add_sum_parts(whole: str, fraction: str, scale: int) -> Decimal:
@@ -226,10 +236,17 @@ def arithmetic(operation: Callable[[Decimal, Decimal], Decimal]) -> Callable[[Se
 
     def make(_: Sequence[SqlType], result: SqlType) -> Callable[[Decimal, Decimal], Decimal]:
         if result == NUMERIC:
-            return lambda left, right: check_digits(operation(left, right))
+            return partial(_plain_result, operation)
         return lambda left, right: _check_precision(operation(left, right), result)
 
     return make
+
+
+def _plain_result(operation: Callable[[Decimal, Decimal], Decimal], left: Decimal, right: Decimal) -> Decimal:
+    try:
+        return check_digits(operation(left, right))
+    except decimal.InvalidOperation:
+        return Decimal("NaN")  # as of Infinity - Infinity, or Infinity * 0
 
 
 def _weight(value: Decimal) -> tuple[int, int]:
@@ -250,7 +267,7 @@ def round_to_scale(value: Decimal, scale: int) -> Decimal:
 def canonical(value: Decimal) -> Decimal:
     """Remove trailing zeros after the point, as the macro numeric_canonical does."""
     short = value.normalize(EXACT)
-    return value if value.is_nan() else round_to_scale(short, scale_of(short))
+    return round_to_scale(short, scale_of(short)) if value.is_finite() else value
 
 
 def quotient(left: Decimal, right: Decimal) -> Decimal:
@@ -262,6 +279,10 @@ def quotient(left: Decimal, right: Decimal) -> Decimal:
         return Decimal("NaN")
     if not right:
         raise DivisionByZeroError("division by zero")
+    if right.is_infinite():
+        return Decimal("NaN" if left.is_infinite() else 0)
+    if left.is_infinite():
+        return left if right > 0 else -left
     (one, first), (other, second) = (_weight(value) if value else (0, 0) for value in (left, right))
     scale = _choose_scale(SIGNIFICANT_MIN - (one - other - (first <= second)) * _GROUP, left, right)
     return check_digits(divide_to_scale(left, right, scale))
@@ -283,6 +304,8 @@ def remainder(left: Decimal, right: Decimal) -> Decimal:
         return Decimal("NaN")
     if not right:
         raise DivisionByZeroError("division by zero")
+    if left.is_infinite() or right.is_infinite():
+        return Decimal("NaN") if left.is_infinite() else left
     try:
         return check_digits(EXACT.quantize(EXACT.remainder(left, right), unit_of(max(scale_of(left), scale_of(right)))))
     except decimal.InvalidOperation:
@@ -296,7 +319,7 @@ def _context(value: Decimal, scale: int) -> Context:
 
 def square_root(value: Decimal) -> Decimal:
     """Return the square root.  Raises PowerError for a negative number."""
-    if value.is_nan():
+    if value.is_nan() or value == math.inf:
         return value
     if value < 0:
         raise PowerError("cannot take square root of a negative number")
@@ -307,8 +330,8 @@ def square_root(value: Decimal) -> Decimal:
 
 def exponential(value: Decimal) -> Decimal:
     """Return e to the power of a number.  Raises NumericOutOfRangeError."""
-    if value.is_nan():
-        return value
+    if not value.is_finite():
+        return Decimal(0) if value.is_signed() else value
     digits = float(value) / math.log(10)
     if digits > DIGITS_MAX:
         raise NumericOutOfRangeError("value overflows numeric format")
@@ -337,7 +360,7 @@ def _check_logarithm(value: Decimal) -> None:
 
 def natural_logarithm(value: Decimal) -> Decimal:
     """Return the natural logarithm.  Raises LogarithmError unless the number is positive."""
-    if value.is_nan():
+    if value.is_nan() or value == math.inf:
         return value
     _check_logarithm(value)
     scale = _choose_scale(SIGNIFICANT_MIN - _logarithm_weight(value), value)
@@ -350,6 +373,8 @@ def logarithm(base: Decimal, value: Decimal) -> Decimal:
         return Decimal("NaN")
     _check_logarithm(base)
     _check_logarithm(value)
+    if base.is_infinite() or value.is_infinite():
+        return value if base.is_finite() else Decimal("NaN" if value.is_infinite() else 0)
     if base == 1:
         raise DivisionByZeroError("division by zero")
     scale = _choose_scale(SIGNIFICANT_MIN - (_logarithm_weight(value) - _logarithm_weight(base)), base, value)
@@ -366,6 +391,8 @@ def power(base: Decimal, exponent: Decimal) -> Decimal:
         raise PowerError("zero raised to a negative power is undefined")
     if base < 0 and not is_whole:
         raise PowerError("a negative number raised to a non-integer power yields a complex result")
+    if base.is_infinite() or exponent.is_infinite():
+        return _infinite_power(base, exponent)
     digits = float(exponent) * math.log10(abs(float(_mantissa(base)))) + float(exponent) * _shift(base) if base else 0.0
     if digits > DIGITS_MAX:
         raise NumericOutOfRangeError("value overflows numeric format")
@@ -379,6 +406,15 @@ def power(base: Decimal, exponent: Decimal) -> Decimal:
         return round_to_scale(Decimal(0), scale)
     context = Context(prec=max(int(digits), 0) + scale + 30, rounding=ROUND_HALF_UP, Emax=999_999, Emin=-999_999)
     return round_to_scale(context.power(base, exponent), scale)
+
+
+def _infinite_power(base: Decimal, exponent: Decimal) -> Decimal:
+    size = base.copy_abs()
+    if size == 1 or not exponent:
+        return Decimal(1)
+    if (size > 1) != (exponent > 0):
+        return Decimal(0)
+    return base if exponent.is_finite() and int(exponent) % 2 else Decimal("Infinity")
 
 
 def _shift(value: Decimal) -> int:

@@ -28,7 +28,8 @@ Some have their own syntax:
 | rows (`SELECT`, `FROM`) | `generate_series`, `unnest`, `regexp_matches`, `regexp_split_to_table`, `string_to_table`, `jsonb_each` … |
 | tests | `IS [NOT] NULL`, `TRUE`, `FALSE`, `UNKNOWN`; `IS [NOT] DISTINCT FROM` |
 | patterns | `LIKE` (`~~`), `ILIKE` (`~~*`), with `ESCAPE` or `ANY` |
-| types | `CAST(… AS …)`, `::`, `INTERVAL '…'` |
+| types | `CAST(… AS …)`, `::`, a type's name as a function (`date(x)`, `int8(x)`), `INTERVAL '…'` |
+| JSON of any values | `to_json`, `row_to_json`, `array_to_json`, `json_build_object`, `json_build_array`, `json_extract_path`; `jsonb…` |
 | text | `SUBSTRING(… FROM … FOR …)`, `TRIM(…)`, `POSITION(… IN …)`, `OVERLAY(…)` |
 | time | `EXTRACT(… FROM …)`, `AT TIME ZONE '…'`, `(…, …) OVERLAPS (…, …)` |
 | clock | `'now'`, `'today'`, `'tomorrow'`, `'yesterday'`, `now()`, `CURRENT_DATE`, `CURRENT_TIMESTAMP`, `LOCALTIME`, `LOCALTIMESTAMP` |
@@ -63,6 +64,13 @@ _SIGNS = {"neg": "-", "pos": "+"}
 _NUMBERS = ("int2", "int4", "int8", "numeric", "float4", "float8")
 _VARIABLE = "any"
 """The type code for arguments that all have the same type, whatever it is."""
+_CONVERTED = {
+    **dict.fromkeys(("json_agg", "jsonb_agg"), (("each",), False)),
+    **dict.fromkeys(("json_object_agg", "jsonb_object_agg"), (("each", "each"), False)),
+    **dict.fromkeys(("concat_ws", "format"), (("text", "each"), True)),
+    "concat": (("each",), True),
+}
+"""The arguments of functions whose overloads get texts that the binder makes of them, and whether the last one can be repeated."""
 
 
 def page() -> str:
@@ -71,9 +79,18 @@ def page() -> str:
     for kind, title, places in _SECTIONS:
         parts.append(f"## {title}\n\n{places}\n\n| call | result | T |\n|---|---|---|")
         for name in sorted(name for name in BY_NAME if not name.isupper()):
-            parts += _rows(name, [overload for overload in BY_NAME[name] if overload.kind is kind and not overload.reads_catalog])
+            overloads = [overload for overload in BY_NAME[name] if overload.kind is kind and not overload.reads_catalog]
+            parts += _rows(name, _as_called(overloads))
         parts.append("")
     return "\n".join(parts).rstrip()
+
+
+def _as_called(overloads: Sequence[Overload]) -> Sequence[Overload]:
+    """Return the overloads of a function with the arguments that users write."""
+    if not overloads or overloads[0].name not in _CONVERTED:
+        return overloads
+    arguments, variadic = _CONVERTED[overloads[0].name]
+    return [msgspec.structs.replace(overloads[0], arguments=arguments, variadic=variadic)]
 
 
 class _Form(msgspec.Struct, frozen=True):

@@ -1,64 +1,90 @@
 """to_date(text, format) and to_timestamp(text, format).
 
-    '05 Dec 2000', 'DD Mon YYYY'   ─▶   DD = 5, Mon = 12, YYYY = 2000   ─▶   2000-12-05
+    '05 Dec 2000', 'DD Mon YYYY'   ─▶   day = 5, month = 12, year = 2000   ─▶   2000-12-05
 
 A format consists of words, separators (blanks and signs), and other characters, as in `to_char`.
 
 Invariants:
 - A word reads as many digits as it has letters, unless something other than a digit follows; then it reads all digits.
-- Blanks before and after a value are skipped.  A separator in the format skips one in the text, if there is one.
+- Blanks before and after a value are skipped, and a separator in the format skips one in the text, if there is one.  After FX, each
+  character of the format skips exactly one.
+- Two words for one part must agree.  Zero is like no value, as in PostgreSQL.
 - Missing parts have their smallest value: the year is 1 BC, the month is January.
 """
 
 import re
+from collections import Counter
 from functools import lru_cache
 from typing import NamedTuple
 
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidDatetimeError
 from dsdb.sql.functions.registry import define
-from dsdb.sql.types.calendar import SECOND_MICROSECONDS, check_date, check_timestamp, days_from_civil, month_length
-from dsdb.sql.types.time_format import DAY_NAMES, MONTH_NAMES
+from dsdb.sql.types.calendar import (
+    HOUR_MICROSECONDS,
+    JULIAN_EPOCH,
+    MINUTE_MICROSECONDS,
+    SECOND_MICROSECONDS,
+    check_date,
+    civil_from_days,
+    days_from_civil,
+    month_length,
+)
+from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.time_errors import ZoneOffsetError
+from dsdb.sql.types.time_fields import DAY_NAMES, MONTH_NAMES
+from dsdb.sql.types.time_format import round_seconds
+from dsdb.sql.types.time_zone import fixed_zone, time_zone
 from dsdb.storage.datum import DAY_MICROSECONDS
 
-_DIGITS = {
-    "YYYY": 4,
-    "YYY": 3,
-    "YY": 2,
-    "Y": 1,
-    "MM": 2,
-    "DDD": 3,
-    "DD": 2,
-    "D": 1,
-    "J": 7,
-    "Q": 1,
-    "HH24": 2,
-    "HH12": 2,
-    "HH": 2,
-    "MI": 2,
-    "SS": 2,
-    "SSSSS": 5,
-    "SSSS": 5,
-    "MS": 3,
-    "US": 6,
+
+class _Word(NamedTuple):
+    """A word of a format.  part: what it sets; digits: of a number; names: its values from 1 on, if it is no number."""
+
+    part: str
+    digits: int = 0
+    names: tuple[str, ...] = ()
+
+
+_WORDS = {
+    **{"YYYY"[:digits]: _Word("year", digits) for digits in range(1, 5)},
+    **{"IYYY"[:digits]: _Word("year", digits) for digits in range(1, 5)},
+    **{f"FF{digits}": _Word("microsecond", digits) for digits in range(1, 7)},
+    **dict.fromkeys(("HH24", "HH12", "HH"), _Word("hour", 2)),
+    **dict.fromkeys(("SSSSS", "SSSS"), _Word("seconds of day", 5)),
+    **dict.fromkeys(("DDD", "IDDD"), _Word("day of year", 3)),
+    **dict.fromkeys(("D", "ID"), _Word("weekday", 1)),
+    **dict.fromkeys(("WW", "IW"), _Word("week", 2)),
+    **dict.fromkeys(("AM", "PM"), _Word("half", names=("am", "pm"))),
+    **dict.fromkeys(("A.M.", "P.M."), _Word("half", names=("a.m.", "p.m."))),
+    **dict.fromkeys(("BC", "AD"), _Word("era", names=("ad", "bc"))),
+    **dict.fromkeys(("B.C.", "A.D."), _Word("era", names=("a.d.", "b.c."))),
+    "Y,YYY": _Word("year", 4),
+    "CC": _Word("century", 2),
+    "Q": _Word("quarter", 1),
+    "MM": _Word("month", 2),
+    "MONTH": _Word("month", names=MONTH_NAMES),
+    "MON": _Word("month", names=tuple(name[:3] for name in MONTH_NAMES)),
+    "RM": _Word("month", names=("i", "ii", "iii", "iv", "v", "vi", "vii", "viii", "ix", "x", "xi", "xii")),
+    "W": _Word("week of month", 1),
+    "DD": _Word("day", 2),
+    "DAY": _Word("weekday", names=DAY_NAMES),
+    "DY": _Word("weekday", names=tuple(name[:3] for name in DAY_NAMES)),
+    "J": _Word("julian", 7),
+    "MI": _Word("minute", 2),
+    "SS": _Word("second", 2),
+    "MS": _Word("millisecond", 3),
+    "US": _Word("microsecond", 6),
+    "TZH": _Word("zone hours", 2),
+    "TZM": _Word("zone minutes", 2),
+    **dict.fromkeys(("FX", "TZ", "OF"), _Word("")),
 }
-"""Words for numbers, with their digits."""
-_NAMES: dict[str, tuple[str, ...]] = {
-    "MONTH": MONTH_NAMES,
-    "MON": tuple(name[:3] for name in MONTH_NAMES),
-    "DAY": DAY_NAMES,
-    "DY": tuple(name[:3] for name in DAY_NAMES),
-    **dict.fromkeys(("AM", "PM"), ("am", "pm")),
-    **dict.fromkeys(("A.M.", "P.M."), ("a.m.", "p.m.")),
-    **dict.fromkeys(("BC", "AD"), ("bc", "ad")),
-    **dict.fromkeys(("B.C.", "A.D."), ("b.c.", "a.d.")),
-}
-_WORDS = sorted({*_DIGITS, *_NAMES}, key=lambda word: -len(word))
-_REFUSED = re.compile(r"FX|TM|TZ|OF|SP|CC|I(?:YYY|YY|Y|DDD|D|W)|WW?|RM|Y,YYY", re.IGNORECASE)
-_FORMAT = re.compile(rf'(FM)?({"|".join(map(re.escape, _WORDS))})(TH)?|"((?:[^"\\]|\\.)*)"?|(?:\\(?="))?(.)', re.IGNORECASE | re.DOTALL)
-_NUMBER = re.compile(r"[+-]?\d+")
-_NUMBER_DIGITS_MAX = 9
-_JULIAN_EPOCH = 2_440_588
-"""Julian day of 1970-01-01."""
+_ISO_WORDS = frozenset({"IYYY", "IYY", "IY", "I", "IW", "ID", "IDDD"})
+_DATE_PARTS = frozenset({"year", "month", "day", "day of year", "week", "week of month"})
+_CHOICES = "|".join(map(re.escape, sorted(_WORDS, key=lambda word: -len(word))))
+_FORMAT = re.compile(rf'(?:(FM)|TM)?({_CHOICES})(?:(TH)|SP)?|"((?:[^"\\]|\\.)*)"?|FM|(?:\\(?="))?(.)', re.IGNORECASE | re.DOTALL | re.ASCII)
+_NUMBER = re.compile(r"[+-]?[0-9]{1,99}")
+_THOUSANDS = re.compile(r"([+-]?[0-9]{1,6}),([0-9]{1,3})")
+_NUMBER_END = 2**31
 
 
 class _Part(NamedTuple):
@@ -78,151 +104,206 @@ class _Part(NamedTuple):
 @lru_cache(1_024)
 def _parts_of(template: str) -> tuple[_Part, ...]:
     found: list[_Part] = []
-    at = 0
-    while at < len(template):
-        if (refused := _REFUSED.match(template, at)) is not None:
-            raise FeatureNotSupportedError(f'the format "{refused[0]}" is not supported for reading dates')
-        match = _FORMAT.match(template, at)
-        assert match is not None, "the last choice fits everything"
-        at = match.end()
+    for match in _FORMAT.finditer(template):
         if match[2]:
             found.append(_Part(match[2].upper(), match[2], is_greedy=bool(match[1] or match[3]), is_ordinal=bool(match[3])))
         elif match[4] is not None:
             found += [_Part("", character) for character in re.sub(r"\\(.)", r"\1", match[4])]
-        else:
+        elif match[5] is not None:
             found.append(_Part("", match[5], is_separator=_is_separator(match[5])))
     following = [*found[1:], _Part("", " ")]
-    return tuple(
-        part._replace(is_greedy=part.is_greedy or not (after.word in _DIGITS or after.text.isdigit()))
-        for part, after in zip(found, following)
-    )
+    return tuple(part._replace(is_greedy=part.is_greedy or not _begins_with_digit(after)) for part, after in zip(found, following))
+
+
+def _begins_with_digit(part: _Part) -> bool:
+    return part.word != "TZH" and _WORDS[part.word].digits > 0 if part.word else part.text.isdigit()
 
 
 def _is_separator(character: str) -> bool:
     return character.isspace() or (character.isascii() and character.isprintable() and not character.isalnum())
 
 
-def _fields(text: str, template: str) -> dict[str, tuple[int, int]]:
-    """Return the number for each word of the format, and the count of its digits."""
-    found: dict[str, tuple[int, int]] = {}
-    at = skipped = 0
+class _Reading:
+    """The parts that a format finds in a text.  Raises InvalidDatetimeError, DatetimeOverflowError, FeatureNotSupportedError."""
 
-    def skip_blanks() -> int:
-        nonlocal at
-        begin = at
-        while at < len(text) and text[at].isspace():
-            at += 1
-        return at - begin
+    def __init__(self, text: str, template: str) -> None:
+        self._text = text
+        self._at = 0
+        self._parts = Counter[str]()
+        """The number for each part, 0 if the text has none."""
+        self._words: set[str] = set()
+        """The words that have read something."""
+        self._is_iso: bool | None = None
+        """Whether the date is one of ISO 8601's weeks, once a word has shown it."""
+        self._zone_sign = 0
+        skipped, is_exact = 0, False
+        for number, part in enumerate(_parts_of(template)):
+            is_exact = is_exact or part.word == "FX"
+            if not is_exact and (part.word or not number):
+                skipped += self._skip_blanks()
+            if self._at >= len(text):
+                break
+            if part.word:
+                self._read(part, follows_separator=skipped > 0)
+                skipped = 0 if is_exact else self._skip_blanks()
+            elif is_exact or (_is_separator(text[self._at]) if part.is_separator else skipped <= 0):
+                self._at += 1
+            else:
+                skipped -= 1
 
-    for number, part in enumerate(_parts_of(template)):
-        if part.word or not number:
-            skipped += skip_blanks()
-        if at >= len(text):
-            break
-        if part.word:
-            value, at = _read(part, text, at)
-            found[part.word] = value
-            at += 2 * part.is_ordinal
-            skipped = skip_blanks()
-        elif part.is_separator:
-            skipped -= 1
-            if _is_separator(text[at]):
-                at, skipped = at + 1, skipped + 1
-        elif skipped > 0:
-            skipped -= 1
-        else:
-            at += 1
-    return found
+    def _skip_blanks(self) -> int:
+        begin = self._at
+        while self._text[self._at : self._at + 1].isspace():
+            self._at += 1
+        return self._at - begin
+
+    def _read(self, part: _Part, *, follows_separator: bool) -> None:
+        word = _WORDS[part.word]
+        if part.word in ("TZ", "OF"):
+            raise FeatureNotSupportedError(f'formatting field "{part.text}" is only supported in to_char')
+        if word.part in _DATE_PARTS or part.word in ("D", "ID"):
+            if self._is_iso not in (None, part.word in _ISO_WORDS):
+                hint = "Do not mix Gregorian and ISO week date conventions in a formatting template."
+                raise InvalidDatetimeError("invalid combination of date conventions", hint=hint)
+            self._is_iso = part.word in _ISO_WORDS
+        if part.word == "TZH":
+            sign = self._text[self._at]
+            if sign in "+- ":
+                self._at += 1
+            elif follows_separator:
+                sign = self._text[self._at - 1]  # a separator of the format has taken it
+            self._zone_sign = -1 if sign == "-" else 1
+        if word.part:
+            value = self._read_name(part) if word.names else self._read_number(part)
+            if self._parts[word.part] not in (0, value) and word.part != "quarter":
+                raise InvalidDatetimeError(f'conflicting values for "{part.text}" field in formatting string')
+            self._parts[word.part] = value
+            self._words.add(part.word)
+            self._at += 2 * part.is_ordinal
+
+    def _read_name(self, part: _Part) -> int:
+        names, rest = _WORDS[part.word].names, self._text[self._at : self._at + 10].lower()
+        name = max((name for name in names if rest.startswith(name)), key=len, default=None)
+        if name is None:
+            raise InvalidDatetimeError(f'invalid value "{self._text[self._at :].split(" ")[0]}" for "{part.text}"')
+        self._at += len(name)
+        return names.index(name) + 1
+
+    def _read_number(self, part: _Part) -> int:
+        word, blanks = _WORDS[part.word], self._skip_blanks()
+        text, at = self._text, self._at
+        if part.word == "Y,YYY":
+            match = _THOUSANDS.match(text, at)
+            if match is None:
+                raise InvalidDatetimeError('invalid input string for "Y,YYY"')
+            self._at = match.end()
+            return int(match[1]) * 1_000 + int(match[2])
+        match = _NUMBER.match(text, at, len(text) if part.is_greedy else at + word.digits)
+        if match is None or (not part.is_greedy and len(match[0]) < word.digits):
+            raise InvalidDatetimeError(f'invalid value "{text[at : at + word.digits]}" for "{part.text}"')
+        value, length, self._at = int(match[0]), blanks + len(match[0]), match.end()
+        if not -_NUMBER_END <= value < _NUMBER_END:
+            raise DatetimeOverflowError(f'value for "{part.text}" in source string is out of range')
+        if word.part == "year" and word.digits < 4 and length < 4:
+            # The year nearest to 2020 that ends so.
+            return value + (2000 if value < 70 else 1900 if value < 100 else 2000 if value < 520 else 1000)
+        if word.part in ("millisecond", "microsecond"):
+            # 5, 50 and 500 are half a second.
+            return int(value * 10 ** max((3 if word.part == "millisecond" else 6) - length, 0))
+        return (value + 1 if value < 7 else 1) if part.word == "ID" else value
+
+    def _overflow(self) -> DatetimeOverflowError:
+        return DatetimeOverflowError(f'date/time field value out of range: "{self._text}"')
+
+    def _year(self) -> int:
+        """Return the astronomical year."""
+        sign = -1 if self._parts["era"] == 2 else 1
+        year, century = self._parts["year"], sign * self._parts["century"]
+        if century and (not year or self._words.isdisjoint(("YYY", "YYYY", "IYY", "IYYY", "Y,YYY"))):
+            if not year:
+                return century * 100 + (-99 if century > 0 else 1)
+            within = year % 100 or 100
+            return (century - 1) * 100 + within if century > 0 else (century + 1) * 100 - within + 1
+        return sign * year + (sign * year < 0)
+
+    def days(self) -> int:
+        """Return the date."""
+        parts = self._parts
+        year, month, day = civil_from_days(parts["julian"] - JULIAN_EPOCH) if parts["julian"] else (self._year(), 1, 1)
+        day_of_year = parts["day of year"]
+        if parts["week"] and self._is_iso:
+            weekday = (parts["weekday"] - 2) % 7 if parts["weekday"] else 0
+            year, month, day = civil_from_days(_first_monday(year) + (parts["week"] - 1) * 7 + weekday)
+        elif parts["week"]:
+            day_of_year = (parts["week"] - 1) * 7 + 1
+        month = parts["month"] or month
+        day = (parts["week of month"] - 1) * 7 + 1 if parts["week of month"] else parts["day"] or day
+        if day_of_year and (month <= 1 or day <= 1):
+            if not year and parts["era"] != 2:
+                raise InvalidDatetimeError("cannot calculate day of year without year information")
+            if self._is_iso:
+                return _first_monday(year) + day_of_year - 1
+            found = civil_from_days(days_from_civil(year, 1, 1) + day_of_year - 1)
+            if found[0] != year:
+                raise self._overflow()
+            month, day = month if month > 1 else found[1], day if day > 1 else found[2]
+        if not 1 <= month <= 12 or not 1 <= day <= month_length(year, month):
+            raise self._overflow()
+        return days_from_civil(year, month, day)
+
+    def time(self) -> int:
+        """Return the time of day in microseconds."""
+        parts, seconds = self._parts, self._parts["seconds of day"]
+        hour, minute, second = parts["hour"] or seconds // 3600, parts["minute"] or seconds // 60 % 60, parts["second"] or seconds % 60
+        if parts["half"] or not self._words.isdisjoint(("HH12", "HH")):
+            if not 1 <= hour <= 12:
+                hint = "Use the 24-hour clock, or give an hour between 1 and 12."
+                raise InvalidDatetimeError(f'hour "{hour}" is invalid for the 12-hour clock', hint=hint)
+            hour = hour % 12 + (12 if parts["half"] == 2 else 0)
+        fraction = parts["millisecond"] * 1_000 + parts["microsecond"]
+        if not (0 <= hour <= 23 and 0 <= minute <= 59 and 0 <= second <= 59 and 0 <= fraction < SECOND_MICROSECONDS):
+            raise self._overflow()
+        return (hour * 3600 + minute * 60 + second) * SECOND_MICROSECONDS + fraction
+
+    def offset(self) -> int | None:
+        """Return the microseconds east of Greenwich, or None if the text names no time zone."""
+        if self._words.isdisjoint(("TZH", "TZM")):
+            return None
+        hours, minutes = self._parts["zone hours"], self._parts["zone minutes"]
+        if not (0 <= hours <= 15 and 0 <= minutes <= 59):
+            raise ZoneOffsetError(f'time zone displacement out of range: "{self._text}"')
+        return (self._zone_sign or 1) * (hours * HOUR_MICROSECONDS + minutes * MINUTE_MICROSECONDS)
+
+    def second_digits(self) -> int:
+        """Return the digits of a second to which FF1 to FF6 round."""
+        return max((_WORDS[word].digits for word in self._words if word.startswith("FF")), default=6)
 
 
-def _read(part: _Part, text: str, at: int) -> tuple[tuple[int, int], int]:
-    """Read the value of a word.  Return the number with its digits, and the position after it."""
-    names = _NAMES.get(part.word)
-    if names is not None:
-        for index, name in enumerate(names):
-            if text[at : at + len(name)].lower() == name:
-                return (index + 1, 0), at + len(name)
-        raise InvalidDatetimeError(f'invalid value "{text[at:].split(" ")[0]}" for "{part.text}"')
-    digits = _DIGITS[part.word]
-    match = _NUMBER.match(text, at, len(text) if part.is_greedy else at + digits)
-    if match is None:
-        raise InvalidDatetimeError(f'invalid value "{text[at : at + digits]}" for "{part.text}"', detail="Value must be an integer.")
-    length = match.end() - at
-    if not part.is_greedy and length < digits:
-        raise InvalidDatetimeError(f'invalid value "{text[at : at + digits]}" for "{part.text}"')
-    if length > _NUMBER_DIGITS_MAX:
-        raise DatetimeOverflowError(f'value for "{part.text}" in source string is out of range')
-    return (int(match[0]), length), match.end()
-
-
-def _year(fields: dict[str, tuple[int, int]]) -> int:
-    """Return the astronomical year."""
-    year = 0
-    for word in ("Y", "YY", "YYY", "YYYY"):
-        if word in fields:
-            year, length = fields[word]
-            if word != "YYYY" and length < 4:
-                # The year nearest to 2020 that ends so.
-                year += 2000 if year < 70 else 1900 if year < 100 else 2000 if year < 520 else 1000 if year < 1000 else 0
-    eras = [fields[word][0] for word in ("BC", "AD", "B.C.", "A.D.") if word in fields]
-    year = -year if eras == [1] else year
-    return year + 1 if year < 0 else year
-
-
-def _day(fields: dict[str, tuple[int, int]], text: str) -> int:
-    # Zero is like no value, as in PostgreSQL.
-    fields = {word: found for word, found in fields.items() if found[0]}
-    if "J" in fields:
-        return fields["J"][0] - _JULIAN_EPOCH
-    year = _year(fields)
-    month = next((fields[word][0] for word in ("MM", "MON", "MONTH") if word in fields), 1)
-    if "DDD" in fields and not fields.keys() & {"MM", "MON", "MONTH", "DD"}:
-        if not year:
-            raise InvalidDatetimeError("cannot calculate day of year without year information")
-        day = fields["DDD"][0]
-        if not 1 <= day <= days_from_civil(year + 1, 1, 1) - days_from_civil(year, 1, 1):
-            raise DatetimeOverflowError(f'date/time field value out of range: "{text}"')
-        return days_from_civil(year, 1, 1) + day - 1
-    day = fields.get("DD", (1, 0))[0]
-    if not 1 <= month <= 12 or not 1 <= day <= month_length(year, month):
-        raise DatetimeOverflowError(f'date/time field value out of range: "{text}"')
-    return days_from_civil(year, month, day)
-
-
-def _clock(fields: dict[str, tuple[int, int]], text: str) -> int:
-    """Return the time of day in microseconds."""
-    hour = next((fields[word][0] for word in ("HH24", "HH12", "HH") if word in fields), 0)
-    halves = [fields[word][0] for word in ("AM", "PM", "A.M.", "P.M.") if word in fields]
-    if halves or fields.keys() & {"HH12", "HH"}:
-        if not 1 <= hour <= 12:
-            raise InvalidDatetimeError(
-                f'hour "{hour}" is invalid for the 12-hour clock', hint="Use the 24-hour clock, or give an hour between 1 and 12."
-            )
-        hour = hour % 12 + (12 if halves == [2] else 0)
-    minute, second = (fields.get(word, (0, 0))[0] for word in ("MI", "SS"))
-    seconds = next((fields[word][0] for word in ("SSSSS", "SSSS") if word in fields), hour * 3600 + minute * 60 + second)
-    if not (0 <= hour <= 23 and 0 <= minute <= 59 and 0 <= second <= 59 and 0 <= seconds < 86_400):
-        raise DatetimeOverflowError(f'date/time field value out of range: "{text}"')
-    # 5, 50 and 500 of MS are half a second.
-    fraction = sum(fields[word][0] * 10 ** max(6 - fields[word][1], 6 - _DIGITS[word]) for word in ("MS", "US") if word in fields)
-    if not 0 <= fraction < SECOND_MICROSECONDS:
-        raise DatetimeOverflowError(f'date/time field value out of range: "{text}"')
-    return seconds * SECOND_MICROSECONDS + fraction
+def _first_monday(year: int) -> int:
+    """Return the first day of a year of ISO 8601's weeks."""
+    fourth = days_from_civil(year, 1, 4)
+    return fourth - (fourth + 3) % 7
 
 
 def _to_date(text: str, template: str) -> int:
     """Read a date.  A time of day beside it must be valid, but has no effect."""
-    fields = _fields(text, template)
-    _clock(fields, text)
-    return check_date(_day(fields, text))
+    reading = _Reading(text, template)
+    reading.time()
+    reading.offset()
+    return check_date(reading.days())
 
 
-def _to_timestamp(text: str, template: str) -> int:
-    fields = _fields(text, template)
-    return check_timestamp(_day(fields, text) * DAY_MICROSECONDS + _clock(fields, text))
+def _to_timestamp(text: str, template: str, zone: str = "UTC") -> object:
+    """Read a TIMESTAMPTZ, which is in `zone` unless the text has an offset."""
+    reading = _Reading(text, template)
+    local, offset = reading.time() + reading.days() * DAY_MICROSECONDS, reading.offset()
+    moment = (time_zone(zone) if offset is None else fixed_zone(offset)).to_utc(local)
+    return round_seconds(moment, SqlType(TypeName.TIMESTAMPTZ, None, reading.second_digits()))
 
 
 define("to_date(text, text) -> date", engine="{udf}", evaluate=_to_date)
 define("to_timestamp(text, text) -> timestamptz", engine="{udf}", evaluate=_to_timestamp)
-# The same in local time.  Users cannot call a function with a name in upper case.
+# The same in the session's time zone.  Users cannot call a function with a name in upper case.
+define("TIMESTAMP_IN_ZONE(text, text, text) -> timestamptz", engine="{udf}", evaluate=_to_timestamp)
+# Gateways of version 86c58855 send this name instead.
 define("LOCAL_TIMESTAMP(text, text) -> timestamp", engine="{udf}", evaluate=_to_timestamp)

@@ -2,9 +2,9 @@
 
     infinity + interval '1 day'        infinity
     infinity - timestamp '2024-01-01'  an error
-    extract(month FROM infinity)       NULL, as for all functions whose result is no time
+    to_char(infinity, 'MM')            NULL, as for all functions whose result is no time
 
-Not here: the engine's own functions, which do the same.
+Not here: the engine's own functions, which do the same; fields such as the year (`times`).
 """
 
 from collections.abc import Callable, Sequence

@@ -78,7 +78,7 @@ _check_int4 = checked_integer("int4", lambda value: value)
 
 
 def _rounder(mode: str) -> Callable[[Decimal], Decimal]:
-    return lambda value: value if value.is_nan() else _plain(value.to_integral_value(mode, EXACT))
+    return lambda value: _plain(value.to_integral_value(mode, EXACT)) if value.is_finite() else value
 
 
 def _plain(value: Decimal) -> Decimal:
@@ -95,7 +95,7 @@ def _scale_rule(types: Sequence[SqlType], values: Sequence[Any]) -> SqlType:
 
 def _round_to(mode: str) -> Callable[[Decimal, int], Decimal]:
     def evaluate(value: Decimal, digits: int) -> Decimal:
-        if value.is_nan():
+        if not value.is_finite():
             return value
         digits = max(min(digits, DIGITS_MAX), -DIGITS_MAX)
         rounded = value.quantize(decimals.unit_of(digits), mode, EXACT)
@@ -156,8 +156,8 @@ def _define_decimals() -> None:
 
 
 def _whole_quotient(left: Decimal, right: Decimal) -> Decimal:
-    if left.is_nan() or right.is_nan():
-        return Decimal("NaN")
+    if not (left.is_finite() and right.is_finite()):
+        return decimals.quotient(left, right)
     if not right:
         raise DivisionByZeroError("division by zero")
     return decimals.check_digits(_plain(EXACT.divide_int(left, right)))

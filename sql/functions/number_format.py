@@ -296,8 +296,10 @@ class _Reader:
 _DATA = frozenset("0123456789.,+-")
 
 
-def _number_from_text(text: str, pattern: str) -> Decimal:
-    """Read a number by a format.  Raises SqlSyntaxError, FeatureNotSupportedError, InvalidTextError."""
+def _number_from_text(text: str, pattern: str) -> Decimal | None:
+    """Read a number by a format; None for an empty format.  Raises SqlSyntaxError, FeatureNotSupportedError, InvalidTextError."""
+    if not pattern:
+        return None
     found = _parsed(pattern)
     for word in ("EEEE", "RN"):
         if word in found.signs:

@@ -167,7 +167,7 @@ def _define_decimals() -> None:
 
 
 def _negate_decimal(value: Decimal) -> Decimal:
-    return value.copy_negate() if value else value
+    return value.copy_negate() if value and not value.is_nan() else value
 
 
 def _define_floats() -> None:

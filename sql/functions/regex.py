@@ -84,6 +84,14 @@ def read_options(letters: str) -> Options:
     return options
 
 
+def _single_options(letters: str, function: str) -> Options:
+    """Parse the options of a function for which "g" has no meaning."""
+    options = read_options(letters)
+    if options.is_global:
+        raise InvalidParameterError(f'{function}() does not support the "global" option')
+    return options
+
+
 _FLAGS: dict[str, dict[str, bool]] = {
     "g": {"is_global": True},
     "i": {"ignores_case": True},
@@ -115,8 +123,8 @@ def translate(pattern: str, options: Options = Options()) -> Pattern:  # noqa: B
         options = read_options(embedded[1])._replace(is_global=options.is_global)
     translator = _Translator(pattern[embedded.end() :], options)
     text = translator.run()
-    kinds = translator.kinds
-    is_mixed = len(kinds) > 1 and not translator.ends_at_end
+    kinds = set(translator.kinds.values())
+    is_mixed = translator.is_inexact or (len(kinds) > 1 and not translator.ends_at_end)
     is_plain = False not in kinds and translator.atoms > 0 and "(" not in pattern and "|" not in pattern
     return Pattern(_flagged(text, options), False not in kinds, is_mixed, frozenset(translator.repeated), is_plain)
 
@@ -137,8 +145,10 @@ class _Translator:
         self._pattern = pattern
         self._options = options
         self._at = 0
-        self.kinds: set[bool] = set()
-        """The kinds of quantifiers: True for greedy, False for non-greedy.  A branch (`|`) counts as greedy."""
+        self.kinds: dict[int, bool] = {}
+        """The kinds of quantifiers by their place: True for greedy, False for non-greedy.  A branch (`|`) counts as greedy."""
+        self.is_inexact = False
+        """Whether {1,1} changes the preference of a group in a way that RE2 cannot express."""
         self.ends_at_end = False
         """Whether the pattern ends with `$`, so that the length of a match does not depend on quantifiers."""
         self.repeated: set[int] = set()
@@ -147,6 +157,10 @@ class _Translator:
         self._groups = 0
         self._open_at: list[int] = []
         """For each open parenthesis, the number of groups before it."""
+        self._open_places: list[int] = []
+        """For each open parenthesis, its place among the translated parts."""
+        self._last_group_place = 0
+        """The place at which the group begins that was closed last."""
         self._last_atom = range(0)
         """The groups in the last atom, which a quantifier would repeat."""
 
@@ -160,7 +174,7 @@ class _Translator:
             if char in "*+?" or (char == "{" and self._pattern[self._at + 1 : self._at + 2].isdigit()):
                 if not can_repeat:
                     raise _invalid("quantifier operand invalid")
-                parts.append(self._quantifier())
+                parts.append(self._quantifier(parts))
                 can_repeat = False
                 continue
             self._at += 1
@@ -169,11 +183,13 @@ class _Translator:
             self._last_atom = range(0)
             if char == "(":
                 self._open_at.append(self._groups)
+                self._open_places.append(len(parts))
                 parts.append(self._open())
             elif char == ")":
                 if not self._open_at:
                     raise _invalid("parentheses () not balanced")
                 self._last_atom = range(self._open_at.pop() + 1, self._groups + 1)
+                self._last_group_place = self._open_places.pop()
                 parts.append(")")
             elif char == "[":
                 parts.append(self._brackets())
@@ -182,7 +198,7 @@ class _Translator:
             elif char == ".":
                 parts.append(r"[^\n]" if self._options.excludes_newline else ".")
             elif char in "^$|":
-                self.kinds |= {True} if char == "|" else set()
+                self.kinds |= {len(parts): True} if char == "|" else {}
                 self.ends_at_end = char == "$" and not self._options.is_by_line and self._at == len(self._pattern)
                 parts.append(char)
             else:
@@ -191,7 +207,7 @@ class _Translator:
             raise _invalid("parentheses () not balanced")
         return "".join(parts)
 
-    def _quantifier(self) -> str:
+    def _quantifier(self, parts: list[str]) -> str:
         bounds = _BOUNDS.match(self._pattern, self._at)
         if self._pattern[self._at] == "{":
             if bounds is None:
@@ -206,11 +222,23 @@ class _Translator:
         is_greedy = self._pattern[self._at : self._at + 1] != "?"
         self._at += not is_greedy
         if bounds is None or bounds[2]:
-            self.kinds.add(is_greedy)
+            self.kinds[len(parts)] = is_greedy
+        if text == "{1,1}" and parts[-1] == ")":
+            self._force_preference(parts, is_greedy)
         self.atoms -= text in "*?" or text.startswith("{0")
         if text not in ("?", "{0,1}", "{1}", "{1,1}", "{0}"):
             self.repeated.update(self._last_atom)
         return text + "?" * (not is_greedy)
+
+    def _force_preference(self, parts: list[str], is_greedy: bool) -> None:
+        """Make the last group prefer its longest or shortest match, as {1,1} and {1,1}? do in Postgres."""
+        for place, kind in self.kinds.items():
+            if place > self._last_group_place and kind != is_greedy:
+                if parts[place] == "|" or len(self._last_atom) > 1:
+                    self.is_inexact = True
+                else:
+                    parts[place] = parts[place][:-1] if is_greedy else parts[place] + "?"
+                    self.kinds[place] = is_greedy
 
     def _open(self) -> str:
         if self._pattern[self._at : self._at + 1] != "?":
@@ -352,7 +380,7 @@ def matches(ignores_case: bool) -> Callable[[str, str], bool]:
 
 def regexp_like(text: str, pattern: str, letters: str = "") -> bool:
     """Return whether a pattern matches anywhere in the text."""
-    return compile_pattern(pattern, read_options(letters), needs_extent=False).search(text) is not None
+    return compile_pattern(pattern, _single_options(letters, "regexp_like"), needs_extent=False).search(text) is not None
 
 
 def regexp_replace(text: str, pattern: str, replacement: str, letters: str = "") -> str:
@@ -398,7 +426,7 @@ def _group(match: Any, number: int) -> str:
 
 def regexp_match(text: str, pattern: str, letters: str = "") -> tuple[str | None, ...] | None:
     """Return the groups of the first match, or the whole match if the pattern has no groups."""
-    options = read_options(letters)
+    options = _single_options(letters, "regexp_match")
     compiled = compile_pattern(pattern, options, needs_extent=True)
     _check_groups(pattern, options, range(1, compiled.groups + 1))
     match = compiled.search(text)
@@ -420,7 +448,7 @@ def all_matches(text: str, pattern: str, letters: str = "") -> list[tuple[str | 
 def regexp_split(text: str, pattern: str, letters: str = "") -> tuple[str, ...]:
     """Split a text at each match.  Empty matches at either end, or right after another match, do not count."""
     pieces, end = [], 0
-    for match in compile_pattern(pattern, read_options(letters), needs_extent=True).finditer(text):
+    for match in compile_pattern(pattern, _single_options(letters, "regexp_split"), needs_extent=True).finditer(text):
         start, stop = match.span()
         if start != stop or end < start < len(text):
             pieces.append(text[end:start])

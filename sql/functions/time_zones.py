@@ -12,9 +12,12 @@ from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.times import make_timestamp, truncate
 from dsdb.sql.functions.to_char import ShownZone, to_char
 from dsdb.sql.types.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, add_interval, check_timestamp, is_infinite_timestamp
+from dsdb.sql.types.moment_input import read_offset
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
+from dsdb.sql.types.time_errors import ZoneOffsetError
+from dsdb.sql.types.time_fields import BadFormatError
 from dsdb.sql.types.time_format import format_interval, format_timestamp, parse_timestamp
-from dsdb.sql.types.time_zone import offset_text, time_zone
+from dsdb.sql.types.time_zone import TimeZone, fixed_zone, offset_text, time_zone
 from dsdb.storage.datum import Interval
 
 
@@ -95,6 +98,19 @@ def moment_in_zone(zone: str, text: str) -> int:
     return parse_timestamp(text, with_zone=True, zone=time_zone(zone))
 
 
+def _zone_or_offset(name: str) -> TimeZone:
+    """Return the zone of make_timestamptz, in which +03 is east of Greenwich, as in a literal and unlike in AT TIME ZONE."""
+    if name[:1].isdigit():
+        hint = 'Numeric time zones must have "-" or "+" as first character.'
+        raise InvalidParameterError(f'invalid input syntax for type numeric time zone: "{name}"', hint=hint)
+    try:
+        return fixed_zone(read_offset(name))
+    except BadFormatError:
+        return time_zone(name)
+    except ZoneOffsetError:
+        raise InvalidParameterError(f'numeric time zone "{name}" out of range') from None
+
+
 def _define_all() -> None:
     define("timezone(text, timestamp) -> timestamptz", engine=_engine_zone, evaluate=_to_utc)
     define("timezone(text, timestamptz) -> timestamp", engine=_engine_zone, evaluate=_to_local)
@@ -109,11 +125,11 @@ def _define_all() -> None:
     define(
         "make_timestamptz(int4, int4, int4, int4, int4, float8, text) -> timestamptz",
         engine="{udf}",
-        evaluate=lambda *parts: time_zone(parts[-1]).to_utc(make_timestamp(*parts[:-1])),
+        evaluate=lambda *parts: _zone_or_offset(parts[-1]).to_utc(make_timestamp(*parts[:-1])),
     )
     define(
         "make_timestamptz(int4, int4, int4, int4, int4, float8) -> timestamptz",
-        engine="CAST(make_timestamp({0}, {1}, {2}, {3}, {4}, {5}) AS TIMESTAMPTZ)",
+        engine="{udf}",
         evaluate=make_timestamp,
     )
     define("CHAR_IN_ZONE(text, timestamptz, text) -> text", engine="{udf}", evaluate=_char_in_zone)

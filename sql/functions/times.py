@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidParameterError
-from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.functions.decimals import decimal_of, engine_name, unit_of
 from dsdb.sql.functions.infinite_times import FINITE_ONLY, INFINITIES, with_infinities
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import TYPE_CODES, define
@@ -22,6 +22,7 @@ from dsdb.sql.types.calendar import (
     HOUR_MICROSECONDS,
     MINUTE_MICROSECONDS,
     SECOND_MICROSECONDS,
+    TIMESTAMP_INFINITY,
     check_date,
     check_interval,
     check_timestamp,
@@ -30,24 +31,20 @@ from dsdb.sql.types.calendar import (
     iso_week,
     month_length,
 )
-from dsdb.sql.types.sql_type import DOUBLE, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
+from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
+from dsdb.sql.types.time_fields import UNITS
 from dsdb.sql.types.time_format import round_seconds
 from dsdb.storage.datum import DAY_MICROSECONDS, MONTH_DAYS, Interval
 
 _FRACTIONS = {"second": 6, "milliseconds": 3, "epoch": 6}
 """Digits after the point of each field that has a fraction."""
-_ALIASES = {
-    "seconds": "second",
-    "microsecond": "microseconds",
-    "millisecond": "milliseconds",
-    "years": "year",
-    "months": "month",
-    "days": "day",
-}
+_GROWING = frozenset({"year", "decade", "century", "millennium", "isoyear", "epoch"})
+"""The fields that are infinite for an infinite time.  The others repeat, and are NULL."""
+_NO_INFINITY = "EXTRACT of an infinite time is supported only for a literal; date_part returns infinity"
 
 
 def _field(name: str) -> str:
-    return _ALIASES.get(name.lower(), name.lower())
+    return UNITS.get(name.lower(), name.lower())
 
 
 def _century(year: int, span: int) -> int:
@@ -187,7 +184,15 @@ def _check_field(name: object, type_: SqlType) -> str:
 def _extract_type(types: Sequence[SqlType], values: Sequence[Any]) -> SqlType:
     field = _check_field(values[0], types[1])
     scale = 0 if field == "epoch" and types[1].name is TypeName.DATE else _FRACTIONS.get(field, 0)
-    return decimal_of(20, scale)
+    if field in _GROWING and _sign_of_infinity(values[1], types[1]):
+        return NUMERIC
+    return decimal_of(24 if field == "epoch" and types[1].name is TypeName.INTERVAL else 20, scale)
+
+
+def _sign_of_infinity(value: object, type_: SqlType) -> int:
+    """Return 1 for 'infinity', -1 for '-infinity', and 0 for any other value."""
+    infinity = INFINITIES.get(type_.name.name.lower())
+    return 0 if infinity is None else (value == infinity) - (value == -infinity)
 
 
 def _part_type(types: Sequence[SqlType], values: Sequence[Any]) -> SqlType:
@@ -196,12 +201,21 @@ def _part_type(types: Sequence[SqlType], values: Sequence[Any]) -> SqlType:
     return DOUBLE
 
 
-def _with_result_scale(function: Callable[[str, Any], Decimal]) -> Callable[[Sequence[SqlType], SqlType], Callable[[str, Any], Decimal]]:
-    def make(_: Sequence[SqlType], result: SqlType) -> Callable[[str, Any], Decimal]:
-        unit = Decimal((0, (1,), -(result.scale or 0)))
-        return lambda field, value: function(field, value).quantize(unit)
+def _field_function(function: Callable[[str, Any], Decimal], types: Sequence[SqlType], result: SqlType) -> Callable[[str, Any], Any]:
+    """Return the function that gives a field as a value of the result's type, also for infinite times."""
+    unit = unit_of(result.scale or 0)
 
-    return make
+    def evaluate(field: str, value: Any) -> Decimal | float | None:
+        sign = _sign_of_infinity(value, types[1])
+        if not sign:
+            return float(function(field, value)) if result == DOUBLE else function(field, value).quantize(unit)
+        if _field(field) not in _GROWING:
+            return None
+        if result.precision is not None:
+            raise FeatureNotSupportedError(_NO_INFINITY)
+        return sign * (math.inf if result == DOUBLE else Decimal("Infinity"))
+
+    return evaluate
 
 
 def _engine_span(value: str) -> str:
@@ -230,12 +244,14 @@ def _engine_extract(arguments: Sequence[str], types: Sequence[SqlType], result: 
         if field in ("year", "isoyear") and name is not TypeName.INTERVAL:
             # There is no year zero.
             micros = f"({micros} - (CASE WHEN {micros} <= 0 THEN 1 ELSE 0 END))"
-    exact = f"CAST({micros} AS DECIMAL(19,0))"
+    exact = f"CAST({micros} AS DECIMAL({24 if name is TypeName.INTERVAL else 19},0))"
     if digits:
         exact = f"({exact} * CAST('0.{'1'.rjust(digits, '0')}' AS DECIMAL({digits},{digits})))"
-    if result.name is TypeName.DOUBLE:
-        return f"CAST({exact} AS DOUBLE)"
-    return f"CAST({exact} AS DECIMAL({result.precision},{result.scale}))"
+    finite = f"CAST({exact} AS {'DOUBLE' if result == DOUBLE else engine_name(result)})"
+    if field not in _GROWING or name in (TypeName.TIME, TypeName.INTERVAL):
+        return finite
+    infinite = f"CAST(CAST({arguments[1]} AS VARCHAR) AS DOUBLE)" if result == DOUBLE else f"error('[0A000] {_NO_INFINITY}')"
+    return f"(CASE WHEN isinf({arguments[1]}) THEN {infinite} ELSE {finite} END)"
 
 
 def _define_fields() -> None:
@@ -246,19 +262,12 @@ def _define_fields() -> None:
         ("time", _extract_time),
         ("interval", _extract_interval),
     ):
-        define(
-            f"extract(text, {code}) -> numeric",
-            engine=_engine_extract,
-            evaluate=_with_result_scale(function),
-            typed=True,
-            result_rule=_extract_type,
-        )
-        define(
-            f"date_part(text, {code}) -> float8",
-            engine=_engine_extract,
-            evaluate=lambda field, value, function=_extract_date_part if code == "date" else function: float(function(field, value)),
-            result_rule=_part_type,
-        )
+        for signature, rule, finite in (
+            (f"extract(text, {code}) -> numeric", _extract_type, function),
+            (f"date_part(text, {code}) -> float8", _part_type, _extract_date_part if code == "date" else function),
+        ):
+            evaluate = partial(_field_function, finite)
+            define(signature, engine=_engine_extract, evaluate=evaluate, typed=True, takes_infinity=True, result_rule=rule)
 
 
 _TRUNCATIONS = {"microseconds": 1, "milliseconds": 1_000, "second": SECOND_MICROSECONDS, "minute": MINUTE_MICROSECONDS}
@@ -282,8 +291,25 @@ def truncate(name: str, value: int) -> int:
         "millennium": lambda: days_from_civil((year - 1) // 1000 * 1000 + 1, 1, 1),
     }
     if field not in starts:
-        raise _unknown_field(name, "timestamp")
+        raise _untruncated(name, "timestamp")
     return check_timestamp(starts[field]() * DAY_MICROSECONDS)
+
+
+def _untruncated(name: str, type_name: str) -> Exception:
+    is_unit = _field(name) in UNITS or _field(name) in _UNSUPPORTED
+    return FeatureNotSupportedError(f'unit "{name}" not supported for type {type_name}') if is_unit else _unknown_field(name, type_name)
+
+
+_MONTH_TRUNCATIONS = {"month": 1, "quarter": 3, "year": 12, "decade": 120, "century": 1_200, "millennium": 12_000}
+
+
+def _truncate_interval(name: str, value: Interval) -> Interval:
+    field, (months, days, microseconds) = _field(name), value
+    if field in _MONTH_TRUNCATIONS:
+        return _truncated(months, _MONTH_TRUNCATIONS[field]) * _MONTH_TRUNCATIONS[field], 0, 0
+    if field not in _TRUNCATIONS:
+        raise _untruncated(name, "interval")
+    return months, days, 0 if field == "day" else _truncated(microseconds, _TRUNCATIONS[field]) * _TRUNCATIONS[field]
 
 
 _truncate_all = with_infinities("date_trunc", ("text", "timestamp"), "timestamp", truncate)
@@ -294,9 +320,10 @@ _TRUNCATED = {
 
 
 def _engine_truncate(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
-    if _field(arguments[0].strip("'")) not in (*_TRUNCATIONS, "week", "month", "quarter", "year"):
+    field = _field(arguments[0].strip("'"))
+    if field not in (*_TRUNCATIONS, "week", "month", "quarter", "year"):
         return f"{_TRUNCATED[result.name]}({arguments[0]}, {arguments[1]})"
-    truncated = f"CAST(date_trunc({arguments[0]}, CAST({arguments[1]} AS TIMESTAMP)) AS TIMESTAMP)"
+    truncated = f"CAST(date_trunc('{field}', CAST({arguments[1]} AS TIMESTAMP)) AS TIMESTAMP)"
     return f"CAST({truncated} AS TIMESTAMPTZ)" if result.name is TypeName.TIMESTAMPTZ else truncated
 
 
@@ -353,7 +380,7 @@ def _make_interval(years: int, months: int, weeks: int, days: int, hours: int, m
 
 def _to_timestamp(seconds: float) -> int:
     if math.isinf(seconds):
-        raise FeatureNotSupportedError("infinite timestamps are not supported")
+        return TIMESTAMP_INFINITY if seconds > 0 else -TIMESTAMP_INFINITY
     if not abs(seconds) < _SECONDS_END:
         raise DatetimeOverflowError(f'timestamp out of range: "{seconds:g}"')
     # Postgres counts from 2000, so do the same to round the last digit in the same way.
@@ -440,6 +467,8 @@ def _bin(stride: Interval, moment: int, origin: int) -> int:
     if months:
         raise FeatureNotSupportedError("timestamps cannot be binned into intervals containing months or years")
     length = days * DAY_MICROSECONDS + microseconds
+    if abs(length) >= 2**63 or abs(moment - origin) >= 2**63:
+        raise DatetimeOverflowError("interval out of range")
     if length <= 0:
         raise DatetimeOverflowError("stride must be greater than zero")
     return check_timestamp(moment - (moment - origin) % length)
@@ -458,6 +487,7 @@ def _define_changes() -> None:
     for code in ("timestamptz", "timestamp"):
         define(f"date_trunc(text, {code}) -> {code}", engine=_engine_truncate, evaluate=truncate)
         define(f"age({code}, {code}) -> interval", engine=_ENGINE_AGE, evaluate=age)
+    define("date_trunc(text, interval) -> interval", engine="{udf}", evaluate=_truncate_interval)
 
 
 _ENGINE_AGE = f"{FINITE_ONLY}age(CAST({{0}} AS TIMESTAMP), CAST({{1}} AS TIMESTAMP)) END)"

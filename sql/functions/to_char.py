@@ -6,14 +6,23 @@ A format consists of Postgres's template patterns ("words" here), and other text
 has an implementation as engine SQL over a TIMESTAMP {0}, and one in Python over (days since 1970-01-01, microseconds of the day).
 """
 
+import math
 import re
 from collections.abc import Callable, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidDatetimeError
 from dsdb.sql.functions.registry import define
-from dsdb.sql.types.calendar import HOUR_MICROSECONDS, MINUTE_MICROSECONDS, SECOND_MICROSECONDS, civil_from_days, days_from_civil, iso_week
+from dsdb.sql.types.calendar import (
+    HOUR_MICROSECONDS,
+    JULIAN_EPOCH,
+    MINUTE_MICROSECONDS,
+    SECOND_MICROSECONDS,
+    civil_from_days,
+    days_from_civil,
+    iso_week,
+)
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import DAY_MICROSECONDS, Interval
 
@@ -21,7 +30,6 @@ _MONTHS = ("January", "February", "March", "April", "May", "June", "July", "Augu
 _DAYS = ("Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday")
 _NAME_WIDTH = 9
 """Length of the longest name of a month or day.  Shorter names are padded with blanks."""
-_JULIAN_EPOCH = 2_440_588
 
 
 class _Number(NamedTuple):
@@ -62,7 +70,7 @@ _NUMBERS = {
     "ID": _Number(1, "isodow({0})", lambda days, _: (days + 3) % 7 + 1),
     "WW": _Number(2, "(dayofyear({0}) - 1) // 7 + 1", lambda days, _: (_day_of_year(days) - 1) // 7 + 1),
     "W": _Number(1, "(day({0}) - 1) // 7 + 1", lambda days, _: (civil_from_days(days)[2] - 1) // 7 + 1),
-    "J": _Number(1, f"date_diff('day', DATE '1970-01-01', CAST({{0}} AS DATE)) + {_JULIAN_EPOCH}", lambda days, _: days + _JULIAN_EPOCH),
+    "J": _Number(1, f"date_diff('day', DATE '1970-01-01', CAST({{0}} AS DATE)) + {JULIAN_EPOCH}", lambda days, _: days + JULIAN_EPOCH),
     "HH24": _Number(2, "hour({0})", lambda _, clock: clock // HOUR_MICROSECONDS),
     "HH12": _Number(2, "(hour({0}) + 11) % 12 + 1", lambda _, clock: (clock // HOUR_MICROSECONDS + 11) % 12 + 1),
     "MI": _Number(2, "minute({0})", lambda _, clock: clock // MINUTE_MICROSECONDS % 60),
@@ -71,8 +79,19 @@ _NUMBERS = {
     "MS": _Number(3, "microsecond({0}) % 1000000 // 1000", lambda _, clock: clock % SECOND_MICROSECONDS // 1000),
     "US": _Number(6, "microsecond({0}) % 1000000", lambda _, clock: clock % SECOND_MICROSECONDS),
 }
+
+
+def _some_digits(number: _Number, count: int, dropped: int = 0) -> _Number:
+    """Return the word for `count` digits of a number, without its last `dropped` ones."""
+    unit, end = 10**dropped, 10**count
+    return _Number(count, f"({number.engine}) // {unit} % {end}", lambda days, clock: number.value(days, clock) // unit % end)
+
+
 _NUMBERS |= {"HH": _NUMBERS["HH12"], "SSSSS": _NUMBERS["SSSS"]}
-_FRACTIONS = ("MS", "US")
+_NUMBERS |= {"IYYY"[:count]: _some_digits(_NUMBERS["IYYY"], count) for count in (1, 2, 3)}
+_NUMBERS |= {f"FF{count}": _some_digits(_NUMBERS["US"], count, 6 - count) for count in range(1, 7)}
+_NUMBERS["IDDD"] = _Number(3, "(week({0}) - 1) * 7 + isodow({0})", lambda days, _: (iso_week(days)[1] - 1) * 7 + (days + 3) % 7 + 1)
+_FRACTIONS = ("MS", "US", *(f"FF{count}" for count in range(1, 7)))
 """Words that keep their leading zeros after FM."""
 
 
@@ -86,6 +105,12 @@ class _Name(NamedTuple):
     engine_case: str
 
 
+def _either(first: str, second: str, engine: str, is_first: Callable[[int, int], bool]) -> _Name:
+    """Return a word that prints one of two names.  engine: the condition for the first one."""
+    text = f"CASE WHEN {engine} THEN '{first}' ELSE '{second}' END"
+    return _Name(text, lambda days, clock: first if is_first(days, clock) else second, len(first), str, "{0}")
+
+
 def _names() -> dict[str, _Name]:
     found = {}
     for word, engine, value, letters in (
@@ -97,10 +122,13 @@ def _names() -> dict[str, _Name]:
         found[word] = _Name(engine, value, letters, str, "{0}")
         found[word.upper()] = _Name(engine, value, letters, str.upper, "upper({0})")
         found[word.lower()] = _Name(engine, value, letters, str.lower, "lower({0})")
-    half = "CASE WHEN hour({0}) < 12 THEN 'AM' ELSE 'PM' END"
-    for word in ("AM", "PM"):
-        found[word] = _Name(half, lambda _, clock: "AM" if clock < DAY_MICROSECONDS // 2 else "PM", 2, str, "{0}")
-        found[word.lower()] = _Name(half, found[word].value, 2, str.lower, "lower({0})")
+    for names, engine, is_first in (
+        (("AM", "PM"), "hour({0}) < 12", lambda _, clock: clock < DAY_MICROSECONDS // 2),
+        (("BC", "AD"), "year({0}) <= 0", lambda days, _: civil_from_days(days)[0] <= 0),
+    ):
+        for pair in (names, tuple(f"{name[0]}.{name[1]}." for name in names)):
+            for first, second in (pair, map(str.lower, pair)):
+                found[first] = found[second] = _either(first, second, engine, is_first)
     return found
 
 
@@ -147,10 +175,7 @@ _WORDS: dict[str, _Number | _Name | _Zone] = {
     **_names(),
     **_ZONES,
 }
-_REFUSED = (
-    *("A.D.", "AD", "A.M.", "B.C.", "BC", "CC", "FF", "FX", "IDDD", "IYY", "IY", "I"),
-    *("P.M.", "RM", "TH", "TM", "Y,YYY"),
-)
+_REFUSED = ("CC", "FX", "RM", "TH", "TM", "Y,YYY")
 """Postgres's template patterns that are not supported."""
 _TOKEN = re.compile(
     r'"(?P<quoted>(?:[^"\\]|\\.)*)"?|(?P<bare>FM|fm)?(?P<word>'
@@ -218,7 +243,13 @@ _SPANS: dict[str, Callable[[Interval], int]] = {
     "US": lambda span: span[2] - _whole(span[2], SECOND_MICROSECONDS) * SECOND_MICROSECONDS,
 }
 """The words that have a meaning for an interval."""
+_SPANS |= {f"FF{count}": partial(lambda unit, span: _whole(_SPANS["US"](span), unit), 10 ** (6 - count)) for count in range(1, 7)}
+_SPANS |= {"Y" * count: partial(lambda end, span: int(math.fmod(_SPANS["YYYY"](span), end)), 10**count) for count in (1, 2, 3)}
 _SPANS |= dict.fromkeys(("HH12", "HH"), lambda span: (abs(_SPANS["HH24"](span)) + 11) % 12 + 1)
+
+
+_WIDENED = frozenset({"YYYY", "YYY", "YY", "MM", "HH24", "MI", "SS"})
+"""The words whose width does not include a minus sign."""
 
 
 def _whole(value: int, unit: int) -> int:
@@ -232,7 +263,9 @@ def _interval_to_char(span: Interval, pattern: str) -> str:
     for text, word, is_filled in _pieces(pattern):
         if isinstance(word, _Number) and text in _SPANS:
             value = _SPANS[text](span)
-            text = f"{value:0{word.width + (value < 0) if is_filled else 0}d}"
+            text = f"{value:0{word.width + (value < 0 and text in _WIDENED) if is_filled else 0}d}"
+        elif isinstance(word, _Name) and text in ("AM", "PM", "A.M.", "P.M."):
+            text = word.value(0, max(span[2], 0) % DAY_MICROSECONDS)
         elif word is not None:
             hint = "Intervals are not tied to specific calendar dates."
             raise InvalidDatetimeError("invalid format specification for an interval value", hint=hint)
@@ -259,7 +292,7 @@ def _engine(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> s
             shown.append(f"rpad({name}, {_NAME_WIDTH}, ' ')" if is_filled and word.letters is None else name)
         else:
             shown.append("'" + text.replace("'", "''") + "'")
-    return f"CASE WHEN {value} IS NOT NULL THEN {' || '.join(shown)} END"
+    return f"CASE WHEN isfinite({value}) THEN {' || '.join(shown)} END"
 
 
 define("to_char(timestamp, text) -> text", engine=_engine, evaluate=to_char)

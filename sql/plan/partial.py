@@ -39,6 +39,7 @@ from dsdb.sql.bind.scalars.calls import contains_aggregate, is_aggregate, is_win
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
 from dsdb.sql.functions import OVERLOADS, decimals
+from dsdb.sql.functions.aggregates.statistics import SPREADS, engine_exact_spread
 from dsdb.sql.functions.sort_keys import engine_extreme
 from dsdb.sql.plan.block_rows import BlockRows, block_rows, has_query, written_out
 from dsdb.sql.plan.first_rows import first_rows
@@ -53,15 +54,6 @@ _SAME_AGAIN = {
 """Aggregates that also combine their own partial results, and their names in the engine."""
 
 
-_SPREADS = {
-    "var_pop": "{0}",
-    "var_samp": "{0}",
-    "variance": "{0}",
-    "stddev_pop": "sqrt({0})",
-    "stddev_samp": "sqrt({0})",
-    "stddev": "sqrt({0})",
-}
-"""Aggregates that are computed from a variance."""
 _MERGED_SPREAD = (
     "list_reduce(list(list_value(CAST({count} AS DOUBLE), {mean}, {variance} * {count})) FILTER ({count} > 0), "
     "lambda a, b : list_value(a[1] + b[1], a[2] + (b[2] - a[2]) * b[1] / (a[1] + b[1]), "
@@ -294,7 +286,10 @@ class _Splitter:
             return engine_text(f"CAST(coalesce(sum({self._part(called, condition)}), 0) AS BIGINT)", result)
         if name in ("sum", "avg"):
             return self._of_sum(name, arguments[0], condition, result)
-        if name in _SPREADS:
+        if name.startswith("EXACT_"):
+            moments = self._part(make_call("MOMENTS", [arguments[0].copy()], None), condition)
+            return engine_text(engine_exact_spread(name.removeprefix("EXACT_").lower(), f"string_agg({moments}, '')"), result)
+        if name in SPREADS:
             return self._of_spread(name, arguments[0], condition, result)
         raise _UnsplittableError
 
@@ -320,7 +315,7 @@ class _Splitter:
         parts = {kind: self._part(make_call(kind, [argument.copy()], None), condition) for kind in ("count", "avg", "var_pop")}
         merged = _MERGED_SPREAD.format(count=parts["count"], mean=parts["avg"], variance=parts["var_pop"])
         freedom = f"{merged}[1]" if name.endswith("_pop") else f"nullif({merged}[1] - 1, 0)"
-        return engine_text(_SPREADS[name].format(f"({merged}[3] / {freedom})"), result)
+        return engine_text(f"{'sqrt' if name.startswith('stddev') else ''}({merged}[3] / {freedom})", result)
 
     def _part(self, called: exp.Expr, condition: exp.Expr | None) -> str:
         """Return the name of a partial aggregate; equal ones share it."""

@@ -37,3 +37,15 @@ class SubscriptError(SqlError):
     """A strict path names an element beyond the end of an array."""
 
     sqlstate = "22033"
+
+
+class NonNumericItemError(SqlError):
+    """A path applies a method of numbers to another value."""
+
+    sqlstate = "22036"
+
+
+class MissingNumberError(SqlError):
+    """A path puts a sign before a value that is no number."""
+
+    sqlstate = "2203B"

@@ -166,7 +166,7 @@ def value_of(text: str) -> Any:
 
 def json_typeof(value: Any) -> str:
     """Return the name of a Python value's type in JSON."""
-    return _TYPE_NAMES.get(type(value), "numeric")
+    return _TYPE_NAMES.get(type(value), "number")
 
 
 _TYPE_NAMES: dict[type, str] = {type(None): "null", str: "string", bool: "boolean", list: "array", dict: "object"}
@@ -221,7 +221,7 @@ _HAS_FRACTION = re.compile(r"\.[0-9]*0(?![0-9])")
 
 def _without_zeros(value: Any) -> Any:
     if isinstance(value, Decimal):
-        return value.normalize() if value % 1 else int(value)
+        return int(value) if value == value.to_integral_value() else Decimal(format(value, "f").rstrip("0"))
     if isinstance(value, list):
         return [_without_zeros(item) for item in value]
     return {key: _without_zeros(item) for key, item in value.items()} if isinstance(value, dict) else value

@@ -16,6 +16,7 @@ from dsdb.sql.errors import (
     BitLengthError,
     CharacterError,
     FeatureNotSupportedError,
+    InvalidParameterError,
     InvalidTextError,
     NumericOutOfRangeError,
     StringTruncationError,
@@ -23,8 +24,8 @@ from dsdb.sql.errors import (
 from dsdb.sql.types.array_format import items_of_text, text_of_items
 from dsdb.sql.types.json_text import normalised, parse_json
 from dsdb.sql.types.sql_type import OBJECT_NAMES, VECTORS, SqlType, TypeName
+from dsdb.sql.types.time_fields import BLANKS
 from dsdb.sql.types.time_format import (
-    BLANKS,
     format_date,
     format_interval,
     format_time,
@@ -49,6 +50,7 @@ REAL_MAX = 3.4028235677973366e38
 
 _INTEGER = re.compile(r"[+-]?[0-9]+")
 _DECIMAL = re.compile(r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,6})?")
+_SPECIAL_DECIMAL = re.compile(r"nan|[+-]?inf(?:inity)?", re.IGNORECASE | re.ASCII)
 _BOOLEANS = dict.fromkeys(("t", "tr", "tru", "true", "y", "ye", "yes", "on", "1"), True)
 _BOOLEANS |= dict.fromkeys(("f", "fa", "fal", "fals", "false", "n", "no", "of", "off", "0"), False)
 _UUID = re.compile(r"[0-9a-fA-F]{4}(?:-?[0-9a-fA-F]{4}){7}")
@@ -58,7 +60,7 @@ def parse_text(text: str, type_: SqlType) -> Datum:
     """Parse the text form of a value.
 
     Raises: InvalidTextError, InvalidDatetimeError, NumericOutOfRangeError, StringTruncationError, DatetimeOverflowError,
-    FeatureNotSupportedError (for infinite times, and for values relative to now).
+    FeatureNotSupportedError (for values relative to now).
     """
     value = _PARSERS[type_.name](text, type_)
     return round_seconds(value, type_) if type_.has_second_digits else value
@@ -113,7 +115,15 @@ def _parse_float(text: str, type_: SqlType) -> float:
         raise NumericOutOfRangeError(f'"{word}" is out of range for type {type_}')
     if math.isinf(value) and "inf" not in word.lower():
         raise NumericOutOfRangeError(f'"{word}" is out of range for type {type_}')
-    return round_real(value) if type_.name is TypeName.REAL else value
+    return fit_real(value) if type_.name is TypeName.REAL else value
+
+
+def fit_real(value: float) -> float:
+    """Convert a double to REAL.  Raises NumericOutOfRangeError if it is too large, or so small that it would become 0."""
+    rounded = round_real(value)
+    if value and not rounded:
+        raise NumericOutOfRangeError("value out of range: underflow")
+    return rounded
 
 
 def round_real(value: float) -> float:
@@ -129,10 +139,8 @@ def round_real(value: float) -> float:
 
 def _parse_decimal(text: str, type_: SqlType) -> Decimal:
     word = text.strip(BLANKS)
-    if word.lower() == "nan":
-        return fit_decimal(Decimal("NaN"), type_)
-    if word.lower().lstrip("+-") in ("inf", "infinity"):
-        raise NumericOutOfRangeError("numeric infinities are not supported")
+    if _SPECIAL_DECIMAL.fullmatch(word):
+        return fit_decimal(Decimal(word), type_)
     if not _DECIMAL.fullmatch(word):
         raise _invalid(text, type_)
     return fit_decimal(Decimal(word), type_)
@@ -144,12 +152,12 @@ def fit_decimal(value: Decimal, type_: SqlType) -> Decimal:
     Raises: NumericOutOfRangeError.
     """
     if not value.is_finite():
-        if value.is_nan() and type_.precision is None:
-            return Decimal("NaN")
+        if type_.precision is None:
+            return Decimal("NaN") if value.is_nan() else value
         if value.is_nan():
             hint = "A column of type numeric, without precision, can hold it."
             raise FeatureNotSupportedError(f"NaN is not supported in {type_}", hint=hint)
-        raise NumericOutOfRangeError("numeric infinities are not supported")
+        raise NumericOutOfRangeError("numeric field overflow", detail=f"A field of type {type_} cannot hold an infinite value.")
     if type_.precision is None:
         exponent = value.as_tuple().exponent
         assert isinstance(exponent, int)
@@ -189,12 +197,18 @@ def fit_string(text: str, type_: SqlType, *, explicit: bool = False) -> str:
     """
     length = type_.length
     if length is None:
-        return text[:1] if type_.name is TypeName.INTERNAL_CHAR else text
+        return _one_byte(text) if type_.name is TypeName.INTERNAL_CHAR else text
     if len(text) > length:
         if not explicit and text[length:].strip(" "):
             raise StringTruncationError(f"value too long for type {type_}")
         text = text[:length]
     return text.ljust(length) if type_.name is TypeName.CHAR else text
+
+
+def _one_byte(text: str) -> str:
+    r"""Return a text as "char": its first byte, or the one that an escape such as \102 names.  Bytes above 127 are such escapes."""
+    code = int(text[1:], 8) & 255 if re.fullmatch(r"\\[0-7]{3}", text) else text[:1].encode()[0] if text else 0
+    return "" if not code else chr(code) if code < 128 else f"\\{code:o}"
 
 
 def _parse_string(text: str, type_: SqlType) -> str:
@@ -263,7 +277,7 @@ def _parse_bytes(text: str, type_: SqlType) -> bytes:
         try:
             return bytes.fromhex(text[2:])
         except ValueError:
-            raise InvalidTextError(f'invalid hexadecimal data: "{text}"') from None
+            raise InvalidParameterError(f'invalid hexadecimal data: "{text}"') from None
     if "\\" not in text:
         return text.encode()
     data = bytearray()

@@ -91,7 +91,6 @@ def test_an_aware_time_is_sent_in_utc() -> None:
     ("value", "kind"),
     [
         ("a\0b", dsdb.DataError),
-        (decimal.Decimal("Infinity"), dsdb.DataError),
         (decimal.Decimal("sNaN"), dsdb.DataError),
         (datetime.time(1, tzinfo=datetime.UTC), dsdb.DataError),
         (object(), dsdb.ProgrammingError),

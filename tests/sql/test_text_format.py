@@ -11,6 +11,7 @@ from dsdb.sql.errors import (
     DatetimeOverflowError,
     FeatureNotSupportedError,
     InvalidDatetimeError,
+    InvalidParameterError,
     InvalidTextError,
     NumericOutOfRangeError,
     SqlError,
@@ -37,6 +38,7 @@ from dsdb.sql.types.sql_type import (
     TypeName,
 )
 from dsdb.sql.types.text_format import format_text, parse_text, round_real
+from dsdb.sql.types.time_errors import IntervalOverflowError
 
 SPELLINGS = [
     (BOOL, "yes", "t"),
@@ -102,7 +104,7 @@ def test_text_is_read_and_printed_as_in_postgres(type_: SqlType, text: str, show
         (SqlType(TypeName.VARCHAR, length=2), "abc", StringTruncationError),
         (TEXT, "a\x00", CharacterError),
         (BOOL, "maybe", InvalidTextError),
-        (BYTEA, "\\xabc", InvalidTextError),
+        (BYTEA, "\\xabc", InvalidParameterError),
         (BYTEA, "\\9", InvalidTextError),
         (UUID, "123", InvalidTextError),
         (DATE, "2020-02-30", DatetimeOverflowError),
@@ -114,7 +116,7 @@ def test_text_is_read_and_printed_as_in_postgres(type_: SqlType, text: str, show
         (TIMESTAMP, "294247-01-10 04:00:54.775807", DatetimeOverflowError),
         (INTERVAL, "1 parsec", InvalidDatetimeError),
         (INTERVAL, "", InvalidDatetimeError),
-        (INTERVAL, "999999999999 years", DatetimeOverflowError),
+        (INTERVAL, "999999999999 years", IntervalOverflowError),
     ],
     ids=lambda value: str(value)[:20],
 )

@@ -42,7 +42,7 @@ def with_decimals(
 
 def _scale(texts: Sequence[str | None]) -> int:
     """Return a scale that fits all numbers, and leaves room for their digits before the decimal point."""
-    parts = [text.lstrip("-").partition(".") for text in texts if text is not None and text != "NaN"]
+    parts = [text.lstrip("-").partition(".") for text in texts if text is not None and text[-1].isdigit()]
     before = max((len(whole) for whole, _, _ in parts), default=1)
     return max(min(max((len(fraction) for _, _, fraction in parts), default=COMPUTED_NUMERIC.scale or 0), DIGITS_MAX - before), 0)
 

@@ -8,7 +8,6 @@ Invariants:
 
 import contextlib
 import json
-import math
 import os
 import re
 from collections.abc import Callable, Iterator, Sequence
@@ -190,7 +189,7 @@ def json_value(value: Any, sql_type: Any, *, is_read_back: bool = True) -> str:
     if sql_type.is_json and not (is_read_back and (text != text.strip() or text[:1] in ('"', "n") or "\n" in text or "\r" in text)):
         # Line breaks are blanks there, because strings in JSON hold none.  Each row has one line.
         return text.replace("\r", " ").replace("\n", " ")
-    if sql_type.is_numeric and not (isinstance(value, float) and not math.isfinite(value)) and text != "NaN":
+    if sql_type.is_numeric and text[-1].isdigit():
         return text
     return json.dumps(text, ensure_ascii=False)
 

@@ -45,6 +45,7 @@ DAYS_TO_2000 = 10_957
 _MICROSECONDS_TO_2000 = DAYS_TO_2000 * DAY_MICROSECONDS
 _JSONB_VERSION = b"\x01"
 """First byte of a JSONB, before its text."""
+_INFINITY, _NEGATIVE_INFINITY = 0xD000, 0xF000
 _NEGATIVE, _NAN = 0x4000, 0xC000
 _XML_ID, _UNKNOWN_ID = 142, 705
 _LENGTH = struct.Struct(">i")
@@ -127,10 +128,10 @@ def _array_encoder(element: SqlType, formats: Formats, *, is_binary: bool) -> Ca
 
 
 def _encode_decimal(value: Decimal) -> bytes:
-    if value.is_nan():
-        return struct.pack(">hhHh", 0, 0, _NAN, 0)
+    if not value.is_finite():
+        return struct.pack(">hhHh", 0, 0, _NAN if value.is_nan() else _INFINITY if value > 0 else _NEGATIVE_INFINITY, 0)
     sign, digits, exponent = value.as_tuple()
-    assert isinstance(exponent, int), "only NaN has none"
+    assert isinstance(exponent, int), "a finite number has one"
     scale = max(-exponent, 0)
     text = "".join(map(str, digits)) + "0" * max(exponent, 0)
     # Both sides of the point are filled up to whole groups.
@@ -353,8 +354,8 @@ def _decode_interval(data: bytes) -> Datum:
 def _decode_decimal(data: bytes) -> Datum:
     count, weight, sign, scale = struct.unpack_from(">hhHh", data)
     groups = struct.unpack(f">{count}h", data[8:])
-    if sign == _NAN:
-        return Decimal("NaN")
+    if sign in (_NAN, _INFINITY, _NEGATIVE_INFINITY):
+        return Decimal("NaN" if sign == _NAN else "Infinity" if sign == _INFINITY else "-Infinity")
     if sign not in (0, _NEGATIVE) or scale < 0 or any(not 0 <= group < 10_000 for group in groups):
         raise ValueError("no number")
     digits = "".join([f"{group:04d}" for group in groups]) or "0"

@@ -29,7 +29,8 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.functions import OVERLOADS, FunctionKind, is_aggregate_name, is_window_name
-from dsdb.sql.functions.aggregates import OF_ARRAYS, ORDERED_SETS
+from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
+from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import (
@@ -245,7 +246,8 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
         ordered[0].set("this", last)
         call.set("order", exp.Order(expressions=ordered))
     else:
-        call = make_call(name, bound, position)
+        is_exact = name in SPREADS and not distinct and len(bound) == 1 and is_exact_spread(type_of(bound[0]))
+        call = make_call(f"EXACT_{name.upper()}" if is_exact else name, bound, position)
         if name in ORDERED_SETS:
             raise WrongObjectTypeError(f"WITHIN GROUP is required for ordered-set aggregate {name}", position=position)
         if order is not None:

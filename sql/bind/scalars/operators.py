@@ -423,7 +423,7 @@ def _bind_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
     operand = binder.bind(node.this)
     if isinstance(node, exp.Neg) and is_constant(operand) and type_of(operand).name is TypeName.DECIMAL:
         value = constant_of(operand)
-        if isinstance(value, Decimal):
+        if isinstance(value, Decimal) and not value.is_nan():
             return constant(value.copy_negate() if value else value, type_of(operand))
     if isinstance(node, exp.Sqrt | exp.Cbrt):
         operand = coerce(operand, DOUBLE)  # there is no |/ of a DECIMAL

@@ -16,6 +16,7 @@ from dsdb.sql.bind.scalars.coerce import (
     common_type,
     is_text_list,
     is_unknown,
+    refuse_equality,
     refuse_order,
     unify,
     without_relabelling,
@@ -72,6 +73,8 @@ def fit_arguments(overload: Overload, arguments: Sequence[exp.Expr]) -> tuple[li
         nodes, common = unify([fitted[index] for index in shared], overload.name.upper())
         if overload.name in _SORTING:
             refuse_order(nodes[0])
+        elif overload.name == "nullif":
+            refuse_equality(nodes[0])
         for index, node in zip(shared, nodes):
             fitted[index] = node
     for index, node in enumerate(fitted):

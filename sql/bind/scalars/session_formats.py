@@ -199,7 +199,7 @@ def call_in_zone(key: str, arguments: Sequence[exp.Expr], zone: TimeZone, make: 
         case "age(timestamptz,timestamptz)" | "to_char(timestamptz,text)":
             return make(name, [to_local(node, zone) if type_of(node).name is TypeName.TIMESTAMPTZ else node for node in arguments])
         case "to_timestamp(text,text)":
-            return to_moment(make("LOCAL_TIMESTAMP", arguments), zone)
+            return make("TIMESTAMP_IN_ZONE", [*arguments, _name(zone)])
         case "date_trunc(text,timestamptz)":
             return make(name, [*arguments, _name(zone)])
         case "+(timestamptz,interval)":

@@ -46,7 +46,7 @@ def _of_text(found: re.Match[str]) -> errors.SqlError:
     text, name = found["text"], _type_name(found["type"])
     if name in ("smallint", "integer", "bigint") and _NUMBER.fullmatch(text) and "." not in text:
         return errors.NumericOutOfRangeError(f'value "{text}" is out of range for type {name}')
-    if name == "numeric" and text.lower().lstrip("-") == "inf":
+    if name == "numeric" and text.lower().lstrip("-") in ("inf", "infinity"):
         return errors.NumericOutOfRangeError("cannot convert infinity to numeric")
     if name == "numeric" and text.lower() == "nan":
         return errors.FeatureNotSupportedError("NaN as a DECIMAL with a precision is not supported over the rows of a query")

@@ -1,53 +1,77 @@
 """Evaluates the path language of JSONB, such as `$.items[*] ? (@.price > 10).name`.
 
-A path is compiled to nested functions (`path_parser`), of two kinds:
+A path is compiled to nested functions (`path_parser`), of three kinds:
 
-    Items       (run) → list of values      $  @.a  [0 to 2]  ? (…)  .size()  a + b
+    Items       (run) → values              $  @.a  a + b
+    Step        (run, value) → values       .a  [0 to 2]  ? (…)  .size()
     Predicate   (run) → True, False, None   ==  &&  exists(…)  starts with  like_regex
 
 Invariants:
 - A lax path, the default, unwraps arrays where it needs objects, wraps values where it needs arrays, and skips what is missing.
   A strict path raises an error for each of these.
-- An error inside a predicate makes it unknown (None).
+- Values are found one by one, so those before an error count, and a search for any value stops at the first.
+- One of VALUE_ERRORS inside a predicate makes it unknown (None).  Other errors, such as a missing variable, always end the statement.
 
 Not supported: datetime(), keyvalue().
 """
 
+import math
 import operator
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
 from typing import Any, NamedTuple, TypeAlias
 
-from dsdb.sql.errors import SqlError, UndefinedObjectError
-from dsdb.sql.functions.decimals import quotient, remainder
+from dsdb.sql.errors import DivisionByZeroError, InvalidTextError, NumericOutOfRangeError, UndefinedObjectError
+from dsdb.sql.functions.casts import cast_function
+from dsdb.sql.functions.decimals import check_digits, quotient, remainder
 from dsdb.sql.functions.regex import regexp_like
 from dsdb.sql.types.json_errors import (
     JsonPathError,
     MissingArrayError,
     MissingMemberError,
+    MissingNumberError,
     MissingObjectError,
+    NonNumericItemError,
     SubscriptError,
 )
 from dsdb.sql.types.json_text import json_typeof
+from dsdb.sql.types.sql_type import DOUBLE, NUMERIC
+from dsdb.sql.types.text_format import EXACT, parse_text
+
+VALUE_ERRORS = (
+    *(JsonPathError, MissingArrayError, MissingMemberError, MissingNumberError, MissingObjectError, NonNumericItemError),
+    *(SubscriptError, DivisionByZeroError, NumericOutOfRangeError),
+)
+"""The errors that depend on the document.  Predicates and silent calls suppress them."""
 
 
 class Run(NamedTuple):
-    """One evaluation.  current: the value of `@`.  last: the last index of the array whose subscripts are evaluated."""
+    """One evaluation.
+
+    skips_missing: a member or element that is not there is no error, as in a lax path and after `.**`.  current: the value of `@`.
+    last: the last index of the array whose subscripts are evaluated.
+    """
 
     root: Any
     variables: Mapping[str, Any]
     is_lax: bool
-    current: Any
-    last: int | None = None
+    skips_missing: bool
+    current: Any = None
+    last: int = 0
 
 
-Items: TypeAlias = Callable[[Run], list[Any]]
+Items: TypeAlias = Callable[[Run], Iterable[Any]]
+Step: TypeAlias = Callable[[Run, Any], Iterable[Any]]
 Predicate: TypeAlias = Callable[[Run], bool | None]
 
 
-def unwrapped(run: Run, items: list[Any]) -> list[Any]:
+def _unwrapped(run: Run, items: Iterable[Any]) -> list[Any]:
     """Replace arrays by their elements, in a lax path."""
     return [part for item in items for part in (item if run.is_lax and isinstance(item, list) else (item,))]
+
+
+def _is_number(item: Any) -> bool:
+    return json_typeof(item) == "number"
 
 
 def variable(name: str) -> Items:
@@ -61,152 +85,174 @@ def variable(name: str) -> Items:
     return items
 
 
-def member(source: Items, key: str | None) -> Items:
-    """Return the members of a name, or all members for None."""
+def followed(source: Items, step: Step, *, skips_missing: bool) -> Items:
+    """Return the results of a step for each value.  skips_missing: also in a strict path."""
 
-    def items(run: Run) -> list[Any]:
-        found: list[Any] = []
-        for item in unwrapped(run, source(run)):
-            if isinstance(item, dict):
-                if key is None:
-                    found += item.values()
-                elif key in item:
-                    found.append(item[key])
-                elif not run.is_lax:
-                    raise MissingMemberError(f'JSON object does not contain key "{key}"')
-            elif not run.is_lax:
-                what = "wildcard member" if key is None else "member"
-                raise MissingObjectError(f"jsonpath {what} accessor can only be applied to an object")
-        return found
+    def items(run: Run) -> Iterator[Any]:
+        inner = run._replace(skips_missing=True) if skips_missing else run
+        for item in source(run):
+            yield from step(inner, item)
 
     return items
 
 
-def elements(source: Items, ranges: list[tuple[Items, Items | None]] | None) -> Items:
+def member(key: str | None) -> Step:
+    """Return the member of a name, or all members for None."""
+
+    def step(run: Run, value: Any) -> Iterator[Any]:
+        for item in _unwrapped(run, [value]):
+            if isinstance(item, dict) and (key is None or key in item):
+                yield from item.values() if key is None else (item[key],)
+            elif run.skips_missing:
+                continue
+            elif key is None:
+                raise MissingObjectError("jsonpath wildcard member accessor can only be applied to an object")
+            elif isinstance(item, dict):
+                raise MissingMemberError(f'JSON object does not contain key "{key}"')
+            else:
+                raise MissingMemberError("jsonpath member accessor can only be applied to an object")
+
+    return step
+
+
+def elements(ranges: list[tuple[Items, Items | None]] | None) -> Step:
     """Return the elements in ranges of subscripts, or all elements for None."""
 
-    def items(run: Run) -> list[Any]:
-        found: list[Any] = []
-        for item in source(run):
-            if not isinstance(item, list) and not run.is_lax:
-                raise MissingArrayError("jsonpath array accessor can only be applied to an array")
-            array = item if isinstance(item, list) else [item]
-            if ranges is None:
-                found += array
-                continue
-            for first, final in ranges:
-                inner = run._replace(last=len(array) - 1)
-                start = _index(first(inner))
-                end = start if final is None else _index(final(inner))
-                if not run.is_lax and not 0 <= start <= end < len(array):
-                    raise SubscriptError("jsonpath array subscript is out of bounds")
-                found += array[max(start, 0) : max(end + 1, 0)]
-        return found
+    def step(run: Run, item: Any) -> Iterator[Any]:
+        if not isinstance(item, list) and not run.is_lax:
+            if run.skips_missing:
+                return
+            raise MissingArrayError("jsonpath array accessor can only be applied to an array")
+        array = item if isinstance(item, list) else [item]
+        if ranges is None:
+            yield from array
+        for first, final in ranges or ():
+            inner = run._replace(last=len(array) - 1)
+            start = _index(list(first(inner)))
+            end = start if final is None else _index(list(final(inner)))
+            if not run.skips_missing and not 0 <= start <= end < len(array):
+                raise SubscriptError("jsonpath array subscript is out of bounds")
+            yield from array[max(start, 0) : max(end + 1, 0)]
 
-    return items
+    return step
 
 
 def _index(found: list[Any]) -> int:
-    if len(found) != 1 or json_typeof(found[0]) != "numeric":
+    if len(found) != 1 or not _is_number(found[0]):
         raise SubscriptError("jsonpath array subscript is not a single numeric value")
+    if not -(2**31) <= int(found[0]) < 2**31:
+        raise SubscriptError("jsonpath array subscript is out of integer range")
     return int(found[0])
 
 
-def descendants(source: Items, least: int | None, most: int | None) -> Items:
-    """Return values at some levels below others.  None stands for `last`, the level of values without others below them."""
+def descendants(least: int | None, most: int | None) -> Step:
+    """Return the values at some levels below one.  None stands for `last`, which alone means the scalars at any level."""
 
-    def walk(item: Any, level: int, found: list[Any]) -> None:
-        below = list(item.values()) if isinstance(item, dict) else item if isinstance(item, list) else []
-        is_deep = level >= least if least is not None else not below
-        if is_deep and (most is None or level <= most):
-            found.append(item)
-        for part in below:
-            walk(part, level + 1, found)
+    def walk(item: Any, level: int) -> Iterator[Any]:
+        is_scalar = not isinstance(item, dict | list)
+        if level >= least if least is not None else (most is None and is_scalar and level > 0):
+            yield item
+        if not is_scalar and (most is None or level < most):
+            for part in item.values() if isinstance(item, dict) else item:
+                yield from walk(part, level + 1)
 
-    def items(run: Run) -> list[Any]:
-        found: list[Any] = []
-        for item in source(run):
-            walk(item, 0, found)
-        return found
-
-    return items
+    return lambda _, item: walk(item, 0)
 
 
-def filtered(source: Items, test: Predicate) -> Items:
+def filtered(test: Predicate) -> Step:
     """Return the values for which a predicate is true."""
-    return lambda run: [item for item in unwrapped(run, source(run)) if test(run._replace(current=item)) is True]
+    return lambda run, value: (item for item in _unwrapped(run, [value]) if test(run._replace(current=item)) is True)
 
 
-def _size(run: Run, item: Any) -> Any:
-    if not isinstance(item, list) and not run.is_lax:
-        raise MissingArrayError("jsonpath item method .size() can only be applied to an array")
-    return len(item) if isinstance(item, list) else 1
+def _size(run: Run, item: Any) -> list[int]:
+    if isinstance(item, list) or run.is_lax:
+        return [len(item) if isinstance(item, list) else 1]
+    if run.skips_missing:
+        return []
+    raise MissingArrayError("jsonpath item method .size() can only be applied to an array")
 
 
 def _double(item: Any) -> Any:
-    if json_typeof(item) == "string":
-        try:
-            return Decimal(repr(float(item)))
-        except (ValueError, ArithmeticError):
-            pass
-    elif json_typeof(item) == "numeric":
-        return item
-    raise JsonPathError("jsonpath item method .double() can only be applied to a string or numeric value")
+    if not isinstance(item, str) and not _is_number(item):
+        raise NonNumericItemError("jsonpath item method .double() can only be applied to a string or numeric value")
+    try:
+        value = parse_text(str(item), DOUBLE)
+    except (InvalidTextError, NumericOutOfRangeError):
+        value = math.nan
+    if not isinstance(value, float) or not math.isfinite(value):
+        raise NonNumericItemError("argument of jsonpath item method .double() is not a valid double precision number")
+    to_decimal = cast_function(DOUBLE, NUMERIC)
+    return to_decimal(value) if isinstance(item, str) and to_decimal is not None else item
 
 
 _ROUNDED: dict[str, Callable[[Any], Any]] = {
-    "abs": abs,
+    "abs": lambda value: Decimal(value).copy_abs(),
     "floor": lambda value: int(Decimal(value).to_integral_value(ROUND_FLOOR)),
     "ceiling": lambda value: int(Decimal(value).to_integral_value(ROUND_CEILING)),
 }
 METHODS = frozenset({"type", "size", "double", *_ROUNDED})
 
 
-def method(source: Items, name: str) -> Items:
-    """Return the result of a method for each value."""
+def method(name: str) -> Step:
+    """Return the result of a method."""
 
     def numeric(item: Any) -> Any:
-        if json_typeof(item) != "numeric":
-            raise JsonPathError(f"jsonpath item method .{name}() can only be applied to a numeric value")
+        if not _is_number(item):
+            raise NonNumericItemError(f"jsonpath item method .{name}() can only be applied to a numeric value")
         return _ROUNDED[name](item)
 
     if name == "type":
-        return lambda run: [{"numeric": "number"}.get(kind := json_typeof(item), kind) for item in source(run)]
+        return lambda _, item: [json_typeof(item)]
     if name == "size":
-        return lambda run: [_size(run, item) for item in source(run)]
-    return lambda run: [(_double if name == "double" else numeric)(item) for item in unwrapped(run, source(run))]
+        return _size
+    return lambda run, value: map(_double if name == "double" else numeric, _unwrapped(run, [value]))
 
 
-_ARITHMETIC: dict[str, Callable[[Any, Any], Any]] = {
-    "+": lambda left, right: left + right,
-    "-": lambda left, right: left - right,
-    "*": lambda left, right: left * right,
-    "/": lambda left, right: quotient(Decimal(left), Decimal(right)),
-    "%": lambda left, right: remainder(Decimal(left), Decimal(right)),
+_ARITHMETIC: dict[str, Callable[[Decimal, Decimal], Decimal]] = {
+    "+": EXACT.add,
+    "-": EXACT.subtract,
+    "*": EXACT.multiply,
+    "/": quotient,
+    "%": remainder,
 }
 
 
 def arithmetic(symbol: str, left: Items, right: Items) -> Items:
     """Return the result of an operator on two numbers."""
 
-    def operand(run: Run, side: str, source: Items) -> Any:
-        found = unwrapped(run, source(run))
-        if len(found) != 1 or json_typeof(found[0]) != "numeric":
+    def operand(side: str, found: list[Any]) -> Decimal:
+        if len(found) != 1 or not _is_number(found[0]):
             raise JsonPathError(f"{side} operand of jsonpath operator {symbol} is not a single numeric value")
-        return found[0]
+        return Decimal(found[0])
 
-    return lambda run: [_ARITHMETIC[symbol](operand(run, "left", left), operand(run, "right", right))]
+    def items(run: Run) -> list[Decimal]:
+        ones, others = _unwrapped(run, left(run)), _unwrapped(run, right(run))
+        return [check_digits(_ARITHMETIC[symbol](operand("left", ones), operand("right", others)))]
+
+    return items
 
 
-def negative(source: Items) -> Items:
-    """Return the negated numbers."""
+class Signed(NamedTuple):
+    """The Items with a sign before each number of `source`."""
 
-    def negated(item: Any) -> Any:
-        if json_typeof(item) != "numeric":
-            raise JsonPathError("operand of unary jsonpath operator - is not a numeric value")
-        return -item
+    symbol: str
+    source: Items
 
-    return lambda run: [negated(item) for item in unwrapped(run, source(run))]
+    def __call__(self, run: Run) -> Iterator[Any]:
+        """Return the numbers."""
+        for item in _unwrapped(run, self.source(run)):
+            if not _is_number(item):
+                raise MissingNumberError(f"operand of unary jsonpath operator {self.symbol} is not a numeric value")
+            yield EXACT.minus(item) if self.symbol == "-" else item
+
+
+def finds_any(source: Items, run: Run) -> bool:
+    """Return whether a path finds a value.  A lax path stops at the first, and at its end skips values that can have no sign."""
+    if not run.is_lax:
+        return bool(list(source(run)))
+    if isinstance(source, Signed):
+        return any(map(_is_number, _unwrapped(run, source.source(run))))
+    return any(True for _ in source(run))
 
 
 _TESTS: dict[str, Callable[[Any, Any], bool]] = {
@@ -232,7 +278,7 @@ def _compare(symbol: str, left: Any, right: Any) -> bool | None:
 
 def comparison(symbol: str, left: Items, right: Items) -> Predicate:
     """Compare each value of one side with each of the other."""
-    return _any_pair(left, right, lambda one, other: _compare(symbol, one, other))
+    return _any_pair(left, lambda run: _unwrapped(run, right(run)), lambda one, other: _compare(symbol, one, other))
 
 
 def _any_pair(left: Items, right: Items, test: Callable[[Any, Any], bool | None]) -> Predicate:
@@ -240,8 +286,8 @@ def _any_pair(left: Items, right: Items, test: Callable[[Any, Any], bool | None]
 
     def predicate(run: Run) -> bool | None:
         try:
-            ones, others = unwrapped(run, left(run)), unwrapped(run, right(run))
-        except SqlError:
+            ones, others = _unwrapped(run, left(run)), list(right(run))
+        except VALUE_ERRORS:
             return None
         results = [test(one, other) for one in ones for other in others]
         if None in results and not run.is_lax:
@@ -261,11 +307,12 @@ def starts_with(source: Items, prefix: Items) -> Predicate:
 
 
 def like_regex(source: Items, pattern: str, flags: str) -> Predicate:
-    """Return whether a string matches a regular expression."""
+    """Return whether a string matches a regular expression.  flags: as `regexp_like` takes them."""
 
     def test(item: Any, _: Any) -> bool | None:
         return regexp_like(item, pattern, flags) if isinstance(item, str) else None
 
+    test("", None)  # an invalid pattern is an error even without a string
     return _any_pair(source, lambda run: [None], test)
 
 
@@ -274,8 +321,8 @@ def exists(source: Items) -> Predicate:
 
     def predicate(run: Run) -> bool | None:
         try:
-            return bool(source(run))
-        except SqlError:
+            return finds_any(source, run)
+        except VALUE_ERRORS:
             return None
 
     return predicate
@@ -285,8 +332,8 @@ def conjunction(left: Predicate, right: Predicate) -> Predicate:
     """Return `left && right`."""
 
     def predicate(run: Run) -> bool | None:
-        results = left(run), right(run)
-        return False if False in results else None if None in results else True
+        first = left(run)
+        return False if first is False else (second if (second := right(run)) is not True else first)
 
     return predicate
 

@@ -1,39 +1,43 @@
 """Registers the functions and operators that take a path: jsonb_path_query and its like, `@?` and `@@`."""
 
 from collections.abc import Callable
+from contextlib import nullcontext, suppress
 from typing import Any
 
 import msgspec
 
-from dsdb.sql.errors import InvalidParameterError, SqlError
-from dsdb.sql.functions.json.path import Run
+from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.functions.json.path import VALUE_ERRORS, Items, Run, exists, finds_any
 from dsdb.sql.functions.json.path_parser import parse_path
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.json_errors import JsonPathError
 from dsdb.sql.types.json_text import jsonb_text, value_of
 
 
-def _found(text: str, path: str, variables: str = "{}", is_silent: bool = False) -> list[Any] | None:
-    """Return the values at a path, or None if a silent one fails."""
-    compiled, value, known = parse_path(path), value_of(text), value_of(variables)
+def _begin(text: str, path: str, variables: str) -> tuple[Items, Run]:
+    compiled, known = parse_path(path), value_of(variables)
     if not isinstance(known, dict):
         raise InvalidParameterError('"vars" argument is not an object')
-    try:
-        return compiled.items(Run(value, known, compiled.is_lax, value))
-    except SqlError:
-        if is_silent:
-            return None
-        raise
+    return compiled.items, Run(value_of(text), known, is_lax=compiled.is_lax, skips_missing=compiled.is_lax)
 
 
-def _exists(*arguments: Any) -> bool | None:
-    found = _found(*arguments)
-    return None if found is None else bool(found)
+def _found(text: str, path: str, variables: str = "{}", is_silent: bool = False) -> list[Any]:
+    """Return the values at a path; if a silent one fails, those before the error."""
+    items, run = _begin(text, path, variables)
+    found: list[Any] = []
+    with suppress(*VALUE_ERRORS) if is_silent else nullcontext():
+        found.extend(items(run))
+    return found
+
+
+def _exists(text: str, path: str, variables: str = "{}", is_silent: bool = False) -> bool | None:
+    items, run = _begin(text, path, variables)
+    return exists(items)(run) if is_silent else finds_any(items, run)
 
 
 def _matches(text: str, path: str, variables: str = "{}", is_silent: bool = False) -> bool | None:
     found = _found(text, path, variables, is_silent)
-    if found is not None and len(found) == 1 and (found[0] is None or isinstance(found[0], bool)):
+    if len(found) == 1 and (found[0] is None or isinstance(found[0], bool)):
         return found[0]
     if is_silent:
         return None
@@ -42,7 +46,7 @@ def _matches(text: str, path: str, variables: str = "{}", is_silent: bool = Fals
 
 def _query(*arguments: Any) -> str:
     """Return the values as a JSON array of their texts, for the engine to unnest."""
-    return msgspec.json.encode([jsonb_text(value) for value in _found(*arguments) or []]).decode()
+    return msgspec.json.encode([jsonb_text(value) for value in _found(*arguments)]).decode()
 
 
 def _first(*arguments: Any) -> str | None:
@@ -51,7 +55,7 @@ def _first(*arguments: Any) -> str | None:
 
 
 def _array(*arguments: Any) -> str:
-    return jsonb_text(_found(*arguments) or [])
+    return jsonb_text(_found(*arguments))
 
 
 def _define() -> None:

@@ -5,7 +5,6 @@ items         a + b, a - b  ▸  a * b, a / b, a % b  ▸  -a  ▸  value.member
 """
 
 import re
-from decimal import Decimal
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -13,11 +12,13 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.functions.json import path
-from dsdb.sql.functions.json.path import Items, Predicate
+from dsdb.sql.functions.json.path import Items, Predicate, Step
+from dsdb.sql.types.sql_type import NUMERIC
+from dsdb.sql.types.text_format import parse_text
 
 _TOKEN = re.compile(
     r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<number>(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)'
-    r'|(?P<variable>\$(?:[^\W\d]\w*|"(?:[^"\\]|\\.)*"))'
+    r'|(?P<variable>\$(?:\w+|"(?:[^"\\]|\\.)*"))'
     r"|(?P<sign>==|!=|<>|<=|>=|&&|\|\||\*\*|[-+*/%<>!()\[\]{}.,?@$])|(?P<word>[^\W\d]\w*))",
     re.DOTALL,
 )
@@ -64,6 +65,10 @@ class _Parser:
         self._text = text
         self._place = 0
         self._depth = 0
+        self._filters = 0
+        """Number of filters around the next token.  `@` needs one."""
+        self._subscripts_open = 0
+        """Number of subscripts around it.  `last` needs one."""
         self.kind = ""
         """Kind of the next token: a group of _TOKEN, or "" at the end."""
         self.word = ""
@@ -88,7 +93,7 @@ class _Parser:
 
     def take(self, word: str) -> bool:
         """Step over a sign or word if it comes next.  Return whether it does."""
-        if self.kind not in ("sign", "word") or self.word != word:
+        if self.kind not in ("sign", "word") or self.word.lower() != word:
             return False
         self._advance()
         return True
@@ -143,14 +148,8 @@ class _Parser:
             return _Test(path.starts_with(left, self._items()))
         if self.take("like_regex"):
             pattern = self._string()
-            return _Test(path.like_regex(left, pattern, self._flags() if self.take("flag") else ""))
+            return _Test(path.like_regex(left, pattern, _regex_options(self._string() if self.take("flag") else "")))
         return left
-
-    def _flags(self) -> str:
-        flags = self._string()
-        if set(flags) - set("ism"):
-            raise FeatureNotSupportedError("like_regex takes the flags i, s and m")
-        return flags.replace("s", "").replace("m", "n")
 
     def _string(self) -> str:
         if self.kind != "string":
@@ -186,11 +185,11 @@ class _Parser:
 
     def _signed(self) -> Items | _Test:
         if self.kind == "sign" and self.word in ("-", "+"):
-            is_negative = self._advance() == "-"
+            symbol = self._advance()
             found = self._signed()
             if isinstance(found, _Test):
                 raise self.error()
-            return path.negative(found) if is_negative else found
+            return path.Signed(symbol, found)
         return self._accessors(self._primary())
 
     def _primary(self) -> Items | _Test:
@@ -204,6 +203,10 @@ class _Parser:
             raise self.error()
         if not kind or (kind == "sign" and word not in ("$", "@")):
             raise self.error()
+        if word == "@" and not self._filters:
+            raise SqlSyntaxError("@ is not allowed in root expressions")
+        if word == "last" and not self._subscripts_open:
+            raise SqlSyntaxError("LAST is allowed only in array subscripts")
         self._advance()
         match kind, word:
             case "sign", "$":
@@ -213,48 +216,56 @@ class _Parser:
             case "variable", _:
                 return path.variable(self._unquoted(word[1:]) if word[1] == '"' else word[1:])
             case "word", "last":
-                return _last
+                return lambda run: [run.last]
             case "word", _:
                 value: Any = _LITERALS[word]
             case "number", _:
-                value = int(word) if word.isdigit() else Decimal(word)
+                value = parse_text(word, NUMERIC)
             case _:
                 value = self._unquoted(word)
         return lambda run: [value]
 
     def _accessors(self, found: Items | _Test) -> Items | _Test:
+        is_below = False
         while self.kind == "sign" and self.word in (".", "[", "?"):
-            if isinstance(found, _Test):
-                raise self.error()
+            skips_missing = is_below
             match self._advance():
                 case ".":
-                    found = self._member(found)
+                    is_below = is_below or self.word == "**"
+                    step = self._member()
                 case "[":
-                    found = self._subscripts(found)
+                    step = self._subscripts()
                 case _:
-                    self._expect("(")
-                    found = path.filtered(found, self._test(self.any_expression()))
-                    self._expect(")")
+                    step = self._filter()
+            found = path.followed(_as_items(found), step, skips_missing=skips_missing)
         return found
 
-    def _member(self, source: Items) -> Items:
+    def _filter(self) -> Step:
+        self._expect("(")
+        self._filters += 1
+        test = self._test(self.any_expression())
+        self._filters -= 1
+        self._expect(")")
+        return path.filtered(test)
+
+    def _member(self) -> Step:
         if self.take("*"):
-            return path.member(source, None)
+            return path.member(None)
         if self.take("**"):
-            return path.descendants(source, *self._levels())
+            return path.descendants(*self._levels())
         if self.kind == "string":
-            return path.member(source, self._string())
+            return path.member(self._string())
         if self.kind == "variable":  # $ is a letter here
-            return path.member(source, self._advance())
+            return path.member(self._advance())
         if self.kind != "word":
             raise self.error()
         name = self._advance()
         if not self.take("("):
-            return path.member(source, name)
-        if name not in path.METHODS:
+            return path.member(name)
+        if name.lower() not in path.METHODS:
             raise FeatureNotSupportedError(f"the jsonpath method .{name}() is not supported")
         self._expect(")")
-        return path.method(source, name)
+        return path.method(name.lower())
 
     def _levels(self) -> tuple[int | None, int | None]:
         if not self.take("{"):
@@ -271,19 +282,25 @@ class _Parser:
             raise self.error()
         return int(self._advance())
 
-    def _subscripts(self, source: Items) -> Items:
+    def _subscripts(self) -> Step:
         if self.take("*"):
             self._expect("]")
-            return path.elements(source, None)
+            return path.elements(None)
         ranges: list[tuple[Items, Items | None]] = []
+        self._subscripts_open += 1
         while not ranges or self.take(","):
             first = self._items()
             ranges.append((first, self._items() if self.take("to") else None))
+        self._subscripts_open -= 1
         self._expect("]")
-        return path.elements(source, ranges)
+        return path.elements(ranges)
 
 
-def _last(run: path.Run) -> list[Any]:
-    if run.last is None:
-        raise SqlSyntaxError("LAST is allowed only in array subscripts")
-    return [run.last]
+def _regex_options(flags: str) -> str:
+    """Translate the flags of like_regex, which are XQuery's: without `s`, a dot does not match a newline."""
+    if set(flags) - set("ismxq"):
+        raise SqlSyntaxError("invalid input syntax for type jsonpath", detail="like_regex takes the flags i, s, m and q.")
+    if "x" in flags and "q" not in flags:
+        raise FeatureNotSupportedError('the flag "x" of like_regex is not supported')
+    newlines = {(False, False): "p", (False, True): "n", (True, False): "s", (True, True): "w"}["s" in flags, "m" in flags]
+    return newlines + "".join(flag for flag in "iq" if flag in flags)

@@ -76,9 +76,9 @@ to_timestamp | to_date | to_date
 2024-02-01 00:00:01.5+00 | 2020-07-18 | 0001-01-12 BC
 SELECT 1
 
-SELECT to_date('week 3', 'WW');
+SELECT to_date('3 UTC', 'WW TZ');
 ---
-0A000 the format "WW" is not supported for reading dates
+0A000 formatting field "TZ" is only supported in to_char
 
 SELECT to_date('2020-13-01', 'YYYY-MM-DD');
 ---

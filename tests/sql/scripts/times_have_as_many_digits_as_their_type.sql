@@ -96,13 +96,13 @@ id
 1
 SELECT 2
 
-SELECT begins + 1, begins::timestamp, ends - interval '1 month', ends::date, ends::time, extract(year FROM ends), isfinite(ends),
+SELECT begins + 1, begins::timestamp, ends - interval '1 month', ends::date, ends::time, date_part('year', ends), isfinite(ends),
     date_trunc('day', ends), ends AT TIME ZONE 'Asia/Tokyo', to_char(ends, 'YYYY'), ends::text FROM periods ORDER BY id;
 ---
-?column? | begins | ?column? | ends | ends | extract | isfinite | date_trunc | timezone | to_char | ends
+?column? | begins | ?column? | ends | ends | date_part | isfinite | date_trunc | timezone | to_char | ends
 -infinity | -infinity | 2023-12-01 00:00:00+00 | 2024-01-01 | 00:00:00 | 2024 | t | 2024-01-01 00:00:00+00 | 2024-01-01 09:00:00 | 2024 | 2024-01-01 00:00:00+00
-2024-01-02 | 2024-01-01 00:00:00 | infinity | infinity | NULL | NULL | f | infinity | infinity | NULL | infinity
-NULL | NULL | -infinity | -infinity | NULL | NULL | f | -infinity | -infinity | NULL | -infinity
+2024-01-02 | 2024-01-01 00:00:00 | infinity | infinity | NULL | Infinity | f | infinity | infinity | NULL | infinity
+NULL | NULL | -infinity | -infinity | NULL | -Infinity | f | -infinity | -infinity | NULL | -infinity
 SELECT 3
 
 SELECT 'infinity'::timestamp + interval '1 day', 'infinity'::date::timestamptz, extract(day FROM '-infinity'::date), '-infinity'::timestamp(0);

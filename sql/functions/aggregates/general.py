@@ -6,7 +6,8 @@ engine's type of the result.
 Invariants:
 - sum() of integers has a wider type (int → bigint, bigint → numeric) and is checked for overflow.  avg() of integers and decimals divides
   the exact sum.
-- Standard deviations and regressions are double precision, even of DECIMALs.
+
+Not here: variances and regressions (`statistics`).
 """
 
 from collections.abc import Callable, Sequence
@@ -72,35 +73,11 @@ def _define_sums() -> None:
     for code in ("int2", "int4", "int8"):
         for name in ("bit_and", "bit_or", "bit_xor"):
             _aggregate(f"{name}({code}) -> {code}", f"{name}({{d}}{{0}}){{c}}")
-    _aggregate("string_agg(text, text) -> text", "string_agg({d}{0}, {1}{o}){c}")
-    _aggregate("string_agg(bytea, bytea) -> bytea", "unhex(string_agg({d}hex({0}), hex({1}){o}){c})")
+    _aggregate("string_agg(text, text) -> text", "string_agg({d}{0}, coalesce({1}, ''){o}){c}")
+    _aggregate("string_agg(bytea, bytea) -> bytea", "unhex(string_agg({d}hex({0}), coalesce(hex({1}), ''){o}){c})")
 
 
-def _define_statistics() -> None:
-    for name, engine in (
-        ("stddev", "stddev_samp"),
-        ("stddev_samp", "stddev_samp"),
-        ("stddev_pop", "stddev_pop"),
-        ("variance", "var_samp"),
-        ("var_samp", "var_samp"),
-        ("var_pop", "var_pop"),
-    ):
-        _aggregate(f"{name}(float8) -> float8", f"{engine}({{d}}{{0}}){{c}}")
-    for name in (
-        "corr",
-        "covar_pop",
-        "covar_samp",
-        "regr_avgx",
-        "regr_avgy",
-        "regr_intercept",
-        "regr_r2",
-        "regr_slope",
-        "regr_sxx",
-        "regr_sxy",
-        "regr_syy",
-    ):
-        _aggregate(f"{name}(float8, float8) -> float8", f"{name}({{d}}{{0}}, {{1}}){{c}}")
-    _aggregate("regr_count(float8, float8) -> int8", "CAST(regr_count({0}, {1}){c} AS BIGINT)", never_null=True)
+def _define_ordered_sets() -> None:
     # The expression in WITHIN GROUP (ORDER BY …) counts as the last argument when the overload is chosen.
     _aggregate("percentile_cont(float8, float8) -> float8", "percentile_cont({0}) WITHIN GROUP ({o}){c}")
     _aggregate("percentile_disc(float8, any) -> any", "percentile_disc({0}) WITHIN GROUP ({o}){c}")
@@ -132,5 +109,5 @@ def _define_windows() -> None:
 
 
 _define_sums()
-_define_statistics()
+_define_ordered_sets()
 _define_windows()

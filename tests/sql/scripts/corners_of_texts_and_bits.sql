@@ -1,0 +1,37 @@
+# "char" is one byte, which an octal escape can name.
+
+CREATE TABLE t (id INT PRIMARY KEY, s TEXT, b VARBIT);
+---
+CREATE TABLE
+
+INSERT INTO t VALUES (1, '\102', B''), (2, 'éa', B'01'), (3, 'aab', NULL);
+---
+INSERT 0 3
+
+SELECT '\102'::"char", s::"char", position(B'' IN B''), position(B'' IN b), position(B'1' IN b) FROM t ORDER BY id;
+---
+char | s | position | position | position
+B | B | 0 | 0 | 0
+B | \303 | 0 | 1 | 2
+B | a | 0 | NULL | NULL
+SELECT 3
+
+# {1,1} and {1,1}? force a group to be greedy or not.
+
+SELECT regexp_match('aab', '^(a*){1,1}?(.*)$'), regexp_match(s, '^(a*?){1,1}(.*)$') FROM t WHERE id > 2;
+---
+regexp_match | regexp_match
+{"",aab} | {aa,b}
+SELECT 1
+
+SELECT regexp_match('a', 'a', 'g');
+---
+22023 regexp_match() does not support the "global" option
+
+SELECT regexp_like('a', 'a', 'g');
+---
+22023 regexp_like() does not support the "global" option
+
+SELECT regexp_split_to_array('a', 'a', 'g');
+---
+22023 regexp_split() does not support the "global" option
