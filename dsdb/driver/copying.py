@@ -29,7 +29,7 @@ from dsdb.driver.files.text_files import TextFile
 from dsdb.driver.files.text_pieces import BLOCK_BYTES
 from dsdb.driver.files.text_rows import Rejects, TextSource, WantedColumn, check_names, keys_in
 from dsdb.driver.files.writing import Sink, created, writer_of
-from dsdb.driver.giving import Given
+from dsdb.driver.giving import Given, Source
 from dsdb.driver.ingest import copy_text, quoted
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
 from dsdb.driver.resumable_import import ResumableImport, committing
@@ -52,6 +52,7 @@ _COPY = re.compile(
 _COPY_WORD = re.compile(r"copy\b", re.IGNORECASE)
 _IMPORT = re.compile(rf"import\s+into\b\s*{_TABLE}\s*\bfrom\b", re.IGNORECASE)
 _TOKEN = re.compile(rf"\s*(?:(?P<text>{MASKED_STRING})|(?P<comma>,)|(?P<word>=|[^\s,()'=]+))\s*")
+_POSTGRES_OPTION = re.compile(r"\bforce[\s_]+(?:not[\s_]+null|null|quote)\b|\bheader\s+match\b", re.IGNORECASE)
 _CSV_ALONE = frozenset({"quote", "escape", "delimiter"})
 _FORMAT_WORDS = frozenset({"csv", "text", "binary"})
 _TRUTH_WORDS = frozenset({"true", "on", "1", "false", "off", "0"})
@@ -62,7 +63,7 @@ class CopyText(msgspec.Struct, frozen=True, kw_only=True):
     """A parsed COPY.
 
     table: as written in the statement.  query: the SELECT to copy, if there is no table.  file: None for STDIN and STDOUT.
-    options: by name in lower case.
+    options: by name in lower case.  postgres_options: instead, their text, if some are PostgreSQL's alone (`postgres_copy`).
     """
 
     table: str
@@ -71,6 +72,7 @@ class CopyText(msgspec.Struct, frozen=True, kw_only=True):
     is_from: bool
     file: str | None
     options: dict[str, str]
+    postgres_options: str = ""
 
 
 class CopyConnection(Protocol):
@@ -115,13 +117,15 @@ def read_copy(sql: str) -> CopyText:
     if match["query"] is not None and is_from:
         raise ProgrammingError("rows are copied FROM a file into a table, not a query", sqlstate="42601")
     columns = re.compile(MASKED_NAME).finditer(match.string, *match.span("columns"))
+    text, is_postgres = written(sql, match, "options"), not match["imports"] and _POSTGRES_OPTION.search(match["options"]) is not None
     return CopyText(
         table=written(sql, match, "table"),
         columns=tuple(value_of(written(sql, name)) for name in columns),
         query=written(sql, match, "query"),
         is_from=is_from,
         file=None if match["file"] is None else value_of(written(sql, match, "file")),
-        options={**({"resumable": "true"} if match["imports"] else {}), **_options(written(sql, match, "options"))},
+        options={**({"resumable": "true"} if match["imports"] else {}), **({} if is_postgres else _options(text))},
+        postgres_options=text if is_postgres else "",
     )
 
 
@@ -159,7 +163,7 @@ def _option_value(name: str, tokens: list[re.Match[str]], text: str) -> str:
     """Take the value of an option; "true" for a switch without one.  Raises ProgrammingError."""
     if tokens and (tokens[0]["word"] or "").lower() in ("as", "="):
         tokens.pop(0)
-    is_switch = name in ("header", "resumable")
+    is_switch = name in ("header", "resumable", "freeze")
     if tokens and not tokens[0]["comma"] and (not is_switch or _token_value(tokens[0], text).lower() in _TRUTH_WORDS):
         return _token_value(tokens.pop(0), text)
     if not is_switch:
@@ -177,6 +181,7 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
     copy = read_copy(sql)
     name = copy.file if copy.file is not None else "STDIN" if copy.is_from else "STDOUT"
     given = dict(copy.options)
+    is_true("FREEZE", given.pop("freeze", "false"))
     reject_file, rejects_max = given.pop("reject", None), given.pop("reject_max", "1000")
     is_resumable = is_true("RESUMABLE", given.pop("resumable", "false"))
     if given.get("format", "").lower() == "binary" or (given.get("format") == "text" and not copy.is_from):
@@ -185,13 +190,15 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         raise ProgrammingError(f"COPY … {'FROM STDIN' if copy.is_from else 'TO'} is not resumable: only files can be read again")
     if copy.file is None and pipe is None:
         raise ProgrammingError(f"COPY … {name} needs a file object", hint="cursor.copy(sql, file)")
+    if copy.postgres_options:
+        return _copy_as_postgres(connection, copy, pipe, progress)
     plain = {"header": "false", **given}
     if not copy.is_from:
         options = options_of(name, plain if copy.file is not None else {"format": "csv", **plain})
         for_reading = sorted(given.keys() & {"encoding", "escape", "decimal", "date_format", "skip"})
         if for_reading:
             raise ProgrammingError(f"{for_reading[0].upper()} is an option of COPY … FROM", sqlstate="42601")
-        select = copy.query or f"SELECT {', '.join(map(quoted, copy.columns)) or '*'} FROM {copy.table}"
+        select = _selection(connection, copy)
         place = located(copy.file) if copy.file is not None else None
         return copy_out(connection, select, place, None if place is not None else sink_of(pipe, options.format), options, progress)
     rejecting = Rejecting(file=reject_file, rows_max=int(rejects_max))
@@ -209,14 +216,57 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         return copy_in(connection, copy.table, copy.columns, [file], options_of(name, plain), rejecting, progress)[0]
 
 
+def _selection(connection: CopyConnection, copy: CopyText) -> str:
+    """Return the query of a COPY … TO."""
+    if copy.query:
+        return copy.query
+    return f"SELECT {', '.join(map(quoted, copy.columns or _without_generated(connection, copy.table))) or '*'} FROM {copy.table}"
+
+
+def _without_generated(connection: CopyConnection, table: str) -> tuple[str, ...]:
+    """Return the columns of a table that COPY takes by default, if that is not all: it leaves out generated ones."""
+    found = connection.run_statement(
+        "SELECT attname, attgenerated <> '' AS is_generated FROM pg_catalog.pg_attribute "
+        "WHERE attrelid = pg_catalog.to_regclass($1) AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
+        (table,),
+    ).next_result()
+    assert isinstance(found, Inline | Streamed), "a query has a result"
+    rows = [row for batch in _batches(found) for row in batch.to_pylist()]
+    return tuple([row["attname"] for row in rows if not row["is_generated"]]) if any(row["is_generated"] for row in rows) else ()
+
+
+def _copy_as_postgres(
+    connection: CopyConnection, copy: CopyText, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None
+) -> int:
+    from dsdb.driver.postgres_copy import PostgresRows, format_of, write_rows
+
+    form = format_of(copy.postgres_options, is_from=copy.is_from)
+    with contextlib.ExitStack() as stack:
+        if not copy.is_from:
+            result = connection.run_statement(_selection(connection, copy), ()).next_result()
+            if result is None or not result.shape.columns:
+                raise ProgrammingError("COPY … TO takes a query that gives rows", sqlstate="42601")
+            out = sink_of(pipe, "csv") if copy.file is None else stack.enter_context(created(located(copy.file)))
+            return write_rows(out, form, result.shape.columns, _batches(result))
+        if copy.file is not None:
+            files = files_of(copy.file)
+        else:
+            assert pipe is not None, "the caller has checked it"
+            file, is_text = stack.enter_context(_spooled(pipe))
+            files, form = [file], msgspec.structs.replace(form, encoding="utf-8") if is_text else form
+        names = copy.columns or _without_generated(connection, copy.table) or [each.name for each in _columns_of(connection, copy.table)]
+        return _copied(connection, copy_text(copy.table, names), PostgresRows(files, form, names), progress)
+
+
 def _detected_options(connection: CopyConnection, sql: str, copy: CopyText, file: Location) -> dict[str, str]:
     """Detect the format of STDIN by its first rows.  Raises ProgrammingError."""
     known = _columns_of(connection, copy.table)
     types = {column.name: column.type for column in known}
     with file.open() as data:
         sample = data.read(BLOCK_BYTES)
+    names = copy.columns or _without_generated(connection, copy.table) or types
     has_header = is_true("HEADER", copy.options.get("header", "false"))
-    return stdin_options(sql, sample, [types.get(name, TEXT) for name in copy.columns or types], has_header=has_header)
+    return stdin_options(sql, sample, [types.get(name, TEXT) for name in names], has_header=has_header)
 
 
 @contextlib.contextmanager
@@ -259,6 +309,8 @@ def copy_in(
         return resumable.end(), 0
     with committing(connection) if is_resumable else contextlib.nullcontext():
         known = _columns_of(connection, table)
+        if not columns and options.format in ("csv", "text") and not options.header:
+            columns = _without_generated(connection, table)
     rejects = None if rejecting.file is None else Rejects(located(rejecting.file), rows_max=rejecting.rows_max)
     # Text files cannot skip rows without reading them.
     skipped = 0 if resumable is None or is_text else resumable.rows
@@ -280,7 +332,7 @@ def copy_in(
             rejects.close()
 
 
-def _copied(connection: CopyConnection, text: str, source: "TextSource | TypedSource", progress: Callable[[int], None] | None) -> int:
+def _copied(connection: CopyConnection, text: str, source: Source, progress: Callable[[int], None] | None) -> int:
     result = connection.run_statement(text, (), (Given(source, progress=progress),)).next_result()
     assert result is not None, "a statement has a result"
     return result.row_count or 0

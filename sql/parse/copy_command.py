@@ -6,6 +6,9 @@
 Not here: the form that a node runs, whose rows are Arrow (`copy_statement`).
 """
 
+from collections.abc import Iterator
+from typing import TypeAlias
+
 import msgspec
 from sqlglot.tokenizer_core import Token, TokenType
 
@@ -16,12 +19,29 @@ from dsdb.sql.parse.token_fixes import fix_literals
 from dsdb.sql.parse.word_reader import Words, keyword
 
 _TEXTS = frozenset({"DELIMITER", "NULL", "QUOTE", "ESCAPE", "ENCODING"})
+_LISTS = frozenset({"FORCE_QUOTE", "FORCE_NULL", "FORCE_NOT_NULL"})
 _SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
+_ENCODINGS = {
+    **dict.fromkeys(("utf8", "unicode", "sqlascii"), "utf-8"),
+    **{f"latin{number}": f"iso8859-{part}" for number, part in enumerate((1, 2, 3, 4, 9, 10, 13, 14, 15, 16), start=1)},
+    **{f"iso8859{part}": f"iso8859-{part}" for part in (*range(1, 11), *range(13, 17))},
+    **{f"{word}{page}": f"cp{page}" for word in ("win", "windows") for page in (866, 874, 932, 936, 949, 950, *range(1250, 1259))},
+    **dict.fromkeys(("sjis", "shiftjis", "mskanji"), "cp932"),
+    "koi8": "koi8-r", "koi8r": "koi8-r", "koi8u": "koi8-u", "eucjp": "euc-jp", "euckr": "euc-kr", "euccn": "gb2312", "uhc": "cp949",
+    **{name: name for name in ("big5", "gbk", "gb18030", "johab")},
+}
+"""Python's names of encodings, by the letters and digits of PostgreSQL's."""
+_Value: TypeAlias = str | bool | tuple[str, ...]
+_Options: TypeAlias = dict[str, _Value]
 _FILE_HINT = "psql's \\copy reads and writes files of the client."
 
 
 class CopyFormat(msgspec.Struct, frozen=True, kw_only=True):
-    """How rows are written: as text, as csv, or in binary.  null: the spelling of NULL; quote, escape: only in csv."""
+    """How rows are written: as text, as csv, or in binary.
+
+    null: the spelling of NULL; encoding: Python's name of it; matches_header: the header must name the columns.  Only in csv: quote,
+    escape, and the columns of FORCE_QUOTE (quotes_all: `*`), FORCE_NULL and FORCE_NOT_NULL.
+    """
 
     is_binary: bool = False
     is_csv: bool = False
@@ -30,6 +50,12 @@ class CopyFormat(msgspec.Struct, frozen=True, kw_only=True):
     has_header: bool = False
     quote: str = '"'
     escape: str = '"'
+    encoding: str = "utf-8"
+    matches_header: bool = False
+    force_quote: tuple[str, ...] = ()
+    quotes_all: bool = False
+    force_null: tuple[str, ...] = ()
+    not_null: tuple[str, ...] = ()
 
 
 class CopyCommand(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,7 +97,7 @@ def split_copies(text: str) -> list[CopyCommand | str] | None:
 
 def _parse(tokens: list[Token], text: str) -> CopyCommand:
     words = Words(tokens)
-    table, query, columns = "", "", []
+    table, query, columns = "", "", tuple[str, ...]()
     if words.peek() == "(":
         begin, depth = words.index, 0
         while words.peek() and (depth or words.index == begin):
@@ -81,9 +107,7 @@ def _parse(tokens: list[Token], text: str) -> CopyCommand:
     else:
         table = ".".join(map(quoted_name, words.name()))
         if words.take("("):
-            columns.append(words.word())
-            while words.take(","):
-                columns.append(words.word())
+            columns = _names(words)
             words.expect(")")
     is_from = not query and words.take("FROM")
     if not is_from:
@@ -91,68 +115,105 @@ def _parse(tokens: list[Token], text: str) -> CopyCommand:
     if words.peek() == "PROGRAM" or _is_string(words):
         raise FeatureNotSupportedError("a node neither reads nor writes files for COPY", hint=_FILE_HINT)
     words.expect("STDIN" if is_from else "STDOUT")
+    return CopyCommand(table=table, columns=columns, query=query, is_from=is_from, format=_parse_format(words, is_from=is_from))
+
+
+def parse_format(options: str, *, is_from: bool) -> CopyFormat:
+    """Parse the options of a COPY.  Raises as `split_copies` does."""
+    text = f"COPY {options}"
+    return _parse_format(Words(fix_literals(tokenize_statements(text), text)), is_from=is_from)
+
+
+def _parse_format(words: Words, *, is_from: bool) -> CopyFormat:
     words.take("WITH")
-    found = _listed_options(words) if words.take("(") else _plain_options(words)
-    words.end()
-    return CopyCommand(table=table, columns=tuple(columns), query=query, is_from=is_from, format=_format(found))
-
-
-def _listed_options(words: Words) -> dict[str, str | bool]:
-    found: dict[str, str | bool] = {}
-    while True:
-        name = words.word().upper()
+    found: _Options = {}
+    for name, value in _listed_options(words) if words.take("(") else _plain_options(words):
         if name in found:
             raise SqlSyntaxError("conflicting or redundant options")
-        if name == "FORMAT":
-            found[name] = words.string() if _is_string(words) else words.word()
-        elif name == "HEADER":
-            found[name] = _SWITCHES.get(words.peek_value(), True)
-            words.index += words.peek_value() in _SWITCHES
-        elif name in _TEXTS:
-            found[name] = words.string()
+        found[name] = value
+    if words.peek() == "WHERE":
+        raise FeatureNotSupportedError("COPY … WHERE is not supported", hint="Copy into a temporary table, and insert from there.")
+    words.end()
+    # Loaded rows need no later vacuum, so FREEZE has nothing to do.
+    found.pop("FREEZE", None)
+    return _format(found, is_from=is_from)
+
+
+def _names(words: Words) -> tuple[str, ...]:
+    names = [words.word()]
+    while words.take(","):
+        names.append(words.word())
+    return tuple(names)
+
+
+def _listed_options(words: Words) -> Iterator[tuple[str, _Value]]:
+    while True:
+        name = words.word().upper()
+        if name == "FORMAT" or name in _TEXTS:
+            yield name, words.string() if _is_string(words) else words.word()
+        elif name in ("HEADER", "FREEZE"):
+            yield name, _switch(words, name)
+        elif name == "FORCE_QUOTE" and words.take("*"):
+            yield name, True
+        elif name in _LISTS:
+            words.expect("(")
+            yield name, _names(words)
+            words.expect(")")
         else:
-            raise FeatureNotSupportedError(f"COPY does not know the option {name} here")
+            raise SqlSyntaxError(f'option "{name.lower()}" not recognized')
         if words.take(")"):
-            return found
+            return
         words.expect(",")
 
 
-def _plain_options(words: Words) -> dict[str, str | bool]:
-    """Parse the older form: DELIMITER AS ';' CSV HEADER."""
-    found: dict[str, str | bool] = {}
-    while name := words.peek():
-        words.index += 1
-        if name in ("CSV", "BINARY"):
-            found["FORMAT"] = name
-        elif name == "HEADER":
-            found[name] = True
+def _switch(words: Words, name: str) -> bool | str:
+    if words.peek() in (",", ")", ""):
+        return True
+    value = words.peek_value()
+    if value not in _SWITCHES and (name, value) != ("HEADER", "MATCH"):
+        raise SqlSyntaxError(f"{name.lower()} requires a Boolean value" + (' or "match"' if name == "HEADER" else ""))
+    words.index += 1
+    return _SWITCHES.get(value, value)
+
+
+def _plain_options(words: Words) -> Iterator[tuple[str, _Value]]:
+    """Parse the older form: DELIMITER AS ';' CSV HEADER FORCE NOT NULL a, b."""
+    while (name := words.peek()) not in ("", "WHERE"):
+        if words.take("CSV") or words.take("BINARY"):
+            yield "FORMAT", name
+        elif words.take("HEADER") or words.take("FREEZE"):
+            yield name, True
         elif name in _TEXTS:
+            words.take(name)
             words.take("AS")
-            found[name] = words.string()
+            yield name, words.string()
         else:
-            words.index -= 1
-            raise words.error()
-    return found
+            listed = next((option for option in sorted(_LISTS) if words.take(*option.split("_"))), None)
+            if listed is None:
+                raise words.error()
+            yield listed, (listed == "FORCE_QUOTE" and words.take("*")) or _names(words)
 
 
 def _is_string(words: Words) -> bool:
     return words.index < len(words.tokens) and words.tokens[words.index].token_type is TokenType.STRING
 
 
-def _format(options: dict[str, str | bool]) -> CopyFormat:
+def _format(options: _Options, *, is_from: bool) -> CopyFormat:
     name = str(options.get("FORMAT", "text")).lower()
     if name not in ("text", "csv", "binary"):
         raise InvalidParameterError(f'COPY format "{name}" not recognized', hint="Use csv, text or binary.")
-    if str(options.get("ENCODING", "utf8")).lower().replace("-", "") not in ("utf8", "unicode"):
-        raise FeatureNotSupportedError("the rows of COPY are UTF-8")
+    encoding = _ENCODINGS.get("".join(filter(str.isalnum, str(options.get("ENCODING", "utf8")).lower())))
+    if encoding is None:
+        raise InvalidParameterError('argument to option "encoding" must be a valid encoding name')
     if name == "binary":
-        if others := sorted(options.keys() - {"FORMAT", "ENCODING"}):
+        if others := sorted(option for option in options.keys() - {"FORMAT", "ENCODING"} if options[option] is not False):
             raise SqlSyntaxError(f"cannot specify {others[0]} in BINARY mode")
+        if encoding != "utf-8":
+            raise FeatureNotSupportedError("the texts of a binary COPY are UTF-8")
         return CopyFormat(is_binary=True)
     is_csv = name == "csv"
-    if not is_csv and options.keys() & {"QUOTE", "ESCAPE"}:
-        raise FeatureNotSupportedError("COPY quote and escape are available only in CSV mode")
-    quote = str(options.get("QUOTE", '"'))
+    _check_use(options, is_csv=is_csv, is_from=is_from)
+    quote, lists = str(options.get("QUOTE", '"')), {option: value for option, value in options.items() if isinstance(value, tuple)}
     found = CopyFormat(
         is_csv=is_csv,
         delimiter=str(options.get("DELIMITER", "," if is_csv else "\t")),
@@ -160,10 +221,39 @@ def _format(options: dict[str, str | bool]) -> CopyFormat:
         has_header=bool(options.get("HEADER", False)),
         quote=quote,
         escape=str(options.get("ESCAPE", quote)),
+        encoding=encoding,
+        matches_header=options.get("HEADER") == "MATCH",
+        force_quote=lists.get("FORCE_QUOTE", ()),
+        quotes_all=options.get("FORCE_QUOTE") is True,
+        force_null=lists.get("FORCE_NULL", ()),
+        not_null=lists.get("FORCE_NOT_NULL", ()),
     )
-    for what, character in (("delimiter", found.delimiter), ("quote", found.quote), ("escape", found.escape)):
-        if len(character.encode()) != 1 or character in "\r\n":
-            raise InvalidParameterError(f"COPY {what} must be a single one-byte character, and no end of line")
-    if found.delimiter in found.null or (is_csv and found.delimiter == found.quote):
-        raise InvalidParameterError("COPY delimiter must not be the quote, nor appear in the NULL specification")
+    _check_signs(found)
     return found
+
+
+def _check_use(options: _Options, *, is_csv: bool, is_from: bool) -> None:
+    for option in sorted(options.keys() & {"QUOTE", "ESCAPE", *_LISTS}):
+        words = option.lower().replace("_", " ")
+        if not is_csv:
+            raise FeatureNotSupportedError(f"COPY {words} available only in CSV mode")
+        if option in _LISTS and is_from == (option == "FORCE_QUOTE"):
+            raise FeatureNotSupportedError(f"COPY {words} only available using COPY {'TO' if is_from else 'FROM'}")
+    if options.get("HEADER") == "MATCH" and not is_from:
+        raise FeatureNotSupportedError('cannot use "match" with HEADER in COPY TO')
+
+
+def _check_signs(form: CopyFormat) -> None:
+    for what, character in (("delimiter", form.delimiter), ("quote", form.quote), ("escape", form.escape)):
+        if len(character.encode()) != 1:
+            raise FeatureNotSupportedError(f"COPY {what} must be a single one-byte character")
+        if character in "\r\n":
+            raise InvalidParameterError(f"COPY {what} cannot be newline or carriage return")
+    if "\r" in form.null or "\n" in form.null:
+        raise InvalidParameterError("COPY null representation cannot use newline or carriage return")
+    if not form.is_csv and form.delimiter in "\\.abcdefghijklmnopqrstuvwxyz0123456789":
+        raise InvalidParameterError(f'COPY delimiter cannot be "{form.delimiter}"')
+    if form.is_csv and form.delimiter == form.quote:
+        raise InvalidParameterError("COPY delimiter and quote must be different")
+    if form.delimiter in form.null or (form.is_csv and form.quote in form.null):
+        raise FeatureNotSupportedError("COPY delimiter and quote must not appear in the NULL specification")

@@ -19,12 +19,14 @@ class ResultColumn(msgspec.Struct, frozen=True, array_like=True):
     """A column of a result, with the name that PostgreSQL would use.
 
     relation, attribute: oid and number of the table's column that it is, as pg_attribute has them; 0 if it is computed.
+    is_generated: that column is GENERATED ALWAYS AS (…).
     """
 
     name: str
     type: SqlType
     relation: int = 0
     attribute: int = 0
+    is_generated: bool = False
 
 
 def with_origin(column: ResultColumn, table: TableDescriptor, position: int) -> ResultColumn:
@@ -33,7 +35,8 @@ def with_origin(column: ResultColumn, table: TableDescriptor, position: int) -> 
         return column
     # A sequence, read as a table, has the negative of its id.
     oid = table.table_id if is_virtual(table) and table.table_id > 0 else object_oid(abs(table.table_id))
-    return ResultColumn(column.name, column.type, oid, sum(not before.hidden for before in table.columns[: position + 1]))
+    attribute = sum(not before.hidden for before in table.columns[: position + 1])
+    return ResultColumn(column.name, column.type, oid, attribute, table.columns[position].generated is not None)
 
 
 def arrow_type(sql_type: SqlType) -> pa.DataType:

@@ -10,6 +10,15 @@ import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
 
+
+def repeated(pattern: str) -> str:
+    """Return a regular expression for any number of a pattern, which never gives one back and so needs no memory for them.
+
+    Python before 3.11.5 keeps the characters of a repetition that fails halfway, unless another alternative follows.
+    """
+    return f"(?:{pattern}|(?!))*+"
+
+
 _BLANK = r"[ \t\n\r\v\f]*"
 _BOUNDS = re.compile(rf"{_BLANK}((?:\[[+-]?\d+(?::[+-]?\d+)?\]{_BLANK})+)={_BLANK}")
 _ITEM = re.compile(
@@ -19,8 +28,9 @@ _ITEM = re.compile(
     )?{_BLANK}(?P<end>[,{{}}"]|$)""",
     re.DOTALL | re.VERBOSE | re.ASCII,
 )
-_USUAL_ITEM = re.compile(r'"[^"\\]*+(?:\\.[^"\\]*+)*+"|NULL(?=[,}])|(?![nN][uU][lL][lL][,}])[^"\\{},\s]++', re.DOTALL)
-_USUAL = re.compile(rf"\{{(?:{_USUAL_ITEM.pattern})(?:,(?:{_USUAL_ITEM.pattern}))*+\}}", re.DOTALL)
+_IN_QUOTES = repeated(r'[^"\\]++|\\.')
+_USUAL_ITEM = re.compile(rf'"{_IN_QUOTES}"|NULL(?=[,}}])|(?![nN][uU][lL][lL][,}}])[^"\\{{}},\s]++', re.DOTALL)
+_USUAL = re.compile(rf"\{{(?:{_USUAL_ITEM.pattern}){repeated(f',(?:{_USUAL_ITEM.pattern})')}\}}", re.DOTALL)
 """An array as programs write it, without blanks or escapes outside of quotes.  It is split without a step for each item."""
 _ESCAPED = re.compile(r"\\(.)", re.DOTALL)
 _QUOTED = re.compile(r'[\s"\\{},]|\A\Z|\Anull\Z', re.IGNORECASE | re.ASCII)

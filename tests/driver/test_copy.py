@@ -240,3 +240,19 @@ def test_options_have_two_spellings() -> None:
     older = read_copy("copy a.b(\"X y\",Z) from 'it''s.csv' CSV HEADER DELIMITER AS ';' NULL AS 'n,l'")
     assert listed == older == read_copy("COPY a.b (\"X y\", z) FROM 'it''s.csv' (format csv, header, delimiter ';', null 'n,l')")
     assert (listed.file, listed.columns, listed.options["null"]) == ("it's.csv", ("X y", "z"), "n,l")
+
+
+def test_generated_columns_are_left_out_and_the_options_of_postgres_hold(connection: Connection) -> None:
+    connection.execute("CREATE TABLE box (side INT, area INT GENERATED ALWAYS AS (side * side) STORED, label TEXT)")
+    cursor, plain, quoted = connection.cursor(), io.StringIO(), io.BytesIO()
+    cursor.copy("COPY box FROM STDIN (FORMAT csv, HEADER MATCH, FORCE_NOT_NULL (label))", io.StringIO("side,label\n3,\n"))
+    cursor.copy("COPY box TO STDOUT", plain)
+    assert plain.getvalue() == '3,""\n'
+    cursor.copy("COPY box FROM STDIN (FORMAT csv, FREEZE)", io.StringIO(plain.getvalue()))
+    cursor.copy("COPY box TO STDOUT CSV FORCE QUOTE side", quoted)
+    assert quoted.getvalue() == b'"3",""\n' * 2
+    for rows in ("label,side\n", 'side,label\n4,"cut', "side,label\n\n"):
+        with pytest.raises(dsdb.DataError) as caught:
+            cursor.copy("COPY box FROM STDIN (FORMAT csv, HEADER MATCH)", io.StringIO(rows))
+        assert caught.value.sqlstate == "22P04"
+    connection.execute("DROP TABLE box")

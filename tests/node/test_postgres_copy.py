@@ -32,8 +32,15 @@ def test_copy_reads_and_writes_rows(caplog: pytest.LogCaptureFixture) -> None:
         assert await client.ask(query("COPY t (id) FROM STDIN"), query("SELECT 1")) == ["G", "E 08P01", "Z I"]
         assert await client.ask(query("COPY nope FROM STDIN"), *rows, COPY_DONE) == ["E 42P01", "Z I"]
         assert await client.ask(query("COPY t TO STDOUT (FORMAT csv, HEADER)")) == [
-            *("H", "d id,name,twice\n", "d 1,a\tb,2\n", "d 2,,4\n", "c", "C COPY 2", "Z I"),
+            *("H", "d id,name\n", "d 1,a\tb\n", "d 2,\n", "c", "C COPY 2", "Z I"),
         ]
+        options = "FORMAT csv, FREEZE, HEADER MATCH, FORCE_NULL (name), ENCODING 'win1252'"
+        for data, answer in ((b'name,id\n', "E 22P04"), (b'id,name\n-1,""\n-2,\x80\n', "C COPY 2")):
+            assert await client.ask(query(f"COPY t FROM STDIN ({options})"), message(b"d", data), COPY_DONE) == ["G", answer, "Z I"]
+        assert await client.ask(query("COPY (SELECT * FROM t WHERE id < 0 ORDER BY id) TO STDOUT CSV FORCE QUOTE id, name")) == [
+            *("H", 'd "-2","€",-4\n', 'd "-1",,-2\n', "c", "C COPY 2", "Z I"),
+        ]
+        assert await client.ask(query("COPY t TO STDOUT (ENCODING 'latin1')")) == ["H", "E 22P05", "Z I"]
         await client.ask(query("COPY t (id) FROM STDIN"), message(b"d", b"9\n"), until="G")
         await client.stream.aclose()
         other = Client(await hosts.network.host("client").connect(host.address))

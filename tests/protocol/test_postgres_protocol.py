@@ -2,6 +2,7 @@
 
 import contextlib
 import decimal
+import re
 import struct
 from typing import Any
 
@@ -11,7 +12,7 @@ from hypothesis import strategies as st
 
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.postgres.binary_rows import HEADER, BinaryRowReader
-from dsdb.protocol.postgres.copy_rows import RowReader, row_writer
+from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter
 from dsdb.protocol.postgres.errors import BadCopyFormatError, InvalidBinaryError
 from dsdb.protocol.postgres.frames import MessageReader, message
 from dsdb.protocol.postgres.messages import (
@@ -219,8 +220,8 @@ def test_rows_of_copy_round_trip(form: CopyFormat, monkeypatch: pytest.MonkeyPat
 
     @given(st.lists(st.tuples(texts, texts), max_size=8), st.integers(1, 30))
     def check(rows: list[tuple[str | None, str | None]], size: int) -> None:
-        write = row_writer(form)
-        data = "".join([*([write(["a", "b"])] if form.has_header else []), *map(write, rows)]).encode()
+        writer = RowWriter(form, ("a", "b"))
+        data = b"".join([*([writer.header()] if form.has_header else []), *map(writer.line, rows)])
         reader = RowReader(form, ("a", "b"))
         batches = [reader.next_part() for at in range(0, len(data), size) if reader.add(data[at : at + size])]
         found = [tuple(row.values()) for batch in [*batches, reader.finish()] if batch is not None for row in batch.to_pylist()]
@@ -235,6 +236,9 @@ def test_rows_of_copy_round_trip(form: CopyFormat, monkeypatch: pytest.MonkeyPat
         (FORMATS[0], "1\n\\.\n2\n", ["1"]),
         (FORMATS[0], "a\\tb\\x41\\101\\q\r\n\\N\r\n", ["a\tbAAq", None]),
         (FORMATS[0], "\nx\n", ["", "x"]),
+        (FORMATS[0], "\\303\\244\\\nb\n", ["ä\nb"]),
+        (FORMATS[2], 'a"b,""c"d\n', ['ab,"cd']),
+        (FORMATS[2], "a\rb\r", ["a", "b"]),
         (FORMATS[2], "1\n\\.\n", ["1"]),
         (FORMATS[2], '"1\n\\.\n"\n', ["1\n\\.\n"]),
         (FORMATS[2], '""\n\nlast', ["", None, "last"]),
@@ -253,13 +257,15 @@ def test_rows_of_copy_are_read_as_postgresql_does(form: CopyFormat, data: str, e
     [
         *[(form, data) for form in (FORMATS[0], FORMATS[2]) for data in (b"1\n", b"a%sb%sc\n", b"a%s\xff\n", b"a%s\0\n")],
         (FORMATS[0], b"a\tb\\\nc\td\n"),
+        *[(form, data) for form in (FORMATS[0], FORMATS[2]) for data in (b"a%sb\n\nc%sd\n", b"a%sb\nc%sd\re%sf\n")],
+        *[(FORMATS[2], data) for data in (b'1,"a\n2,b\n', b'1,a\n2,"cu', b'1,5" pipe\n2,b\n')],
         (FORMATS[0], b"a\t\\303\n"),
     ],
 )
 def test_rows_that_cannot_be_read_are_errors(form: CopyFormat, data: bytes) -> None:
     reader = RowReader(form, ("a", "b"))
     reader.add(data.replace(b"%s", form.delimiter.encode()))
-    with pytest.raises(BadCopyFormatError):
+    with pytest.raises(CharacterError if re.search(rb"\xff|\0|303", data) else BadCopyFormatError):
         reader.finish()
 
 
@@ -293,7 +299,7 @@ def test_copy_is_parsed_among_other_statements() -> None:
         "COPY t FROM STDIN (DELIMITER 'ab')",
         "COPY t FROM STDOUT",
         "COPY (SELECT 1) FROM STDIN",
-        "COPY t TO STDOUT (FREEZE)",
+        "COPY t TO STDOUT (FORCE_QUOTE *)",
         "COPY t",
     ],
 )

@@ -65,6 +65,11 @@ def test_long_arrays_are_decoded_as_short_ones(name: TypeName) -> None:
             assert decode_parameter(data, type_, DEFAULT_FORMATS, is_binary=True, number=1) == items
 
 
+@pytest.mark.parametrize("text", ["{1,}", '{a,"b}', '{"a\\"}', "{1,,2}"])
+def test_an_array_that_ends_within_an_item_is_refused(text: str) -> None:
+    assert outcome(lambda: parse_text(text, array_of(TEXT))) == "22P02"
+
+
 def test_a_long_binary_array_with_a_date_out_of_range_is_refused() -> None:
     data = struct.pack(">5i", 1, 0, 1082, 40, 1) + struct.pack(">ii", 4, 2**31 - 2) * 40
     assert outcome(lambda: decode_parameter(data, array_of(SqlType(TypeName.DATE)), DEFAULT_FORMATS, is_binary=True, number=1)) == "22008"

@@ -1,44 +1,162 @@
-r"""Reads and writes the rows of COPY, as text or as csv.
+r"""Reads and writes the rows of COPY, as text or as csv, by PostgreSQL's rules.
 
     text    a<TAB>b<TAB>\N        a backslash escapes the delimiter, the end of a line and itself
-    csv     a,"b, c",             a field is quoted if it has a delimiter, a quote or an end of a line; an empty one is NULL
+    csv     a,"b, c",             a quote begins a quoted part anywhere in a field; an unquoted empty field is NULL
+
+The regular expressions of `_CsvGrammar` and `_TextGrammar` define the formats.  Arrow's reader is many times as fast, but it accepts empty
+lines and open quotes.  So it gets only parts that have been found to be plain.
 
 Invariants:
 - Parts of the data may end anywhere.  At most one row more than a part is kept.
+- Each row has as many fields as there are columns, and the data does not end within quotes.
 """
 
+import codecs
 import io
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Iterator, Sequence
 
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.csv
 
-from dsdb.protocol.postgres.errors import BadCopyFormatError
+from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
+from dsdb.protocol.postgres.frames import decode_value
+from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
 from dsdb.sql.parse.copy_command import CopyFormat
 from dsdb.sql.plurals import counted
+from dsdb.sql.types.array_format import repeated
 
 PART_BYTES = 1 << 20
 """Rows are parsed in parts of at least this size, because each costs some calls of Arrow."""
+LINE_BYTES_MAX = 64 << 20
+"""No row that can be stored has a longer text.  A longer one probably lacks a quote."""
 
 _ESCAPED = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
-_ESCAPE = re.compile(r"\\(?:x([0-9a-fA-F]{1,2})|([0-7]{1,3})|(.))", re.DOTALL)
+_ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{1,2})|([0-7]{1,3})|(.))", re.DOTALL)
+_LINE_END = r"(?:\r?\n|\r(?=[^\n]))"
 _END = b"\\."
 _END_LINE = re.compile(rb"^\\\.\r?$", re.MULTILINE)
 _ESCAPE_IN_FIELD = re.compile(rb"\\(?:(?<=[^\t\n]\\)|(?!N(?:[\t\n]|\Z)))")
 
 
+def _sign(character: str) -> str:
+    """Return a character as Python's and Arrow's regular expressions both read it."""
+    return f"\\x{ord(character):02x}"
+
+
+class _CsvGrammar:
+    """The rows and fields of csv.  row: matches one with its end; rows: matches all that are complete."""
+
+    def __init__(self, form: CopyFormat, columns: Sequence[str]) -> None:
+        delimiter, quote, escape = _sign(form.delimiter), _sign(form.quote), _sign(form.escape)
+        self._form = form
+        # For each column: whether the text of NULL means NULL in quotes, and without.
+        self._nulls = [
+            (is_forced, not is_kept)
+            for is_forced, is_kept in zip(_named("FORCE_NULL", form.force_null, columns), _named("FORCE_NOT_NULL", form.not_null, columns))
+        ]
+        pair = f"{quote}{quote}" if quote == escape else f"{escape}[{quote}{escape}]?+"
+        inner = repeated(f"[^{quote}{escape}]++|{pair}")
+        line = repeated(f"[^{quote}\\r\\n]++|{quote}{inner}{quote}")
+        field = repeated(f"[^{quote}{delimiter}]++|{quote}{inner}{quote}")
+        self.row = re.compile(f"({line})(\\r\\n|\\n|\\r|\\Z)")
+        self.rows = re.compile(repeated(line + _LINE_END).encode())
+        self._field = re.compile(f"(?:\\A|{delimiter})({field})")
+        self._quoted, self._pair = re.compile(f"{quote}({inner}){quote}"), re.compile(f"{escape}([{quote}{escape}])")
+        # A whole field is quoted or not, with doubled quotes; a line is not empty.
+        some = f"(?:{quote}(?:[^{quote}]|{quote}{quote})*{quote}|[^{quote}{delimiter}\\r\\n]+)"
+        self._plain = f"^(?:(?:{some}|{some}?(?:{delimiter}{some}?)+)(?:\\r?\\n|$))*$"
+
+    def is_plain(self, data: bytes) -> bool:
+        """Tell whether Arrow reads the rows alike."""
+        form = self._form
+        has_escapes = form.escape != form.quote and (form.escape.encode() in data or form.quote.encode() * 2 in data)
+        if form.force_null or form.not_null or has_escapes:
+            return False
+        return bool(pc.match_substring_regex(pa.array([data], pa.large_binary()), self._plain)[0].as_py())
+
+    def fields(self, line: str, *, is_header: bool = False) -> list[str | None]:
+        """Return the values of a line."""
+        form, found = self._form, list[str | None]()
+        for at, field in enumerate(self._field.findall(line) if form.quote in line else line.split(form.delimiter)):
+            is_quoted = form.quote in field
+            value = self._quoted.sub(lambda part: self._pair.sub(r"\1", part[1]), field) if is_quoted else field
+            if_quoted, if_unquoted = (False, True) if is_header or at >= len(self._nulls) else self._nulls[at]
+            found.append(None if value == form.null and (if_quoted if is_quoted else if_unquoted) else value)
+        return found
+
+    def without_end(self, data: bytes, *, is_last: bool) -> bytes:
+        r"""Return the data without the line `\.`.  It counts only as the last line, because it may be a value."""
+        rest = data.rstrip(b"\r\n").removesuffix(_END)
+        is_end = is_last and data[len(rest) :].startswith(_END) and rest[-1:] in (b"", b"\n")
+        return rest if is_end and self.rows.fullmatch(rest) else data
+
+
+class _TextGrammar:
+    """The rows and fields of the format `text`, as of `_CsvGrammar`."""
+
+    def __init__(self, form: CopyFormat) -> None:
+        self._form = form
+        line, delimiter = repeated(r"[^\\\r\n]++|\\."), _sign(form.delimiter)
+        self.row = re.compile(f"({line})(\\r\\n|\\n|\\r|\\Z)", re.DOTALL)
+        self.rows = re.compile(repeated(line + _LINE_END).encode(), re.DOTALL)
+        self._field = re.compile(f"(?:\\A|{delimiter})((?:[^\\\\{delimiter}]++|\\\\.)*)", re.DOTALL)
+
+    def is_plain(self, data: bytes) -> bool:
+        r"""Tell whether Arrow reads the rows alike: they have no escapes but `\N` as a whole field, and no line is empty."""
+        if b"\r" in data or b"\n\n" in data or data.startswith(b"\n"):
+            return False
+        is_usual = (self._form.delimiter, self._form.null) == ("\t", "\\N")
+        return b"\\" not in data or (is_usual and _ESCAPE_IN_FIELD.search(data) is None)
+
+    def fields(self, line: str, *, is_header: bool = False) -> list[str | None]:
+        """Return the values of a line.  Raises CharacterError."""
+        found = self._field.findall(line) if "\\" in line else line.split(self._form.delimiter)
+        return [
+            None if field == self._form.null else decode_value(_ESCAPE.sub(_unescape, field.encode())) if "\\" in field else field
+            for field in found
+        ]
+
+    def without_end(self, data: bytes, *, is_last: bool) -> bytes:
+        r"""Return the data up to the line `\.`, with which some clients end it."""
+        found = _END_LINE.search(data) if _END in data else None
+        return data if found is None else data[: found.start()]
+
+
+def _unescape(match: re.Match[bytes]) -> bytes:
+    if match[1] or match[2]:
+        return bytes([int(match[1], 16) if match[1] else int(match[2], 8) & 0xFF])
+    letter = match[3].decode("latin-1")
+    return _ESCAPED.get(letter, letter).encode("latin-1")
+
+
+def _named(option: str, names: Sequence[str], columns: Sequence[str]) -> list[bool]:
+    """Tell for each column whether an option names it.  Raises InvalidColumnReferenceError."""
+    for name in names:
+        if name not in columns:
+            raise InvalidColumnReferenceError(f'{option} column "{name}" not referenced by COPY')
+    return [column in names for column in columns]
+
+
 class RowReader:
-    """Reads rows with a number of columns, as text."""
+    """Reads rows with a number of columns, as text.  Its methods raise BadCopyFormatError, CharacterError."""
 
     def __init__(self, format_: CopyFormat, columns: Sequence[str]) -> None:
+        """Raises InvalidColumnReferenceError if an option names another column."""
         self._format = format_
         self._columns = columns
+        self._grammar = _CsvGrammar(format_, columns) if format_.is_csv else _TextGrammar(format_)
         self._schema = pa.schema([pa.field(str(at), pa.string()) for at in range(len(columns))])
+        self._decoder = None if format_.encoding == "utf-8" else codecs.getincrementaldecoder(format_.encoding)()
+        # The bytes after the last complete row, as UTF-8.
         self._partial = bytearray()
+        self._enough_bytes = PART_BYTES
         self._has_header = format_.has_header
         # The line at which the kept data begins, from 1.
         self._line = 1
+        # Whether lines end with a carriage return alone; None before the first.
+        self._ends_with_return: bool | None = None
         self._is_ended = False
 
     @property
@@ -46,191 +164,167 @@ class RowReader:
         """Return the number of bytes that are kept."""
         return len(self._partial)
 
-    def add(self, data: bytes) -> bool:
+    def add(self, data: bytes, *, is_last: bool = False) -> bool:
         """Add data.  Return whether there is enough for `next_part`."""
-        self._partial += data
-        return len(self._partial) >= PART_BYTES
+        if self._is_ended:
+            return False
+        try:
+            self._partial += data if self._decoder is None else self._decoder.decode(data, is_last).encode()
+        except UnicodeDecodeError as error:
+            byte = error.object[error.start]
+            raise CharacterError(f'invalid byte sequence for encoding "{self._format.encoding}": 0x{byte:02x}') from None
+        return len(self._partial) >= self._enough_bytes
 
     def next_part(self) -> pa.RecordBatch | None:
-        """Return the rows that are complete, None if there is none.  Raises BadCopyFormatError."""
-        end = self._end_of_rows()
-        return self._take(end, is_last=False) if end else None
+        """Return the rows that are complete, None if there is none."""
+        data = bytes(self._partial[: self._partial.rfind(b"\n") + 1])
+        is_plain = bool(data) and self._grammar.is_plain(data)
+        if not is_plain:
+            complete = self._grammar.rows.match(self._partial)
+            data = bytes(self._partial[: 0 if complete is None else complete.end()])
+        del self._partial[: len(data)]
+        if len(self._partial) > LINE_BYTES_MAX:
+            raise BadCopyFormatError(f"the row from line {self._line} on has no end", hint="A quote may be missing.")
+        # A long row is searched only a few times.
+        self._enough_bytes = max(PART_BYTES, 2 * len(self._partial))
+        return self._read(data, is_plain=is_plain, is_last=False)
 
     def finish(self) -> pa.RecordBatch | None:
-        """Return the last rows.  Raises BadCopyFormatError."""
-        return self._take(len(self._partial), is_last=True) if self._partial else None
+        """Return the last rows."""
+        self.add(b"", is_last=True)
+        data, self._partial = bytes(self._partial), bytearray()
+        found = self._read(data, is_plain=self._grammar.is_plain(data), is_last=True)
+        if self._has_header and self._format.matches_header:
+            self._check_header([""])
+        return found
 
-    def _end_of_rows(self) -> int:
-        """Return the end of the last row that is complete: a line end outside of quotes."""
-        data = self._partial
-        end = data.rfind(b"\n")
-        if not self._format.is_csv:
-            return end + 1
-        quote, escape = self._format.quote.encode(), self._format.escape.encode()
-        if escape != quote:
-            data = bytearray(re.sub(re.escape(escape) + b".", b"..", bytes(data), flags=re.DOTALL))
-        quotes = data.count(quote, 0, end) if end > 0 else 0
-        while end > 0 and quotes % 2:
-            before = data.rfind(b"\n", 0, end)
-            quotes -= data.count(quote, max(before, 0), end)
-            end = before
-        return end + 1
-
-    def _take(self, end: int, *, is_last: bool) -> pa.RecordBatch | None:
-        data = bytes(self._partial[:end])
-        del self._partial[:end]
-        if self._is_ended:
-            return None
-        data = self._without_end(data, is_last=is_last)
-        self._check_text(data)
+    def _read(self, whole: bytes, *, is_plain: bool, is_last: bool) -> pa.RecordBatch | None:
+        data = self._grammar.without_end(whole, is_last=is_last)
+        if len(data) < len(whole):
+            self._is_ended, self._partial = True, bytearray()
         if not data:
             return None
-        if self._format.is_csv:
-            batch = self._read_csv(data)
-        else:
-            batch = self._read_plain_text(data) if self._is_plain(data) else self._read_text(data)
+        lines = self._lines(self._decoded(data))
+        if self._has_header:
+            _, header = next(lines)
+            if self._format.matches_header:
+                self._check_header(self._grammar.fields(header, is_header=True))
+        try:
+            batch = self._read_plain(data) if is_plain else self._read_lines(lines)
+        except pa.ArrowInvalid:
+            batch = self._read_lines(lines)  # it names the line
         self._line += data.count(b"\n")
         self._has_header = False
         return batch
 
-    def _check_text(self, data: bytes) -> None:
-        at = data.find(b"\0")
+    def _decoded(self, data: bytes) -> str:
         try:
-            data.decode()
-        except UnicodeDecodeError as error:
-            at = error.start
-        if at >= 0:
-            line = self._line + data.count(b"\n", 0, at)
-            raise BadCopyFormatError(f'invalid byte sequence for encoding "UTF8" in line {line}')
+            return decode_value(data)
+        except CharacterError as error:
+            valid = data.decode(errors="surrogateescape")
+            bad = re.search("[\0\udc80-\udcff]", valid)
+            error.detail = f"It is in line {self._line + valid.count(chr(10), 0, bad.start() if bad else 0)}."
+            raise
 
-    def _without_end(self, data: bytes, *, is_last: bool) -> bytes:
-        r"""Return the data up to the line `\.`, with which some clients end it.
+    def _lines(self, text: str) -> Iterator[tuple[int, str]]:
+        """Yield the number of each row's first line, and its text."""
+        at, number, match = 0, self._line, self._grammar.row.match
+        while at < len(text):
+            row = match(text, at)
+            if row is None:
+                what = "unterminated CSV quoted field" if self._format.is_csv else "the data ends with a backslash"
+                raise BadCopyFormatError(what, detail=f"The row begins in line {number}.")
+            if self._ends_with_return is None:
+                self._ends_with_return = row[2] == "\r"
+            if row[2] == "\r" and not self._ends_with_return:
+                raise BadCopyFormatError(
+                    f"{'unquoted' if self._format.is_csv else 'literal'} carriage return found in data",
+                    detail=f"It is in line {number}.",
+                    hint="Use a quoted field to represent it." if self._format.is_csv else r'Use "\r" to represent it.',
+                )
+            yield number, row[1]
+            at, number = row.end(), number + row[1].count("\n") + 1
 
-        In csv it counts only as the last line, and outside of quotes, because it may be a part of a value.
-        """
-        if self._format.is_csv:
-            rest = data.rstrip(b"\r\n").removesuffix(_END)
-            is_end = is_last and data[len(rest) :].startswith(_END) and rest[-1:] in (b"", b"\n")
-            return rest if is_end and rest.count(self._format.quote.encode()) % 2 == 0 else data
-        found = _END_LINE.search(data)
-        if found is None:
-            return data
-        self._is_ended = True
-        return data[: found.start()]
+    def _read_lines(self, lines: Iterator[tuple[int, str]]) -> pa.RecordBatch | None:
+        rows, wanted = [], len(self._columns)
+        for number, line in lines:
+            rows.append(self._grammar.fields(line))
+            if (width := len(rows[-1])) != wanted:
+                what = "extra data after last expected column" if width > wanted else f'missing data for column "{self._columns[width]}"'
+                raise BadCopyFormatError(what, detail=f"Line {number} has {counted(width, 'column')} instead of {wanted}.")
+        if not rows:
+            return None
+        return pa.RecordBatch.from_arrays([pa.array(column, pa.string()) for column in zip(*rows)], schema=self._schema)
 
-    def _read_csv(self, data: bytes) -> pa.RecordBatch | None:
-        form = self._format
-        if form.escape != form.quote:
-            data = _with_doubled_quotes(data, form.quote.encode(), form.escape.encode())
-        try:
-            return self._parse(data, quote=form.quote)
-        except pa.ArrowInvalid as error:
-            raise BadCopyFormatError(f"rows from line {self._line} on cannot be read: {str(error).splitlines()[0][:200]}") from None
-
-    def _parse(self, data: bytes, *, quote: str | None) -> pa.RecordBatch | None:
-        """Parse csv, or text without escapes.  Raises ArrowInvalid."""
+    def _read_plain(self, data: bytes) -> pa.RecordBatch | None:
+        """Raises ArrowInvalid for a row of another width."""
+        form, self._ends_with_return = self._format, False
         table = pyarrow.csv.read_csv(
-            io.BytesIO(data),
+            # Without a line end, Arrow takes an empty last field for quoted if the one before is.
+            io.BytesIO(data if data.endswith(b"\n") else data + b"\n"),
             pyarrow.csv.ReadOptions(
-                column_names=self._schema.names, skip_rows_after_names=int(self._has_header), block_size=len(data) + 1, use_threads=False
+                column_names=self._schema.names, skip_rows_after_names=int(self._has_header), block_size=len(data) + 2, use_threads=False
             ),
             pyarrow.csv.ParseOptions(
-                delimiter=self._format.delimiter,
-                quote_char=quote or False,
-                double_quote=quote is not None,
-                newlines_in_values=quote is not None,
+                delimiter=form.delimiter,
+                quote_char=form.is_csv and form.quote,
+                double_quote=form.is_csv,
+                newlines_in_values=form.is_csv,
                 ignore_empty_lines=False,
             ),
             pyarrow.csv.ConvertOptions(
-                column_types=self._schema, null_values=[self._format.null], strings_can_be_null=True, quoted_strings_can_be_null=False
+                column_types=self._schema, null_values=[form.null], strings_can_be_null=True, quoted_strings_can_be_null=False
             ),
         )
         (batch,) = table.combine_chunks().to_batches() or [None]
         return batch
 
-    def _is_plain(self, data: bytes) -> bool:
-        r"""Tell whether text has no escapes but `\N` as a whole field."""
-        if b"\r" in data:
-            return False
-        return b"\\" not in data or (self._format == CopyFormat() and _ESCAPE_IN_FIELD.search(data) is None)
+    def _check_header(self, names: Sequence[str | None]) -> None:
+        if len(names) != len(self._columns):
+            raise BadCopyFormatError(f"wrong number of fields in header line: got {len(names)}, expected {len(self._columns)}")
+        for number, (name, column) in enumerate(zip(names, self._columns), start=1):
+            if name != column:
+                found = f'null value ("{self._format.null}")' if name is None else f'"{name}"'
+                raise BadCopyFormatError(f'column name mismatch in header line field {number}: got {found}, expected "{column}"')
 
-    def _read_plain_text(self, data: bytes) -> pa.RecordBatch | None:
+
+class RowWriter:
+    """Writes rows of texts as lines.  Its methods raise UntranslatableError."""
+
+    def __init__(self, form: CopyFormat, columns: Sequence[str]) -> None:
+        """Raises InvalidColumnReferenceError if FORCE_QUOTE names another column."""
+        self._form, self._columns = form, columns
+        self._forced = [True] * len(columns) if form.quotes_all else _named("FORCE_QUOTE", form.force_quote, columns)
+        signs = f"\\r\\n{_sign(form.quote)}" if form.is_csv else r"\\\x08\f\n\r\t\v"
+        self._special = re.compile(f"[{signs}{_sign(form.delimiter)}]")
+        self._names = {value: f"\\{name}" for name, value in _ESCAPED.items()}
+
+    def header(self) -> bytes:
+        """Return the line with the names of the columns."""
+        return self._line(self._columns, [False] * len(self._columns))
+
+    def line(self, row: Sequence[str | None]) -> bytes:
+        """Return the line of a row."""
+        return self._line(row, self._forced)
+
+    def _line(self, row: Sequence[str | None], forced: Sequence[bool]) -> bytes:
+        form = self._form
+        if form.is_csv:
+            fields = [form.null if value is None else self._quoted(value, is_forced) for value, is_forced in zip(row, forced)]
+        else:
+            fields = [form.null if value is None else self._special.sub(self._escaped, value) for value in row]
         try:
-            return self._parse(data, quote=None)
-        except pa.ArrowInvalid:
-            # The slower parser names the line.
-            return self._read_text(data)
+            return (form.delimiter.join(fields) + "\n").encode(form.encoding)
+        except UnicodeEncodeError as error:
+            raise UntranslatableError(f'character "{error.object[error.start]}" has no equivalent in encoding "{form.encoding}"') from None
 
-    def _read_text(self, data: bytes) -> pa.RecordBatch | None:
-        lines = data.decode().split("\n")
-        if not lines[-1]:
-            lines.pop()
-        form = self._format
-        field = re.compile(rf"(?:^|{re.escape(form.delimiter)})((?:[^\\{re.escape(form.delimiter)}]|\\.)*)")
-        rows = []
-        for number, line in enumerate(lines[1:] if self._has_header else lines, start=self._line + self._has_header):
-            line = line.removesuffix("\r")
-            if "\\" not in line:
-                values: list[str | None] = [None if value == form.null else value for value in line.split(form.delimiter)]
-            elif (len(line) - len(line.rstrip("\\"))) % 2:
-                raise BadCopyFormatError(f"line {number} ends with a backslash", hint=r"Write \n for the end of a line within a value.")
-            else:
-                values = [None if value == form.null else _ESCAPE.sub(_unescape, value) for value in field.findall(line)]
-            self._check_width(len(values), number)
-            rows.append(values)
-        if not rows:
-            return None
-        return pa.RecordBatch.from_arrays([pa.array(column, pa.string()) for column in zip(*rows)], schema=self._schema)
+    def _escaped(self, match: re.Match[str]) -> str:
+        return self._names.get(match[0], f"\\{match[0]}")
 
-    def _check_width(self, width: int, line: int) -> None:
-        wanted = len(self._columns)
-        if width == wanted:
-            return
-        what = "extra data after last expected column" if width > wanted else f'missing data for column "{self._columns[width]}"'
-        raise BadCopyFormatError(what, detail=f"Line {line} has {counted(width, 'column')} instead of {wanted}.")
-
-
-def _with_doubled_quotes(data: bytes, quote: bytes, escape: bytes) -> bytes:
-    """Rewrite csv in which a character escapes quotes, so that quotes are doubled instead.  Outside of quotes it is a plain character."""
-    mark, escaped = re.escape(quote), re.escape(escape)
-    segment = re.compile(rb"%s((?:[^%s%s]|%s.)*)%s" % (mark, mark, escaped, escaped, mark), re.DOTALL)
-    pair = re.compile(rb"%s([%s%s])" % (escaped, mark, escaped))
-
-    def rewrite(field: re.Match[bytes]) -> bytes:
-        inner = b"".join([pair.sub(rb"\1", part) for part in segment.findall(field[0])])
-        return quote + inner.replace(quote, quote * 2) + quote
-
-    return re.sub(b"(?:%s)+" % segment.pattern, rewrite, data, flags=re.DOTALL)
-
-
-def _unescape(match: re.Match[str]) -> str:
-    if match[1] or match[2]:
-        code = int(match[1], 16) if match[1] else int(match[2], 8)
-        if not 0 < code < 128:
-            raise BadCopyFormatError(f"{match[0]} is no character", hint="Write characters beyond ASCII as UTF-8.")
-        return chr(code)
-    return _ESCAPED.get(match[3], match[3])
-
-
-def row_writer(form: CopyFormat) -> Callable[[Sequence[str | None]], str]:
-    """Return the function that writes a row of texts as a line."""
-    if not form.is_csv:
-        special = re.compile(rf"[\\\b\f\n\r\t\v{re.escape(form.delimiter)}]")
-        names = {value: f"\\{name}" for name, value in _ESCAPED.items()}
-
-        def escape(match: re.Match[str]) -> str:
-            return names.get(match[0], f"\\{match[0]}")
-
-        return lambda row: form.delimiter.join([form.null if value is None else special.sub(escape, value) for value in row]) + "\n"
-
-    needs_quotes = re.compile(rf"[\r\n{re.escape(form.delimiter)}{re.escape(form.quote)}]")
-
-    def field(value: str | None) -> str:
-        if value is None:
-            return form.null
-        if value != form.null and value != "\\." and not needs_quotes.search(value):
+    def _quoted(self, value: str, is_forced: bool) -> str:
+        form = self._form
+        is_end = value == "\\." and len(self._columns) == 1
+        if not is_forced and value != form.null and not is_end and not self._special.search(value):
             return value
         inner = value if form.escape == form.quote else value.replace(form.escape, form.escape * 2)
         return form.quote + inner.replace(form.quote, form.escape + form.quote) + form.quote
-
-    return lambda row: form.delimiter.join(map(field, row)) + "\n"

@@ -13,3 +13,9 @@ class BadCopyFormatError(SqlError):
     """A row of COPY cannot be read."""
 
     sqlstate = "22P04"
+
+
+class UntranslatableError(SqlError):
+    """The encoding of a COPY lacks a character."""
+
+    sqlstate = "22P05"

@@ -73,6 +73,7 @@ from dsdb.sql.parse.copy_command import CopyCommand, split_copies
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
+from dsdb.sql.scanner import masked
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.worker_thread import are_heavy, run_in_thread
@@ -90,8 +91,8 @@ _QUERY, _EXTENDED, _SYNC = 1, 2, 3
 _ENDING_VERBS = (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO)
 _TEXT_ERROR_CLASSES = ("0A", "22", "3F", "42")
 """Classes of the errors that planning a statement may raise."""
-_HAS_COPY = re.compile(r"(?:\A|;)(?:\s|--[^\n]*\n|/\*.*?\*/)*copy\b", re.IGNORECASE | re.DOTALL)
-"""Finds a text with a COPY; maybe also one with such words in quotes."""
+_MAY_COPY = re.compile("copy", re.IGNORECASE)
+_HAS_COPY = re.compile(r"(?:\A|;)\s*copy\b", re.IGNORECASE)
 
 
 class PostgresConnection(ClientConnection[ClientMessage]):
@@ -248,7 +249,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _prepare(self, text: str) -> list[ParsedStatement | CopyCommand]:
         parts = None
-        if _HAS_COPY.search(text):
+        if _MAY_COPY.search(text) and _HAS_COPY.search(masked(text)):
             parts = split_copies(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(split_copies, text)
         found: list[ParsedStatement | CopyCommand] = []
         for part in [text] if parts is None else parts:

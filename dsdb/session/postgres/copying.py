@@ -4,13 +4,15 @@ FROM   CopyInResponse ▸ CopyData* CopyDone ─▶ rows ─▶ the COPY that a 
 TO     CopyOutResponse ▸ the rows of a query ─▶ CopyData* CopyDone
 """
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
+from functools import partial
 from typing import Protocol
 
+import msgspec
 import pyarrow as pa
 
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
-from dsdb.protocol.postgres.copy_rows import RowReader, row_writer
+from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import COPY_DONE, ClientMessage, CopyData, CopyFail, copy_data, copy_response, copy_row
 from dsdb.session.limits import SessionLimits
@@ -80,15 +82,21 @@ class CopyServer:
         found = await session.executor.prepare_in_thread(command.selection)
         if len(found) != 1:
             raise SqlSyntaxError("COPY … TO takes one query")
+        if not command.query and not command.columns:
+            columns = (await session.executor.describe(session.state, found[0], ())).columns or ()
+            if any(column.is_generated for column in columns):
+                command = msgspec.structs.replace(command, columns=tuple([column.name for column in columns if not column.is_generated]))
+                found = await session.executor.prepare_in_thread(command.selection)
         is_binary = command.format.is_binary
         rows = OpenRows(await connection.run_statement(found[0], (), is_last=is_last), session.state.settings, (is_binary,))
         try:
             if not rows.columns:
                 raise SqlSyntaxError("COPY … TO takes a query that gives rows")
+            writer = RowWriter(command.format, [column.name for column in rows.columns])
             connection.queue(copy_response(is_from_client=False, columns=len(rows.columns), is_binary=is_binary))
-            encode, count = _row_encoder(command.format), 0
+            encode, count = copy_row if is_binary else partial(_text_row, writer), 0
             if command.format.has_header:
-                connection.queue(encode([column.name.encode() for column in rows.columns]))
+                connection.queue(copy_data(writer.header()))
             while part := await rows.next_part(self._limits.output_bytes):
                 lines = [encode(rows.values(row)) for row in part]
                 if is_binary and not count:
@@ -105,12 +113,8 @@ class CopyServer:
         return f"COPY {count}"
 
 
-def _row_encoder(form: CopyFormat) -> Callable[[Sequence[bytes | None]], bytes]:
-    """Return the function that encodes a row as a message."""
-    if form.is_binary:
-        return copy_row
-    write = row_writer(form)
-    return lambda values: copy_data(write([None if value is None else value.decode() for value in values]).encode())
+def _text_row(writer: RowWriter, values: Sequence[bytes | None]) -> bytes:
+    return copy_data(writer.line([None if value is None else value.decode() for value in values]))
 
 
 class ClientRows:

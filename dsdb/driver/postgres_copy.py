@@ -1,0 +1,83 @@
+"""COPY with options that only PostgreSQL has: FORCE_NULL, FORCE_NOT_NULL, FORCE_QUOTE and HEADER MATCH.
+
+The reader and the writer are those that a node uses for PostgreSQL's clients, so nothing is detected, and columns count by their order.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+import pyarrow as pa
+
+from dsdb.driver.errors import NotSupportedError
+from dsdb.driver.files.batch_pieces import cut
+from dsdb.driver.files.locations import Location
+from dsdb.driver.files.writing import Sink
+from dsdb.driver.tables import driver_error
+from dsdb.protocol.messages import Column
+from dsdb.protocol.postgres.copy_rows import PART_BYTES, RowReader, RowWriter
+from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.copy_command import CopyFormat, parse_format
+from dsdb.sql.rows.client_tables import Columns
+from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.types.sql_type import UNKNOWN
+from dsdb.sql.types.text_format import format_text
+
+
+def format_of(options: str, *, is_from: bool) -> CopyFormat:
+    """Parse the options of a COPY.  Raises DatabaseError."""
+    try:
+        form = parse_format(options, is_from=is_from)
+    except SqlError as error:
+        raise driver_error(error) from None
+    if form.is_binary:
+        raise NotSupportedError("COPY does not know PostgreSQL's format binary here", sqlstate="0A000", hint="Use csv.")
+    return form
+
+
+class PostgresRows:
+    """The rows of files as texts, which the node converts (`giving.Source`)."""
+
+    is_whole = True
+
+    def __init__(self, files: Sequence[Location], form: CopyFormat, names: Sequence[str]) -> None:
+        self._files, self._form, self._names = files, form, names
+        self.columns: Columns = tuple([(name, UNKNOWN) for name in names])
+        self.rows_sent = 0
+        self.what = files[0].name
+        self.warnings: list[str] = []
+
+    def pieces(self) -> Iterator[pa.RecordBatch]:
+        """Yield the rows.  Raises DatabaseError."""
+        self.rows_sent = 0
+        try:
+            for batch in self._batches():
+                if batch is not None:
+                    yield from cut(batch.rename_columns(list(self._names)))
+                    self.rows_sent += batch.num_rows
+        except SqlError as error:
+            raise driver_error(error) from None
+
+    def _batches(self) -> Iterator[pa.RecordBatch | None]:
+        for file in self._files:
+            reader = RowReader(self._form, self._names)
+            with file.open() as stream:
+                while data := stream.read(PART_BYTES):
+                    if reader.add(data):
+                        yield reader.next_part()
+            yield reader.finish()
+
+
+def write_rows(out: Sink, form: CopyFormat, columns: Sequence[Column], batches: Iterable[pa.RecordBatch]) -> int:
+    """Write the rows of a result, and return their number.  Raises DatabaseError."""
+    described, count = [ResultColumn(column.name, column.type) for column in columns], 0
+    try:
+        writer = RowWriter(form, [column.name for column in columns])
+        if form.has_header:
+            out.write(writer.header())
+        for batch in batches:
+            rows = rows_of_batch(batch, described)
+            texts = [[None if value is None else format_text(value, each.type) for value, each in zip(row, columns)] for row in rows]
+            out.write(b"".join(map(writer.line, texts)))
+            count += len(rows)
+    except SqlError as error:
+        raise driver_error(error) from None
+    return count
