@@ -1,7 +1,7 @@
 """The labels of an enum type.
 
-    CREATE TYPE mood AS ENUM ('sad', 'happy')      ((2^32, 'sad'), (2^33, 'happy'))
-    ALTER TYPE mood ADD VALUE 'ok' AFTER 'sad'     ((2^32, 'sad'), (3 · 2^31, 'ok'), (2^33, 'happy'))
+    CREATE TYPE mood AS ENUM ('sad', 'happy')      ((2^48, 'sad'), (2^49, 'happy'))
+    ALTER TYPE mood ADD VALUE 'ok' AFTER 'sad'     ((2^48, 'sad'), (3 · 2^47 + 1, 'ok'), (2^49, 'happy'))
 
 A value is stored, indexed and compared as its number.  So values are in the order of their labels, and renaming a label changes no row.
 
@@ -9,6 +9,8 @@ Invariants:
 - A number never changes its label's place, and is never given to another label.
 """
 
+from collections.abc import Sequence
+from itertools import takewhile
 from typing import Literal
 
 import msgspec
@@ -16,8 +18,12 @@ import msgspec
 from dsdb.sql.errors import DuplicateObjectError, InvalidParameterError, InvalidTextError, ProgramLimitError
 from dsdb.sql.names import quoted_name
 
-_GAP = 1 << 32
-"""Distance between the numbers of two labels, halved by each label that is added between them."""
+_GAP = 1 << 48
+"""Distance between the numbers of labels that are declared together, or added at an end."""
+_GAP_MIN = 1 << 32
+"""That distance in types of older versions, and in types with thousands of labels.  Only such labels have multiples of it as numbers."""
+_WIDE_MAX = 1 << 61
+"""Beyond this number, labels have the smaller distance."""
 LABEL_BYTES_MAX = 63
 """Longest label, as in PostgreSQL."""
 
@@ -76,12 +82,27 @@ class EnumLabels(msgspec.Struct, frozen=True, array_like=True):
         if not numbers:
             number = _GAP
         elif place in (0, len(numbers)):
-            number = numbers[0] - _GAP if not place else numbers[-1] + _GAP
+            end = numbers[-1] if place else numbers[0]
+            number = end + (_GAP if abs(end) < _WIDE_MAX else _GAP_MIN) * (1 if place else -1)
+        elif numbers[place] - numbers[place - 1] > 1:
+            number = _between(numbers[:place], numbers[place:])
         else:
-            number = (numbers[place - 1] + numbers[place]) // 2
-            if number == numbers[place - 1]:
-                raise ProgramLimitError(f'too many labels have been added between "{known[place - 1]}" and "{known[place]}"')
+            raise ProgramLimitError(
+                f'too many labels have been added between "{known[place - 1]}" and "{known[place]}"',
+                hint="Create a new type with all labels, and convert the columns by ALTER COLUMN … TYPE … USING.",
+            )
         return msgspec.structs.replace(self, values=(*self.values[:place], (number, new), *self.values[place:]))
+
+
+def _between(lower: Sequence[int], upper: Sequence[int]) -> int:
+    """Return a number between two lists of numbers, with more room on the side where further labels are likely to come.
+
+    Labels that were added just below the gap suggest that the next ones come above the new one, and the reverse (Laplace's rule of
+    succession).  So a run of n labels in one direction uses about n² numbers, where halving the gap would use 2^n.
+    """
+    below, above = (len(list(takewhile(lambda number: number % _GAP_MIN, side))) for side in (reversed(lower), upper))
+    number = lower[-1] + (upper[0] - lower[-1]) * (above + 1) // (below + above + 2)
+    return min(max(number | 1, lower[-1] + 1), upper[0] - 1)
 
 
 def _check_label(label: str, known: tuple[str, ...] | list[str]) -> None:
@@ -95,4 +116,5 @@ def numbered(labels: tuple[str, ...]) -> tuple[tuple[int, str], ...]:
     """Return the values of a new type.  Raises DuplicateObjectError."""
     for place, label in enumerate(labels):
         _check_label(label, labels[:place])
-    return tuple([(place * _GAP, label) for place, label in enumerate(labels, start=1)])
+    gap = _GAP if len(labels) * _GAP < _WIDE_MAX else _GAP_MIN
+    return tuple([(place * gap, label) for place, label in enumerate(labels, start=1)])

@@ -19,7 +19,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import column, nullable_of, type_of
 from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.queries.select import bind_select
+from dsdb.sql.bind.queries.select import bind_select, filler_output
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, unify, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -118,7 +118,9 @@ def _wrap(state: QueryState, bound: BoundQuery) -> BoundQuery:
         projections.append(exp.alias_(node, renamed.engine_name, copy=False))
         columns.append(renamed)
     inner = bound.tree.subquery(state.query_name(), copy=False)
-    return BoundQuery(tree=exp.Select(expressions=projections, from_=exp.From(this=inner)), columns=tuple(columns))
+    return BoundQuery(
+        tree=exp.Select(expressions=projections or [filler_output(state)], from_=exp.From(this=inner)), columns=tuple(columns)
+    )
 
 
 def _with_order_and_limit(state: QueryState, node: exp.Expr, bound: BoundQuery, environment: Environment) -> BoundQuery:

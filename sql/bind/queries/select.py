@@ -14,7 +14,7 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, conjunction, conjuncts_of, is_constant, nullable_of, type_of
+from dsdb.sql.bind.bound import column, conjunction, conjuncts_of, constant, is_constant, nullable_of, type_of
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
 from dsdb.sql.bind.queries.group_by import Grouper, Grouping, grouped_column, is_same
 from dsdb.sql.bind.queries.implied_conditions import derive_conditions
@@ -35,6 +35,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.sql_type import BOOL
 
 _CLAUSES = (
     *("with_", "expressions", "from_", "joins", "where", "group", "having", "windows", "distinct", "order", "limit", "offset"),
@@ -102,6 +103,11 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
 
 
+def filler_output(state: QueryState) -> exp.Expr:
+    """Return the only output of a query without columns, because the engine needs one.  `BoundQuery.columns` does not have it."""
+    return exp.alias_(constant(True, BOOL), state.engine_name(), copy=False)
+
+
 def _passed(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
     """Return a table for conditions on the outputs that are its columns."""
     return PassedSource(
@@ -131,8 +137,6 @@ def _set_source(body: exp.Select, item: FromItem, conditions: Sequence[exp.Expr]
 
 
 def _items(state: QueryState, select: exp.Select, scope: QueryScope) -> list[_Item]:
-    if not select.expressions:
-        raise FeatureNotSupportedError("a SELECT without columns is not supported")
     items: list[_Item] = []
     for raw in [field for element in select.expressions for field in _fields(state, element, scope)]:
         star = _star(raw)
@@ -307,7 +311,10 @@ def _set_outputs(
     if distinct is not None and not distinct_on and any(item.column.type.has_spellings for item in items):
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
         distinct_on = [item.bound.copy() for item in items]
-    body.set("expressions", [exp.alias_(item.bound, item.column.engine_name, copy=False) for item in items])
+    if distinct is not None and not items:
+        raise SqlSyntaxError("SELECT DISTINCT must have at least one column", position=position_of(select))
+    outputs = [exp.alias_(item.bound, item.column.engine_name, copy=False) for item in items]
+    body.set("expressions", outputs or [filler_output(state)])
     if distinct is not None:
         on = exp.Tuple(expressions=list(distinct_on)) if distinct_on else None
         body.set("distinct", exp.Distinct(on=on))

@@ -2,6 +2,7 @@
 
 SET a = 1, (b, c) = (2, DEFAULT)  ─▶  (position of a, 1), (position of b, 2), (position of c, DEFAULT)
 SET a[1] = 5, a[2] = 6            ─▶  (position of a, WITH_ITEM(WITH_ITEM(a, 1, 5), 2, 6))
+SET doc['k'][0] = '1'             ─▶  (position of doc, WITH_MEMBER(doc, 'k', ARRAY['0'], '1'))
 """
 
 from collections.abc import Mapping, Sequence
@@ -10,10 +11,11 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
-from dsdb.sql.errors import FeatureNotSupportedError, GeneratedAlwaysError, SqlSyntaxError
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, GeneratedAlwaysError, SqlSyntaxError
 from dsdb.sql.execute.dml.target_table import Target, compile_default
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
-from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.parser import parse_type, position_of
+from dsdb.sql.types.sql_type import TypeName
 
 
 def is_default(node: exp.Expr) -> bool:
@@ -38,22 +40,17 @@ def assignments(nodes: Sequence[exp.Expr], target: Target) -> list[tuple[int, ex
     """Return (position, expression) for each column in SET.  Raises UndefinedColumnError; SqlSyntaxError for a column that is set twice."""
     pairs: list[tuple[int, exp.Expr]] = []
     changed: dict[int, exp.Expr] = {}
-    """The new value of each array of which SET names items."""
+    """The new value of each array or document of which SET names parts."""
     for node in nodes:
         if not isinstance(node, exp.EQ):
             raise SqlSyntaxError("SET takes column = expression", position=position_of(node))
         names: list[exp.Expr] = [node.this]
         values: list[exp.Expr] = [node.expression]
-        if isinstance(node.this, exp.Bracket) and isinstance(node.this.this, exp.Column):
-            array = node.this.this
-            position = target.position(array.name, node=array)
-            changed[position] = _with_items(
-                changed.get(
-                    position, exp.column(exp.to_identifier(array.name, quoted=True), exp.to_identifier(target.relation.alias, quoted=True))
-                ),
-                node.this,
-                node.expression,
-            )
+        if isinstance(node.this, exp.Bracket):
+            named, subscripts = _subscripted(node.this)
+            position = target.position(named.name, node=named)
+            old = exp.column(exp.to_identifier(named.name, quoted=True), exp.to_identifier(target.relation.alias, quoted=True))
+            changed[position] = _with_part(changed.get(position, old), target.table.columns[position], subscripts, node.expression)
             continue
         if isinstance(node.this, exp.Tuple | exp.Paren):
             names = list(node.this.expressions) or [node.this.this]
@@ -67,21 +64,52 @@ def assignments(nodes: Sequence[exp.Expr], target: Target) -> list[tuple[int, ex
     for position in positions:
         if positions.count(position) > 1:
             raise SqlSyntaxError(f'multiple assignments to same column "{target.table.columns[position].name}"')
+    for position, value in pairs:
+        # In the list of a query that computes the new values, `v.*` would become several of them.
+        if isinstance(value.unnest(), exp.Column | exp.Dot | exp.Star) and value.unnest().is_star:
+            column = target.table.columns[position]
+            message = f'column "{column.name}" is of type {column.type.plain} but expression is of type record'
+            raise DatatypeMismatchError(message, hint="You will need to rewrite or cast the expression.", position=position_of(value))
     return pairs
 
 
-def _with_items(array: exp.Expr, bracket: exp.Bracket, value: exp.Expr) -> exp.Expr:
-    """Return the call that replaces an item or a slice of an array."""
-    [subscript] = bracket.expressions
+def _subscripted(node: exp.Expr) -> tuple[exp.Expr, list[exp.Expr]]:
+    """Return the column of `a[1][2]`, and the subscripts."""
+    subscripts: list[exp.Expr] = []
+    while isinstance(node, exp.Bracket) and len(node.expressions) == 1:
+        subscripts.insert(0, node.expressions[0])
+        node = node.this
+    if not isinstance(node, exp.Column):
+        raise SqlSyntaxError("SET takes column = expression", position=position_of(node))
+    return node, subscripts
+
+
+def _with_part(old: exp.Expr, column: ColumnDescriptor, subscripts: Sequence[exp.Expr], value: exp.Expr) -> exp.Expr:
+    """Return the call that replaces a part of an array or a document."""
+    first, *rest = subscripts
+    if column.type.name is TypeName.JSONB:
+        if any(isinstance(subscript, exp.Slice) for subscript in subscripts):
+            raise DatatypeMismatchError("jsonb subscript does not support slices", position=position_of(first))
+        steps = exp.Array(expressions=[exp.Cast(this=step, to=parse_type("text")) for step in rest])
+        return exp.Anonymous(this="WITH_MEMBER", expressions=[old, first, exp.Cast(this=steps, to=parse_type("text[]")), value])
+    if not column.type.is_array:
+        message = f"cannot subscript type {column.type.plain} because it does not support subscripting"
+        raise DatatypeMismatchError(message, position=position_of(first))
+    if rest:
+        raise FeatureNotSupportedError("arrays of several dimensions are not supported", position=position_of(first))
+    return _with_items(old, first, value)
+
+
+def _with_items(array: exp.Expr, subscript: exp.Expr, value: exp.Expr) -> exp.Expr:
     if not isinstance(subscript, exp.Slice):
         return exp.Anonymous(this="WITH_ITEM", expressions=[array, subscript, value])
     if subscript.this is None or subscript.args.get("expression") is None:
-        raise FeatureNotSupportedError("a slice in SET needs both bounds", position=position_of(bracket))
+        raise FeatureNotSupportedError("a slice in SET needs both bounds", position=position_of(subscript))
     return exp.Anonymous(this="WITH_SLICE", expressions=[array, subscript.this, subscript.args["expression"], value])
 
 
 def _values_of(row: exp.Expr, count: int) -> list[exp.Expr]:
-    if isinstance(row, exp.Tuple):
+    if isinstance(row, exp.Tuple) or (isinstance(row, exp.Anonymous) and row.name == "row"):
         return list(row.expressions)
     return [row.this] if isinstance(row, exp.Paren) else _columns_of(row, count)
 

@@ -129,6 +129,8 @@ class QueryRun:
             self._report.engine_s = time.perf_counter() - begun
             self._report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
             self._report.gathered_bytes = sum(rows.nbytes for rows in inputs.values())
+        if not plan.columns:
+            return table.select([])
         schema = arrow_schema(plan.columns)
         arrays = [encoded.result(place, array) for place, array in enumerate(table.columns)]
         return tied(pa.Table.from_arrays(as_result(arrays, schema), schema=schema), table)

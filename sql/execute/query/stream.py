@@ -34,7 +34,9 @@ async def stream_leaf(
             if limit is not None:
                 rows = rows.slice(0, limit)
                 limit -= rows.num_rows
-            if rows.num_rows:
+            if rows.num_rows and not plan.columns:
+                yield rows.select([])
+            elif rows.num_rows:
                 arrays = rows.columns
                 if stage.sql is None:
                     # The scan gives its columns in its own order, each once.

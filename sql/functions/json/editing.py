@@ -7,9 +7,12 @@ Invariants:
 from collections.abc import Sequence
 from typing import Any
 
-from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError
+from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError, ProgramLimitError
 from dsdb.sql.functions.json.access import INDEX, Path
 from dsdb.sql.types.json_text import json_typeof, jsonb_text, value_of
+
+FILLED_NULLS_MAX = 1_000_000
+"""Most nulls that an assignment behind the end of an array adds: about as many as fit into a row."""
 
 
 def contains(left: str, right: str) -> bool:
@@ -135,6 +138,42 @@ def set_at_lax(
         case "return_target":
             return text
     raise InvalidParameterError('null_value_treatment must be "delete_key", "return_target", "use_json_null", or "raise_exception"')
+
+
+def with_member(text: str | None, first: str | int | None, rest: Path, new: str | None) -> str:
+    """Assign to `document[first][…]`.  Missing steps are created, and arrays are filled up with nulls."""
+    if first is None or None in rest:
+        raise NullNotAllowedError("jsonb subscript in assignment must not be null")
+    steps = [str(step) for step in (first, *rest)]
+    whole: Any = value_of(text) if text is not None else [] if isinstance(first, int) else {}
+    place = whole
+    for number, step in enumerate(steps, start=1):
+        key, is_there = _slot(place, step, number)
+        if number == len(steps):
+            place[key] = None if new is None else value_of(new)
+        elif not is_there:
+            place[key] = [] if INDEX.fullmatch(steps[number]) else {}
+        place = place[key]
+    return jsonb_text(whole)
+
+
+def _slot(place: Any, step: str, number: int) -> tuple[str | int, bool]:
+    """Return the key or index of a step, and whether it had a value.  Lengthen an array that is too short for it."""
+    if isinstance(place, dict):
+        return step, step in place
+    if not isinstance(place, list):
+        raise InvalidParameterError(
+            "cannot replace existing key", detail="The path assumes key is a composite object, but it is a scalar value."
+        )
+    if INDEX.fullmatch(step) is None:
+        raise InvalidTextError(f'path element at position {number} is not an integer: "{step}"')
+    index, length = int(step), len(place)
+    if index < -length:
+        raise InvalidParameterError(f"path element at position {number} is out of range: {index}")
+    if index - length > FILLED_NULLS_MAX:
+        raise ProgramLimitError(f"subscript {index} would add more than {FILLED_NULLS_MAX} nulls to a jsonb array")
+    place += [None] * (index + 1 - length)
+    return index, index < length
 
 
 def _delete(place: Any, key: Any, is_there: bool) -> None:

@@ -91,6 +91,8 @@ def _define_editing() -> None:
         define(f"{called}(jsonb, text[], jsonb, bool) -> jsonb", engine="{udf}", evaluate=change)
     for more in ("", ", bool", ", bool, text"):
         define(f"jsonb_set_lax(jsonb, text[], jsonb{more}) -> jsonb", engine="{udf}", evaluate=editing.set_at_lax, strict=False)
+    for first in ("text", "int4"):
+        define(f"WITH_MEMBER(jsonb, {first}, text[], jsonb) -> jsonb", engine="{udf}", evaluate=editing.with_member, strict=False)
     define("jsonb_strip_nulls(jsonb) -> jsonb", engine="{udf}", evaluate=lambda text: jsonb_text(editing.without_nulls(value_of(text))))
     define("json_strip_nulls(json) -> json", engine="{udf}", evaluate=access.strip_nulls)
     define("jsonb_pretty(jsonb) -> text", engine="{udf}", evaluate=lambda text: editing.pretty(value_of(text)))

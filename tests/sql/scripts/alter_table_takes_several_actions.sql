@@ -163,3 +163,27 @@ ALTER TABLE cook ALTER h TYPE mood USING 'sad';
 ---
 42804 foreign key constraint "cook_h_fkey" cannot be implemented
 detail: Key columns "h" and "h" are of incompatible types: mood and heat.
+
+# A view whose GROUP BY needs a primary key depends on it.
+CREATE TABLE shelf (id int PRIMARY KEY, label text); CREATE VIEW shelves AS SELECT id, label FROM shelf GROUP BY id; CREATE VIEW labels AS SELECT label FROM shelf GROUP BY label;
+---
+CREATE TABLE
+CREATE VIEW
+CREATE VIEW
+
+ALTER TABLE shelf DROP CONSTRAINT shelf_pkey;
+---
+2BP01 cannot drop constraint shelf_pkey on table shelf because other objects depend on it
+detail: view shelves depends on constraint shelf_pkey on table shelf
+hint: Use DROP ... CASCADE to drop the dependent objects too.
+
+ALTER TABLE shelf DROP CONSTRAINT shelf_pkey CASCADE;
+---
+notice: 00000 drop cascades to view shelves
+ALTER TABLE
+
+SELECT viewname FROM pg_views WHERE viewname IN ('shelves', 'labels');
+---
+viewname
+labels
+SELECT 1

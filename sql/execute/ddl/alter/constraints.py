@@ -13,7 +13,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.ddl.alter.dependents import drop_foreign_key, drop_key_users
+from dsdb.sql.execute.ddl.alter.dependents import drop_foreign_key, drop_grouping_views, drop_key_users
 from dsdb.sql.execute.ddl.alter.primary_key import add_primary_key, drop_primary_key
 from dsdb.sql.execute.ddl.alter.renames import check_free, constraint_names, with_renamed_index
 from dsdb.sql.execute.result import Notice
@@ -29,6 +29,7 @@ async def drop_constraint(action: DropConstraint, alteration: Alteration) -> Non
     if alteration.has_primary_key and table.primary.name == name:
         drop_key_users(alteration, [table.primary], f"constraint {name} on table {table.name}", cascade=action.cascade)
         await drop_primary_key(alteration)
+        drop_grouping_views(alteration, f"constraint {name} on table {table.name}", cascade=action.cascade)
     elif index is not None:
         drop_key_users(alteration, [index], f"constraint {name} on table {table.name}", cascade=action.cascade)
         alteration.table = _replace(alteration.table, indexes=tuple([other for other in table.indexes if other is not index]))

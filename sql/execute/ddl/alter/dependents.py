@@ -5,11 +5,12 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
-from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError
+from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, GroupingError, SqlError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.objects.removal import PolicyOf, Removal, policies_of, views_of
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.services import names_of
+from dsdb.sql.execute.statement_binder import StatementBinder
 
 _replace = msgspec.structs.replace
 CASCADE_HINT = "Use DROP ... CASCADE to drop the dependent objects too."
@@ -74,9 +75,32 @@ def drop_views(alteration: Alteration, column: ColumnDescriptor, *, cascade: boo
     policies = policies_of(editor.catalog, table, column.column_id)
     found: list[TableDescriptor | PolicyOf] = list(views_of(editor.catalog, table, column.column_id))
     found += [each for each in policies if each.table.table_id != table.table_id]
-    removal = Removal(editor, names_of(editor.catalog, alteration.binder.session))
+    _drop_dependents(alteration, found, f"column {column.name} of table {table.name}", cascade=cascade)
+
+
+def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> None:
+    """Drop the views whose GROUP BY needs the primary key that the table has just lost.  Raises DependentObjectsError without `cascade`."""
+    first, catalog = alteration.first, alteration.binder.catalog
+    views = [view for view in views_of(catalog, first) if ("table", view.table_id) not in alteration.editor.changes]
+    if views:
+        hidden = alteration.table.column_by_id(alteration.table.primary.columns[0].column_id)
+        keyless = _replace(first, columns=(*first.columns, hidden), primary=alteration.table.primary)
+        binder = alteration.binder.for_catalog(catalog.changed({("table", first.table_id): (first, keyless)}))
+        binder.context.access = None
+        _drop_dependents(alteration, [view for view in views if _is_ungrouped(view, binder)], what, cascade=cascade)
+
+
+def _is_ungrouped(view: TableDescriptor, binder: StatementBinder) -> bool:
+    try:
+        binder.plan_view(view)
+    except SqlError as error:
+        return isinstance(error, GroupingError)
+    return False
+
+
+def _drop_dependents(alteration: Alteration, found: Sequence[TableDescriptor | PolicyOf], what: str, *, cascade: bool) -> None:
+    removal = Removal(alteration.editor, names_of(alteration.editor.catalog, alteration.binder.session))
     if found and not cascade:
-        what = f"column {column.name} of table {table.name}"
         raise DependentObjectsError(
             f"cannot drop {what} because other objects depend on it",
             detail="\n".join(f"{removal.describe(each)} depends on {what}" for each in found),
