@@ -8,6 +8,7 @@ Not here: the sizes of the caches' entries (`plan_cache`).
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from typing import Any
 
 import msgspec
@@ -62,6 +63,7 @@ from dsdb.sql.execute.show.backend_calls import BackendPlan, has_backend_calls
 from dsdb.sql.execute.show.show import SetPlan, ShowPlan, SplitPlan
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.execute.statement_kinds import catalog_change, lock_words
+from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
 from dsdb.sql.parse.cluster_statements import ClusterStatement
@@ -94,6 +96,7 @@ from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plurals import counted
+from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
 from dsdb.sql.worker_thread import run_in_thread
 from dsdb.storage.datum import Datum
@@ -257,7 +260,10 @@ def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
     def read(value: Any) -> Datum:
         if not isinstance(value, str):
             raise IndeterminateTypeError(f"a parameter without a type must be text, not {type(value).__name__}")
-        return parse(value)
+        if not type_.is_array:
+            return parse(value)
+        with closing(hold_items(value.count(","))):
+            return parse_long_array(value, type_) or parse(value)
 
     return read
 
