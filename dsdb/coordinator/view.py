@@ -151,12 +151,6 @@ class ClusterView:
             # Whether a range needs a repair, and whether one is possible, depends on all stores.
             self.unchecked.update(self.ranges)
 
-    def drop_store(self, store_id: StoreId) -> None:
-        """Remove a store without replicas."""
-        if self.stores.pop(store_id, None) is not None:
-            self.version += 1
-            self.unchecked.update(self.ranges)
-
     def set_placements(self, placements: Placements) -> None:
         """Replace all placements."""
         if placements != self.placements:

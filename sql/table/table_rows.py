@@ -107,11 +107,6 @@ class TableRows:
             initials=self._initials,
         )
 
-    @property
-    def has_null_suffix(self) -> bool:
-        """Whether keys with a NULL go on with the row's primary key, as in a unique index.  Only `key` and `keys` encode such keys."""
-        return bool(self._suffix_positions)
-
     def is_checked(self, row: Sequence[Datum]) -> bool:
         """Tell whether no other row may have the key of this row: not if NULL, which equals nothing, makes it distinct."""
         return not self._suffix_positions or None not in self._key_values(row)

@@ -22,8 +22,6 @@ MAX_BYTES = 64 << 20
 LOAD_REQUESTS = 1000
 """Requests per second: a fifth of what a node on one processor serves."""
 LOAD_BYTES = 16 << 20
-MAX_BYTES_LEAST = 64 << 10
-"""Lower limit of `max_bytes`.  A range costs about 30 KiB of memory and a share of periodic messages, so smaller ones do not pay."""
 LOAD_REQUESTS_LEAST, LOAD_BYTES_LEAST = 10, 64 << 10
 """Lower limits of the load settings.  Below them, nearly idle ranges would be split."""
 

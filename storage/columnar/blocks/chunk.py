@@ -152,11 +152,6 @@ def _fixed_width(data_type: pa.DataType) -> int:
     return max(width // 8, 1)
 
 
-def raw_values(array: pa.Array) -> npt.NDArray[np.uint8]:
-    """Return the bytes of an array of fixed width as a matrix with one row for each value, including those under NULLs."""
-    return _raw_matrix(array, _fixed_width(array.type))
-
-
 def _raw_matrix(array: pa.Array, width: int) -> npt.NDArray[np.uint8]:
     buffer = array.buffers()[1]
     raw = np.frombuffer(buffer, np.uint8) if buffer is not None else np.zeros(0, np.uint8)
