@@ -19,6 +19,7 @@ Without autocommit, a statement outside a transaction begins one, in the same me
 import contextlib
 import copy
 import os
+import sys
 import threading
 import weakref
 from collections.abc import Callable, Sequence
@@ -235,9 +236,9 @@ class Connection(ConnectionExtensions):
             # The node rolls back an open transaction.
             self.close()
 
-    def __del__(self) -> None:
-        # A finalizer must not wait, so this sends no Bye.
-        if not getattr(self, "_is_closed", True) and hasattr(self, "_wire"):
+    def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        # A finalizer must not wait, so this sends no Bye.  At Python's exit, modules may be gone, and embedded nodes have stopped.
+        if not is_finalizing() and not getattr(self, "_is_closed", True) and hasattr(self, "_wire"):
             self._wire.close()
             if self._node is not None:
                 self._node.close()

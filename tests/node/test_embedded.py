@@ -1,5 +1,7 @@
 """A directory can always be opened again: after dropped connections, while its node stops, and after a start that took too long."""
 
+import subprocess
+import sys
 import threading
 import weakref
 from collections.abc import Callable
@@ -68,3 +70,10 @@ def test_a_node_that_starts_too_late_gives_up_its_directory(tmp_path: Path, monk
     assert not late.is_alive()
     with dsdb.connect(tmp_path) as connection:
         assert connection.execute("SELECT 1").fetchall() == [(1,)]
+
+
+def test_python_exits_silently_with_an_open_connection() -> None:
+    # Module `os` keeps the connection until the globals of dsdb's modules are gone.
+    program = "import dsdb, os; os.kept = dsdb.connect()"
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
