@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test test-long lint model sim sim-many mutants differential lives regress applications bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo test test-long lint platforms oldest model sim sim-many mutants differential lives regress applications bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -35,6 +35,20 @@ test-long: $(STAMP) $(VENV)/.installed-clients
 lint: $(STAMP)
 	$(BIN)/ruff check .
 	$(BIN)/mypy
+
+# make platforms: the types of all code as on macOS, and those of the clients as on Windows
+CLIENTS_CODE := -p dsdb.driver -p dsdb.sqlalchemy -p dsdb.cli.shell $(addprefix -m dsdb.cli.,main import_export dump node_commands range_commands cert)
+platforms: $(STAMP)
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
+	$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 --follow-imports silent $(CLIENTS_CODE)
+
+# make oldest [TESTS=tests/sql]: tests with the oldest version of each library that pyproject.toml allows
+OLDEST := build/oldest
+oldest: $(VENV)/.installed-uv $(VENV)/.installed-clients
+	$(BIN)/python -m uv venv --quiet --clear --python $(BIN)/python $(OLDEST)
+	$(BIN)/python -m uv pip install --quiet --python $(OLDEST) --resolution lowest-direct --editable '.[async,kafka,pandas,polars,sqlalchemy]'
+	$(BIN)/python -m uv pip install --quiet --python $(OLDEST) --editable '.[dev]'
+	$(OLDEST)/bin/python -m pytest --numprocesses $(or $(WORKERS),3) -m "not long" $(TESTS)
 
 # make sqlalchemy-suite [TESTS="-k Reflection"]: SQLAlchemy's own tests of dialects
 sqlalchemy-suite: $(STAMP)

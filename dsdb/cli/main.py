@@ -22,6 +22,8 @@ _COMMANDS = {
     "demo": ("dsdb.cli.demo.command", "demo_command"),
 }
 """Name → module and object, in the order in which --help lists them."""
+_NODE_COMMANDS = ("start", "demo")
+"""The commands that run nodes, which needs Linux or macOS."""
 
 
 class _NoPandas(importlib.abc.MetaPathFinder):
@@ -35,6 +37,16 @@ class _NoPandas(importlib.abc.MetaPathFinder):
 def _show_warning(message: Warning | str, *place: object, **others: object) -> None:
     """Print a warning without the line of source that has caused it."""
     click.echo(f"WARNING: {message}", err=True)
+
+
+def _unavailable(name: str) -> click.Command:
+    """Return a command that says that it does not work on Windows."""
+
+    def refuse() -> None:
+        raise click.ClickException("a node cannot run on Windows: start it on Linux or macOS, for instance in WSL")
+
+    settings = {"ignore_unknown_options": True, "allow_extra_args": True}
+    return click.Command(name, context_settings=settings, callback=refuse, help="Not available on Windows.")
 
 
 class _LazyGroup(click.Group):
@@ -54,6 +66,8 @@ class _LazyGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in _COMMANDS:
             return None
+        if cmd_name in _NODE_COMMANDS and sys.platform == "win32":
+            return _unavailable(cmd_name)
         module, name = _COMMANDS[cmd_name]
         # Imports make objects that stay: collections among them find nothing, and took a fifth of the processor time of a node's start.
         gc.disable()

@@ -4,6 +4,7 @@ Only this module imports the code of a node, and only when needed.  So clients o
 """
 
 import importlib
+import sys
 from typing import Protocol
 
 from dsdb.driver.errors import OperationalError
@@ -28,6 +29,9 @@ def open_node(directory: str | None) -> tuple[EmbeddedNode, tuple[str, int]]:
 
     Raises OperationalError.
     """
+    if sys.platform == "win32":
+        hint = "Connect to a node on Linux or macOS, for instance in WSL."
+        raise OperationalError("a node cannot run on Windows", sqlstate="08001", hint=hint)
     embedded = importlib.import_module("dsdb.node.embedded")
     start_error: type[Exception] = importlib.import_module("dsdb.node.node_config").StartError
     try:

@@ -80,6 +80,10 @@ class EncryptedSocket:
         except HandshakeError as error:
             raise ConnectionError(str(error)) from None
 
+    def fileno(self) -> int:
+        """Return the socket's number, for `select`."""
+        return self._socket.fileno()
+
     def settimeout(self, seconds: float | None) -> None:
         """Set the time after which blocking calls raise TimeoutError."""
         self._socket.settimeout(seconds)

@@ -9,6 +9,7 @@ Invariants:
 import math
 import os
 import secrets
+import select
 import socket
 import sys
 import threading
@@ -60,7 +61,9 @@ _PROBE_AFTER_S, _PROBE_EVERY_S = 5, 2
 _JUST_NOW_S = 0.000_2
 """A connection that was read so recently counts as open.  A check costs a system call, and the connection could break after it anyway."""
 # Plain integers, because combining enum members takes longer than the system call.
-_PEEK = int(socket.MSG_PEEK | socket.MSG_DONTWAIT)
+_DONT_WAIT = int(getattr(socket, "MSG_DONTWAIT", 0))
+"""0 on Windows, which lacks the flag."""
+_PEEK = int(socket.MSG_PEEK) | _DONT_WAIT
 _WAIT_ALL = int(socket.MSG_WAITALL)
 
 
@@ -309,6 +312,8 @@ class Wire:
         if time.monotonic() - self._read_at < _JUST_NOW_S:
             return True
         try:
+            if not _DONT_WAIT and not select.select([self._socket], [], [], 0)[0]:
+                return True
             # Between statements a node sends only a final error message.
             if self._socket.recv(1, _PEEK):
                 self.receive()

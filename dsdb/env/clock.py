@@ -1,6 +1,7 @@
 """Clocks: a steady one for durations, and the wall clock, which only the timestamp oracle and reports to users need."""
 
 import time
+from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
@@ -17,10 +18,18 @@ class Clock(Protocol):
         """Return milliseconds since the Unix epoch.  It may jump forwards and back."""
 
 
-class SystemClock:
-    """The machine's clocks.  Without CLOCK_BOOTTIME (outside Linux), the monotonic clock replaces it."""
+def _steady_clock() -> Callable[[], float]:
+    """Return a clock that goes on while the machine sleeps: CLOCK_BOOTTIME on Linux, and CLOCK_MONOTONIC on macOS."""
+    read = getattr(time, "clock_gettime", None)
+    if read is None:
+        return time.monotonic
+    return partial(read, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
-    now = staticmethod(partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)))
+
+class SystemClock:
+    """The machine's clocks."""
+
+    now = staticmethod(_steady_clock())
     """Returns seconds since boot.  It is no Python function, because a small statement reads it ten times."""
 
     def wall_ms(self) -> int:

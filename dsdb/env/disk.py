@@ -27,7 +27,10 @@ import trio
 
 T = TypeVar("T")
 
-_HAS_EVENT_FILES = sys.platform == "linux"
+_COUNTER_BYTES = 8
+"""An event file holds one counter of this size."""
+_HAS_EVENT_FILES = hasattr(os, "eventfd")
+"""Only Linux has them."""
 if _HAS_EVENT_FILES:
     _EVENTFD_WRITE = ctypes.PyDLL(None).eventfd_write
     _EVENTFD_WRITE.argtypes = (ctypes.c_int, ctypes.c_uint64)
@@ -94,7 +97,9 @@ class DiskThread:
         self._prompt_calls = 0
         """Number of consecutive calls without a stall."""
         self._average_s = 0.0
-        self._event_file = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC) if _HAS_EVENT_FILES else -1
+        self._event_file = -1
+        if sys.platform == "linux" and _HAS_EVENT_FILES:
+            self._event_file = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
         self._is_event_file_free = self._event_file >= 0
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
         self._thread.start()
@@ -150,7 +155,7 @@ class DiskThread:
             # The call continues, and the cancellation takes effect at the next checkpoint.
             with trio.CancelScope(shield=True):
                 await trio.lowlevel.wait_readable(self._event_file)
-        os.eventfd_read(self._event_file)
+        os.read(self._event_file, _COUNTER_BYTES)
 
     def close(self) -> None:
         """Stop the thread after its queued calls."""
@@ -166,7 +171,7 @@ class DiskThread:
         `os.eventfd_write` releases it.  The event loop then takes it, and this thread must wait for it before it can wait for the next job.
         """
         if _EVENTFD_WRITE(self._event_file, 1) != 0:
-            os.eventfd_write(self._event_file, 1)
+            os.write(self._event_file, (1).to_bytes(_COUNTER_BYTES, sys.byteorder))
 
     def _work(self) -> None:
         while (job := self._queue.get()) is not None:

@@ -16,11 +16,11 @@ if sys.platform != "win32":
 
 LIMIT_WANTED = 65_536
 """The limit is not raised above this, because some programs loop over all numbers up to the limit when they start others."""
+_MACOS_LIMIT = 10_240
+"""macOS may refuse more, although it reports no hard limit."""
 STORE_FILES_MAX = 512
 """Maximum number of files that the store's engine keeps open, if the limit allows it."""
 NO_LIMIT = 1 << 20
-OUT_OF_FILES = (errno.EMFILE, errno.ENFILE)
-"""The process or the machine has reached its limit.  The disk and the connection are fine."""
 
 
 def raise_limit() -> int:
@@ -29,11 +29,14 @@ def raise_limit() -> int:
         return NO_LIMIT
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = LIMIT_WANTED if hard == resource.RLIM_INFINITY else min(hard, LIMIT_WANTED)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
+    for tried in (wanted, min(wanted, _MACOS_LIMIT)):
+        if soft == resource.RLIM_INFINITY or soft >= tried:
+            break
         try:
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (tried, hard))
+            break
         except (OSError, ValueError):
-            pass  # a sandbox may forbid it; the limit then stays, and the other functions here follow it
+            continue  # a sandbox may forbid it; the limit then stays, and the other functions here follow it
     return limit()
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from dsdb.storage.errors import EncryptionError
 
-if sys.platform == "linux":
+if sys.platform != "win32":
     import fcntl
 
 KEY_BYTES = 64

@@ -33,6 +33,8 @@ log = logging.getLogger("dsdb.storage")
 NOTE_NAME = "SYNCED"
 NOTE_SYNC_S = 1.0
 """Time between two syncs of the note: each costs as much as one of the log."""
+_sync_data = getattr(os, "fdatasync", os.fsync)
+"""macOS has only fsync."""
 _NOTE = struct.Struct("<QI")
 """Sequence number and checksum."""
 
@@ -64,7 +66,7 @@ class SyncNote:
             now = time.monotonic()
             if now - self._synced_at >= NOTE_SYNC_S:
                 self._synced_at = now
-                os.fdatasync(self._file)
+                _sync_data(self._file)
         except OSError as error:
             log.debug("the note of what is synced was not written: %s", error)
 
