@@ -34,10 +34,10 @@ _DOLLAR_TAG = re.compile(r"\$(?:[A-Za-z_\x80-\U0010ffff][A-Za-z0-9_\x80-\U0010ff
 _LINE_COMMENT = re.compile(r"--[^\n\r]*+")
 _COMMENT_SIGN = re.compile(r"/\*|\*/")
 _SPACE = re.compile(r"\s*+")
-_PLAIN_BODY = re.compile(r"[^']*+(?:''[^']*+)*+")
-_ESCAPE_BODY = re.compile(r"[^'\\]*+(?:(?:''|\\.)[^'\\]*+)*+", re.DOTALL)
-_NAME_BODY = re.compile(r'[^"]*+(?:""[^"]*+)*+')
-_CONTINUATION = re.compile(r"[ \t\f]*+(?:--[^\n\r]*+)?[\n\r](?:[ \t\n\r\f]++|--[^\n\r]*+[\n\r])*+'")
+_PLAIN_BODY = re.compile(r"[^']*+(?:''[^']*+)*")
+_ESCAPE_BODY = re.compile(r"[^'\\]*+(?:(?:''|\\.)[^'\\]*+)*", re.DOTALL)
+_NAME_BODY = re.compile(r'[^"]*+(?:""[^"]*+)*')
+_CONTINUATION = re.compile(r"[ \t\f]*+(?:--[^\n\r]*+)?[\n\r](?:[ \t\n\r\f]++|--[^\n\r]*+[\n\r])*'")
 _UESCAPE = re.compile(r"uescape(?![\w$])", re.IGNORECASE)
 _BACKSLASH_ESCAPE = re.compile(
     r"''|(?P<bytes>(?:\\[0-7]{1,3}|\\x[0-9a-fA-F]{1,2})+)|(?P<points>(?:\\u[0-9a-fA-F]{4}|\\U[0-9a-fA-F]{8})+)|\\(?P<other>.)", re.DOTALL
