@@ -2,7 +2,7 @@
 changefeeds, making scheduled backups, and renewing table statistics.
 
 `cleanup`, `schema_changes` and `statistics_renewal` act only on the node that leads the system range, which also starts changefeeds
-and backups.
+and backups (`job_loop`).
 `garbage_collection` and `imports` act on every node.
 """
 
@@ -14,6 +14,7 @@ from dsdb.jobs.imports import Imports
 from dsdb.jobs.schema_changes import SchemaChanges
 from dsdb.jobs.statistics_renewal import StatisticsRenewal
 from dsdb.jobs.table_statistics import Statistics
+from dsdb.jobs.version_holds import VersionHolds
 
 __all__ = [
     "BackupSchedules",
@@ -24,6 +25,7 @@ __all__ = [
     "Statistics",
     "StatisticsRenewal",
     "VersionCollector",
+    "VersionHolds",
     "drop_feed",
     "feed_jobs",
 ]

@@ -8,17 +8,19 @@ killed: those of this node after its start, and those of nodes that have been de
 Invariants:
 - A range is cleared only after its garbage collection threshold has passed the drop.  A statement that still reads the table at an older
   timestamp gets an error, never an incomplete result.
+- Rows stay while a changefeed or a schedule of backups may still read them (`version_holds`).
 - Clearing is idempotent.  The next leader of the system range starts again with the garbage rows that are left.
 """
 
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 
 import msgspec
 import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.jobs.version_holds import no_hold
 from dsdb.kv.errors import KvError
 from dsdb.kv.requests import ClearSpanReply, ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest
 from dsdb.ranges import Router
@@ -59,6 +61,7 @@ class Cleanup:
         node_id: int = 0,
         is_live: Callable[[int], bool] = lambda node_id: True,
         temporary_schemas: Callable[[], Collection[int | None]] = tuple,
+        oldest_hold: Callable[[], Awaitable[Timestamp]] = no_hold,
         age_s: float = AGE_S,
         interval_s: float = INTERVAL_S,
         tasks: BackgroundTasks | None = None,
@@ -71,13 +74,14 @@ class Cleanup:
         self._node_id = node_id
         self._is_live = is_live
         self._temporary_schemas = temporary_schemas
+        self._oldest_hold = oldest_hold
         self._has_looked = False
         """Whether this node has dropped what its own sessions left before its start."""
         self._dead_since: dict[int, float] = {}
         """When this node first saw that another one is dead, by its clock."""
         self._default_age_s = self._age_s = age_s
         self._interval_s = interval_s
-        self._seen: dict[bytes, float] = {}  # garbage row → when this node first saw it, by its clock
+        self._seen: dict[bytes, tuple[float, Timestamp]] = {}  # garbage row → when this node first saw it, by its clock and the oracle's
 
     def use_age(self, age_s: float | None) -> None:
         """Set how long dropped rows stay, from the next check on.  None restores the default."""
@@ -120,17 +124,20 @@ class Cleanup:
         await txn.commit()
 
     async def _step(self) -> None:
-        rows = await self._transactions.begin().scan(prefix_span(system_key("garbage")))
-        now = self._clock.now()
-        self._seen = {key: self._seen.get(key, now) for key, _ in rows}
+        txn = self._transactions.begin()
+        rows = await txn.scan(prefix_span(system_key("garbage")))
+        now, now_ts = self._clock.now(), await txn.read_timestamp()
+        self._seen = {key: self._seen.get(key, (now, now_ts)) for key, _ in rows}
+        held = await self._oldest_hold() if rows else now_ts
         for key, value in rows:
-            if now - self._seen[key] >= self._age_s:
-                await self._tasks.attempt("dropped tables", key.hex(), self._clear, key, _DECODE(value), expected=EXPECTED)
+            seen, seen_ts = self._seen[key]
+            if now - seen >= self._age_s and seen_ts <= held:
+                await self._tasks.attempt("dropped tables", key.hex(), self._clear, key, _DECODE(value), held, expected=EXPECTED)
 
-    async def _clear(self, key: bytes, garbage: IndexGarbage) -> None:
+    async def _clear(self, key: bytes, garbage: IndexGarbage, held: Timestamp) -> None:
         span = prefix_span(index_prefix(garbage.database_id, garbage.table_id, garbage.index_id))
         now = await self._transactions.begin().read_timestamp()
-        threshold = Timestamp(max(now - from_milliseconds(int(self._age_s * 1000)), 1))
+        threshold = min(Timestamp(max(now - from_milliseconds(int(self._age_s * 1000)), 1)), held)
         for entry, piece in await self._router.split_spans([span]):
             range_id = entry.desc.range_id
             collected = await self._router.send(piece.start, lambda _, r=range_id: CollectGarbageRequest(r, threshold))  # type: ignore[misc]

@@ -1,7 +1,7 @@
 """Removes old versions of rows that no read at or above a threshold can see.
 
     every INTERVAL_S, on each node: ranges led here with enough writes ─▶ CollectGarbage up to the threshold
-    threshold = AGE_S ago, or the lowest read timestamp of all open transactions if that is older
+    threshold = AGE_S ago, or the lowest timestamp at which an open transaction or a job (`version_holds`) reads, if that is older
 
 Invariants:
 - Versions are kept for at least AGE_S, so that statements, transactions and AS OF SYSTEM TIME can read them.
@@ -17,11 +17,13 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.jobs.version_holds import no_hold
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import CollectGarbageReply, CollectGarbageRequest, Reply, Request
 from dsdb.oracle import OracleClient
-from dsdb.storage.timestamp import Timestamp, from_milliseconds
+from dsdb.sql.ports import PortError
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 log = logging.getLogger("dsdb.jobs")
 
@@ -33,6 +35,8 @@ INTERVAL_S = 60.0
 """Time between two checks for ranges with writes."""
 WRITES_MIN = 1_000
 """Least writes since the last collection before a range is collected again, because collecting reads the whole range."""
+EXPECTED = (KvError, PortError)
+"""Errors that the next check retries."""
 
 
 class CollectableStore(Protocol):
@@ -48,7 +52,7 @@ class CollectableStore(Protocol):
 class _Progress:
     """How far a range has been collected."""
 
-    __slots__ = ("collected", "marked", "marked_at")
+    __slots__ = ("collected", "marked", "marked_at", "threshold")
 
     def __init__(self, writes: int, now: float) -> None:
         self.collected = 0
@@ -56,6 +60,8 @@ class _Progress:
         self.marked = writes
         """Writes until `marked_at`.  Their garbage is old enough for collection AGE_S later."""
         self.marked_at = now
+        self.threshold = MIN_TIMESTAMP
+        """Of the last collection."""
 
 
 class VersionCollector:
@@ -68,13 +74,18 @@ class VersionCollector:
         oracle: OracleClient,
         clock: Clock,
         oldest_read: Callable[[], Awaitable[Timestamp]],
+        oldest_hold: Callable[[], Awaitable[Timestamp]] = no_hold,
         age_s: float = AGE_S,
         protected_s: float = PROTECTED_S,
         interval_s: float = INTERVAL_S,
         writes_min: int = WRITES_MIN,
         tasks: BackgroundTasks | None = None,
     ) -> None:
-        """oldest_read: returns the lowest read timestamp of all open transactions on nodes that answer; MAX_TIMESTAMP without one."""
+        """oldest_read: returns the lowest read timestamp of all open transactions on nodes that answer; MAX_TIMESTAMP without one.
+
+        oldest_hold: `VersionHolds.oldest`.
+        """
+        self._oldest_hold = oldest_hold
         self._tasks = tasks or BackgroundTasks(clock)
         self._store = store
         self._oldest_read = oldest_read
@@ -101,10 +112,11 @@ class VersionCollector:
             for range_id, progress in self._progress.items():
                 if now - progress.marked_at < self._age_s:
                     continue
-                if progress.marked - progress.collected >= self._writes_min:
-                    if not await self._tasks.attempt("old versions", f"range {range_id}", self._collect, range_id, expected=(KvError,)):
-                        continue
-                    progress.collected = progress.marked
+                is_due = progress.marked - progress.collected >= self._writes_min
+                if is_due and not await self._tasks.attempt(
+                    "old versions", f"range {range_id}", self._collect, range_id, expected=EXPECTED
+                ):
+                    continue
                 progress.marked, progress.marked_at = counts[range_id], now
 
     async def _collect(self, range_id: RangeId) -> None:
@@ -112,7 +124,12 @@ class VersionCollector:
         ages_s = (self._age_s, max(self._age_s, self._protected_s))
         old, too_old = (Timestamp(max(now - from_milliseconds(int(age_s * 1000)), 1)) for age_s in ages_s)
         # A transaction that begins after this look-up reads at a newer timestamp, or its read below the threshold is refused.
-        threshold = min(old, max(await self._oldest_read(), too_old))
-        reply = await self._store.serve(CollectGarbageRequest(range_id, threshold))
-        assert isinstance(reply, CollectGarbageReply)
-        log.info("range %d: %d old versions were removed", range_id, reply.removed)
+        threshold, progress = min(old, max(await self._oldest_read(), too_old), await self._oldest_hold()), self._progress[range_id]
+        if threshold > progress.threshold:
+            reply = await self._store.serve(CollectGarbageRequest(range_id, threshold))
+            assert isinstance(reply, CollectGarbageReply)
+            log.info("range %d: %d old versions were removed", range_id, reply.removed)
+            progress.threshold = threshold
+        # Versions that were held back are collected later, even if no more writes come.
+        if threshold == old:
+            progress.collected = progress.marked

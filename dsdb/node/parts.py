@@ -37,7 +37,7 @@ from dsdb.flow import (
     PartJoiner,
 )
 from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
-from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, SchemaChanges, VersionCollector
+from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, SchemaChanges, VersionCollector, VersionHolds
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.node.activity import ACTIVITY, CANCEL, Activity
@@ -205,6 +205,7 @@ class NodeParts:
             dead_after_s=self._config.dead_after_s,
             tasks=self.tasks,
         )
+        self.version_holds = VersionHolds(self.transactions.begin)
         self.cleanup = Cleanup(
             router=self.router,
             transactions=self.transactions,
@@ -213,6 +214,7 @@ class NodeParts:
             node_id=self.identity.node_id,
             is_live=lambda node_id: any(entry.node_id == node_id and self.is_live(entry) for entry in self.directory.entries()),
             temporary_schemas=lambda: self.executor.temporary_schemas,
+            oldest_hold=self.version_holds.oldest,
             tasks=self.tasks,
         )
         self.imports = Imports(node_id=self.identity.node_id, transactions=self.transactions, clock=self._clock)
@@ -221,6 +223,7 @@ class NodeParts:
             oracle=self.oracle,
             clock=self._clock,
             oldest_read=lambda: self.activity.oldest_read(),
+            oldest_hold=self.version_holds.oldest,
             tasks=self.tasks,
         )
         self.duplicates = DuplicateSearch(self.peers, self._peers_at)
@@ -300,6 +303,7 @@ class NodeParts:
             coordinator=self.coordinator,
             cleanup=self.cleanup,
             version_collector=self.version_collector,
+            version_holds=self.version_holds,
             statistics=self.statistics.source,
             sessions=lambda: self.sessions,
             audit=self.audit,

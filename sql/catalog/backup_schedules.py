@@ -12,7 +12,7 @@ import msgspec
 from dsdb.sql.names import quoted_text
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import prefix_span, system_key
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 SCHEDULES_MAX = 1_000
 """Most schedules that are read at a time."""
@@ -44,6 +44,19 @@ class BackupSchedule(msgspec.Struct, frozen=True, array_like=True):
     last_ms: int = 0
     why: str = ""
     key_file: str = ""
+    needs_since: Timestamp = MIN_TIMESTAMP
+    """At or before the timestamp of the backup that runs, or of the last one if the next may be incremental; otherwise MIN_TIMESTAMP."""
+
+    @property
+    def key(self) -> bytes:
+        """Key of the row."""
+        return _key(self.name)
+
+    @property
+    def kept_since(self) -> Timestamp:
+        """The oldest timestamp at which its backups will read; MIN_TIMESTAMP if they need no old versions."""
+        # Version 0.1.0 stored only when the last backup was due.
+        return self.needs_since or from_milliseconds(self.last_ms if self.full and self.folder else 0)
 
     @property
     def options(self) -> str:

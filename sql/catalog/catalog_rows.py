@@ -112,8 +112,18 @@ async def load_catalog(txn: Transaction, known: Catalog | None = None) -> Catalo
 
 async def read_table(txn: Transaction, table_id: int) -> TableDescriptor | None:
     """Read the descriptor of a table at the transaction's timestamp; None if it did not exist then."""
-    [stored] = await txn.get([system_key("table", table_id)])
-    found: TableDescriptor | None = None if stored is None else _decoded(_DECODERS["table"], stored, "table")
+    [stored] = await txn.get([table_key(table_id)])
+    return None if stored is None else decode_table(stored)
+
+
+def table_key(table_id: int) -> bytes:
+    """Return the key of a table's descriptor."""
+    return system_key("table", table_id)
+
+
+def decode_table(stored: bytes) -> TableDescriptor:
+    """Decode the descriptor of a table.  Raises CorruptionError."""
+    found: TableDescriptor = _decoded(_DECODERS["table"], stored, "table")
     return found
 
 

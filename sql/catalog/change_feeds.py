@@ -13,7 +13,7 @@ import msgspec
 
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import prefix_span, system_key
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 FEEDS_MAX = 1_000
 """Most changefeeds that are read at a time."""
@@ -26,7 +26,7 @@ class FeedState(enum.StrEnum):
     RUNNING = "running"
     PAUSED = "paused"
     FAILED = "failed"
-    """It cannot continue, for instance because its table was dropped."""
+    """It cannot continue by itself, for instance because its table was dropped or its sink refuses a row."""
 
 
 class ChangeFeed(msgspec.Struct, frozen=True, array_like=True):
@@ -48,9 +48,23 @@ class ChangeFeed(msgspec.Struct, frozen=True, array_like=True):
     node_id: int = 0
     beat: Timestamp = MIN_TIMESTAMP
     resolved: Timestamp = MIN_TIMESTAMP
-    """The sink has all changes up to here; MIN_TIMESTAMP: not even the rows that the feed begins with."""
+    """The sink has all changes up to here; MIN_TIMESTAMP: not even the rows that the feed begins with; MAX_TIMESTAMP: all
+    changes of a table that was dropped."""
     rows: int = 0
     why: str = ""
+    start: Timestamp = MIN_TIMESTAMP
+    """The feed begins with the rows at this timestamp, that of its CREATE.  Version 0.1.0 stored none."""
+    request_bytes: int = 0
+    """Limit of the body of an HTTP request; 0: none was given."""
+    omits_large_rows: bool = False
+    """Whether a row that is too large for the sink is sent without its values.  Otherwise the feed fails."""
+    resolved_key: str = ""
+    """Key of the resolved timestamps in Kafka."""
+
+    @property
+    def kept_since(self) -> Timestamp:
+        """The oldest timestamp at which the feed will read."""
+        return self.resolved or self.start or from_milliseconds(self.began_us // 1000)
 
     @property
     def key(self) -> bytes:

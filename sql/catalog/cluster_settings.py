@@ -202,6 +202,15 @@ CLUSTER_SETTINGS = {
             description="How long old versions of rows are kept at least, and AS OF SYSTEM TIME reads back.",
         ),
         ClusterSetting(
+            name="version_hold",
+            kind=SettingKind.DURATION,
+            default=25 * 3600.0,
+            least=10.0,
+            most=30 * 86_400.0,
+            is_off_at_zero=True,
+            description="How long changefeeds and schedules of backups keep the old versions that they still need; 0: not at all.",
+        ),
+        ClusterSetting(
             name="version",
             kind=SettingKind.COUNT,
             default=formats.CLUSTER,

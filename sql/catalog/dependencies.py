@@ -7,7 +7,7 @@ Invariants:
 - After `release_others` it keeps no other descriptor in memory.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, TypeVar
 
 from dsdb.sql.catalog.catalog import Catalog
@@ -24,6 +24,8 @@ class RecordingCatalog(Catalog):
         self.__dict__.update(catalog.__dict__)
         self._lookups: dict[tuple[str, tuple[int | str, ...]], Any] = {}
         """By method and arguments."""
+        self.read_columns: dict[int, set[int]] = {}
+        """Ids of the columns that the plan's queries read, by table id."""
 
     @property
     def named_tables(self) -> list[TableDescriptor]:
@@ -118,3 +120,9 @@ class RecordingCatalog(Catalog):
     def sequences(self, database_id: int) -> Sequence[SequenceDescriptor]:
         """List the sequences of a database."""
         return self._recorded(super().sequences(database_id), "sequences", database_id)
+
+
+def record_columns(catalog: object, table: TableDescriptor, positions: Iterable[int]) -> None:
+    """Note that a query reads the columns at some positions of a table, if the catalogue that it is bound with records."""
+    if isinstance(catalog, RecordingCatalog):
+        catalog.read_columns.setdefault(table.table_id, set()).update([table.columns[position].column_id for position in positions])

@@ -1,7 +1,7 @@
 """Parses statements about changefeeds.
 
 CREATE CHANGEFEED name FOR TABLE t INTO 'path or URL' [WITH (format 'parquet', interval '10s')]
-ALTER CHANGEFEED name PAUSE | RESUME
+ALTER CHANGEFEED name PAUSE | RESUME | SET (interval '1s') | INTO 'path or URL' [WITH (…)]
 DROP CHANGEFEED [IF EXISTS] name
 """
 
@@ -20,10 +20,12 @@ class CreateFeedStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AlterFeedStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER CHANGEFEED … PAUSE or RESUME."""
+    """ALTER CHANGEFEED.  is_paused, place: None if they stay; options: those that change."""
 
     name: str
-    is_paused: bool
+    is_paused: bool | None = None
+    place: str | None = None
+    options: dict[str, str] = {}
 
 
 class DropFeedStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,10 +46,7 @@ def parse_feed(words: Words, verb: str) -> FeedStatement | None:
     if verb == "CREATE":
         found = _create(words)
     elif verb == "ALTER":
-        name, is_paused = words.word(), words.take("PAUSE")
-        if not is_paused:
-            words.expect("RESUME")
-        found = AlterFeedStatement(name=name, is_paused=is_paused)
+        found = _alter(words)
     else:
         if_exists = words.take("IF", "EXISTS")
         found = DropFeedStatement(name=words.word(), if_exists=if_exists)
@@ -61,13 +60,27 @@ def _create(words: Words) -> CreateFeedStatement:
     words.take("TABLE")
     table = words.name()
     words.expect("INTO")
-    place, options = words.string(), dict[str, str]()
-    if words.take("WITH", "("):
-        while True:
-            option = words.word()
-            words.take("=")
-            options[option] = words.string()
-            if not words.take(","):
-                break
-        words.expect(")")
-    return CreateFeedStatement(name=name, table=table, place=place, options=options)
+    return CreateFeedStatement(name=name, table=table, place=words.string(), options=_options(words) if words.take("WITH") else {})
+
+
+def _alter(words: Words) -> AlterFeedStatement:
+    name = words.word()
+    if words.take("SET"):
+        return AlterFeedStatement(name=name, options=_options(words))
+    if words.take("INTO"):
+        return AlterFeedStatement(name=name, place=words.string(), options=_options(words) if words.take("WITH") else {})
+    is_paused = words.take("PAUSE")
+    if not is_paused:
+        words.expect("RESUME")
+    return AlterFeedStatement(name=name, is_paused=is_paused)
+
+
+def _options(words: Words) -> dict[str, str]:
+    words.expect("(")
+    options: dict[str, str] = {}
+    while not options or words.take(","):
+        option = words.word()
+        words.take("=")
+        options[option] = str(words.integer()) if words.peek().isdecimal() else words.string()
+    words.expect(")")
+    return options

@@ -28,12 +28,13 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.change_functions import ChangesSource
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
-from dsdb.sql.bind.queries.reads import check_reads
+from dsdb.sql.bind.queries.reads import check_reads, used_columns
 from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.calls import contains_aggregate
+from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.plan.block_rows import ordered_by
@@ -239,6 +240,9 @@ def plan_bound(state: QueryState, bound: BoundQuery) -> SelectPlan:
     for source in state.sources:
         if source.policy is not None:
             source.filters, source.policy = guarded(source.policy, source.filters), None
+    used = used_columns(state, bound)
+    for source in state.sources:
+        record_columns(state.catalog, source.table, [position for name, position in source.positions.items() if name in used])
     outputs = [output.unalias() for output in bound.tree.expressions] if isinstance(bound.tree, exp.Select) else []
     is_plain = len(outputs) == len(bound.columns) and all("type" in output.meta for output in outputs)
     columns = tuple(

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.coordinator.plan_context import Settings
 from dsdb.env import Address
-from dsdb.jobs import cleanup, garbage_collection, table_statistics
+from dsdb.jobs import cleanup, garbage_collection, table_statistics, version_holds
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, SettingKind
@@ -36,6 +36,7 @@ def test_defaults_match_the_modules_that_use_them() -> None:
         "statistics_percent": table_statistics.PERCENT_DEFAULT,
         "version": formats.CLUSTER,
         "version_age": garbage_collection.AGE_S,
+        "version_hold": version_holds.HOLD_S,
     }
     assert {name: setting.default for name, setting in CLUSTER_SETTINGS.items()} == parts
     assert cleanup.AGE_S == garbage_collection.AGE_S
@@ -61,6 +62,7 @@ def test_setting_and_reset_take_effect_while_the_node_runs() -> None:
         "rebalance_moves_max": 3.0,
         "snapshot_bytes_per_s": 131_072.0,
         "version_age": 11.0,
+        "version_hold": 12.0,
     }
 
     async def main() -> None:
@@ -97,6 +99,7 @@ def obeyed(node: Node) -> dict[str, float]:
         "rebalance_moves_max": parts.coordinator._settings.moves_max,
         "snapshot_bytes_per_s": sent.bytes_per_s,
         "version_age": parts.version_collector._age_s,
+        "version_hold": parts.version_holds.limit_s,
     }
 
 

@@ -15,29 +15,43 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 import dsdb
 from dsdb.driver.connection import Connection
+from dsdb.jobs import job_loop
+from dsdb.jobs.change_feeds import feed_run
+from dsdb.sql.execute.changes import feed_commands
 
 
 class Receiver(ThreadingHTTPServer):
-    """Refuses the first request."""
+    """Refuses the first request.  answer: gives the status for a body, once no refusals are left."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.refusals = 1
+        self.answer: Callable[[bytes], int] = lambda body: 204
         self.received: list[dict[str, Any]] = []
+        self.sizes: list[int] = []
         self.users: set[str | None] = set()
+        self.paths: set[str] = set()
+        self.url = f"http://127.0.0.1:{self.server_port}"
+
+    @property
+    def rows(self) -> list[dict[str, Any]]:
+        return [row for body in self.received for row in body["rows"]]
 
 
 class Handler(BaseHTTPRequestHandler):
     server: Receiver
 
     def do_POST(self) -> None:
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        body = self.rfile.read(int(self.headers["Content-Length"]))
         is_refused = self.server.refusals > 0
         self.server.refusals -= is_refused
-        if not is_refused:
-            self.server.received.append(body)
+        status = 503 if is_refused else self.server.answer(body)
+        if status == 204:
+            self.server.sizes.append(len(body))
             self.server.users.add(self.headers["Authorization"])
-        self.send_response(503 if is_refused else 204)
+            self.server.paths.add(self.path)
+            self.server.received.append(json.loads(body))
+        self.send_response(status)
         self.end_headers()
 
     def log_message(self, format: str, *args: object) -> None:
@@ -53,7 +67,10 @@ def receiver() -> Iterator[Receiver]:
 
 
 @pytest.fixture
-def connection() -> Iterator[Connection]:
+def connection(monkeypatch: pytest.MonkeyPatch) -> Iterator[Connection]:
+    monkeypatch.setattr(job_loop, "INTERVAL_S", 0.05)
+    monkeypatch.setattr(feed_run, "RETRY_MAX_S", 0.05)
+    monkeypatch.setattr(feed_commands, "INTERVAL_MS_MIN", 20)
     with dsdb.connect(autocommit=True) as opened:
         yield opened
 
@@ -174,6 +191,15 @@ def test_feeds_are_checked_when_they_are_created(connection: Connection) -> None
     connection.execute("CREATE TABLE u (id INT PRIMARY KEY)")
     for place, options, message in (
         ("ftp://x/y", "", "cannot write to ftp"),
+        ("http://127.0.0.1:8o8o/", "", "must be a number from 1 to 65535"),
+        ("http://127.0.0.1:99999/", "", "must be a number from 1 to 65535"),
+        ("http://[::1/", "", "no valid host"),
+        ("https:///x", "", "no valid host"),
+        ("kafka://127.0.0.1:9o92/t", "", "a port from 1 to 65535"),
+        ("kafka://127.0.0.1:1/t?message.max.bytes=many", "", "must be a number"),
+        ("s3:///x", "", "names no bucket"),
+        ("/x", "WITH (large_rows 'key')", "only for changefeeds into http and kafka"),
+        ("http://127.0.0.1:1/", "WITH (request_bytes '1')", 'invalid value for option "request_bytes"'),
         ("relative", "", "must be absolute"),
         ("kafka://h:9092/", "", "needs a broker and the topic's name"),
         ("kafka://h:9092/t?sasl.password=x", "", 'unrecognized option "sasl.password"'),
@@ -186,6 +212,8 @@ def test_feeds_are_checked_when_they_are_created(connection: Connection) -> None
     with pytest.raises(dsdb.ProgrammingError, match="does not exist"):
         connection.execute("DROP CHANGEFEED f")
     connection.execute("DROP CHANGEFEED IF EXISTS f")
+    with pytest.raises(dsdb.NotSupportedError, match="temporary table"):
+        connection.execute("CREATE TEMP TABLE mine (a INT); CREATE CHANGEFEED f FOR TABLE mine INTO '/x'")
     connection.execute("CREATE ROLE ann LOGIN")
     connection.execute("SET ROLE ann")
     with pytest.raises(dsdb.DatabaseError, match="permission denied to administer changefeeds"):

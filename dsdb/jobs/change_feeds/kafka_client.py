@@ -8,7 +8,7 @@ Invariants:
 import time
 from typing import Any
 
-from dsdb.jobs.change_feeds.rounds import SinkError
+from dsdb.jobs.change_feeds.rounds import RefusedError, SinkError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.changes.kafka_place import KafkaPlace, check_kafka_client
 
@@ -17,6 +17,8 @@ SILENT_S = 10.0
 METADATA_S = 5.0
 """Time limit for the list of partitions."""
 STEP_S = 0.2
+MESSAGE_BYTES = 1_000_000
+"""The library's default for message.max.bytes."""
 _SETTINGS = {
     "acks": "all",
     "enable.idempotence": True,
@@ -28,6 +30,14 @@ _SETTINGS = {
     # Failures reach the feed, which logs them.
     "log_level": 0,
 }
+
+
+class LargeMessageError(SinkError):
+    """A message is larger than the client or the topic allows."""
+
+
+class InvalidMessageError(SinkError):
+    """A broker has refused a message as invalid, as a compacted topic does one without a key."""
 
 
 class KafkaClient:
@@ -42,7 +52,7 @@ class KafkaClient:
         from confluent_kafka import KafkaException, Producer
 
         self._topic = place.topic
-        self._failure: str | None = None
+        self._failure: SinkError | None = None
         """Why a message was not delivered."""
         self._trouble = "the brokers do not answer"
         """The last problem with a broker."""
@@ -51,7 +61,8 @@ class KafkaClient:
         try:
             self._producer = Producer(_SETTINGS | place.settings | {"error_cb": self._report})
         except KafkaException as error:
-            raise SinkError(_text(error.args[0])) from error
+            raise RefusedError(f"Kafka's client refuses the options of the URL: {_text(error.args[0])}") from error
+        self.message_bytes_max = int(place.settings.get("message.max.bytes", MESSAGE_BYTES))
 
     def send(self, value: bytes, key: bytes | None = None, partition: int = -1) -> None:
         """Send a message in the background; by default, to the partition that the key chooses.  Raises SinkError."""
@@ -65,7 +76,9 @@ class KafkaClient:
                 self._wait(len(self._producer) // 2)
                 continue
             except KafkaException as error:
-                raise SinkError(_text(error.args[0])) from error
+                # After a broker has refused a message, the library refuses all later ones.  Its report names the cause.
+                self._producer.poll(0)
+                raise self._failure or _error_of(error.args[0]) from error
             self._producer.poll(0)
             return
 
@@ -98,15 +111,16 @@ class KafkaClient:
             if now_left < left:
                 left, since = now_left, time.monotonic()
             elif self._is_cut_off or time.monotonic() - since > SILENT_S:
-                self._failure = self._trouble
+                self._failure = SinkError(self._trouble)
         if self._failure is not None:
-            raise SinkError(self._failure)
+            raise self._failure
 
     def _delivered(self, error: Any, message: Any) -> None:
         if error is None:
             self._is_cut_off = False
-        elif self._failure is None:
-            self._failure = _text(error)
+        elif self._failure is None or (type(self._failure) is SinkError and type(_error_of(error)) is not SinkError):
+            # The library also reports the messages that it drops because of the one that failed, and may report them first.
+            self._failure = _error_of(error)
 
     def _report(self, error: Any) -> None:
         from confluent_kafka import KafkaError
@@ -115,6 +129,21 @@ class KafkaClient:
             self._is_cut_off = True
         else:
             self._trouble = _text(error)
+            if error.fatal():
+                self._delivered(error, None)
+
+
+def _error_of(error: Any) -> SinkError:
+    """Return the exception for an error of the library, which may be a fatal one that quotes a broker's."""
+    from confluent_kafka import KafkaError
+
+    for kind, codes in (
+        (LargeMessageError, (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE)),
+        (InvalidMessageError, (KafkaError.INVALID_RECORD, KafkaError.INVALID_MSG)),
+    ):
+        if any(error.code() == code or _text(KafkaError(code)) in _text(error) for code in codes):
+            return kind(_text(error))
+    return SinkError(_text(error))
 
 
 def _text(error: Any) -> str:

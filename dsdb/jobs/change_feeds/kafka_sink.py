@@ -5,39 +5,40 @@
 
 Invariants:
 - The key is the row's primary key, so one partition has all changes of a row.  Without a primary key, all rows have the key [].
+- Resolved timestamps have a key only if the feed names one, or if the topic refuses them without one.
 """
 
-import io
+import contextlib
 import time
-from typing import Any
+from collections.abc import Iterator
 
 import msgspec
 import pyarrow as pa
 
-from dsdb.driver.files.writing import JsonLinesWriter, json_value
-from dsdb.jobs.change_feeds.kafka_client import KafkaClient
+from dsdb.jobs.change_feeds.json_rows import json_rows, too_large
+from dsdb.jobs.change_feeds.kafka_client import InvalidMessageError, KafkaClient, LargeMessageError
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round
 from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.execute.changes.kafka_place import kafka_place
 
 QUIET_S = 10.0
 """Time between two resolved timestamps while nothing changes."""
-ROWS = 1_000
-"""Rows that are converted to JSON at once."""
-
-
-class _KeyWriter(JsonLinesWriter):
-    """Writes the values of each row as an array."""
-
-    def _line(self, row: tuple[Any, ...]) -> str:
-        return f"[{', '.join([json_value(value, column.type) for value, column in zip(row, self._columns)])}]\n"
+RESOLVED_KEY = b'"resolved"'
+"""Key of resolved timestamps in a topic that refuses messages without one.  No row has it, because it is no array."""
+MESSAGE_OVERHEAD_BYTES = 100
+"""More than Kafka's client adds to the key and value of a message, when it compares them with message.max.bytes."""
+_REMEDY = "Raise the topic's max.message.bytes and the URL's message.max.bytes to the same size"
 
 
 class KafkaSink:
     """Keeps a client between rounds.  A round that follows a failed one opens another."""
 
     def __init__(self, feed: ChangeFeed) -> None:
+        self._feed = feed
         self._place = kafka_place(feed.place)
+        self._resolved_key = feed.resolved_key.encode() or None
+        self._largest = (0, b"")
+        """Size and key of the largest row of this round."""
         self._client: KafkaClient | None = None
         self._round = NO_ROUND
         self._is_open = False
@@ -51,40 +52,58 @@ class KafkaSink:
         if self._is_open:
             self.close()
         self._round, self._is_open, self._is_changed = work, True, False
+        self._largest = (0, b"")
 
     def write(self, batch: pa.RecordBatch) -> None:
         """Give rows to the client, which sends them in the background."""
-        client, columns = self._opened(), self._round.columns
-        for begin in range(0, batch.num_rows, ROWS):
-            rows, values = batch.slice(begin, ROWS), io.BytesIO()
-            JsonLinesWriter(values, columns).write(rows)
-            for key, value in zip(self._keys(rows), values.getvalue().splitlines(), strict=True):
-                client.send(value, key)
+        client = self._opened()
+        for rows in json_rows(batch, self._round):
+            for at, (key, value) in enumerate(zip(rows.keys(), rows.lines, strict=True)):
+                if self._feed.omits_large_rows and len(key) + len(value) + MESSAGE_OVERHEAD_BYTES > client.message_bytes_max:
+                    value = rows.without_values(at)
+                self._largest = max(self._largest, (len(value), key))
+                with self._naming_large_row():
+                    client.send(value, key)
         self._is_changed = True
 
     def end(self) -> None:
         """Wait until the brokers have the rows, then tell every partition so."""
         if self._is_changed or time.monotonic() - self._resolved_at >= QUIET_S:
-            client = self._opened()
-            client.flush()
-            for partition in client.partitions():
-                client.send(msgspec.json.encode({"resolved": self._round.until}), partition=partition)
-            client.flush()
-            self._resolved_at = time.monotonic()
+            with self._naming_large_row():
+                self._opened().flush()
+            if self._round.is_resolved:
+                self._send_resolved()
         self._is_open = False
+
+    def _send_resolved(self) -> None:
+        client = self._opened()
+        try:
+            for partition in client.partitions():
+                client.send(msgspec.json.encode({"resolved": self._round.until}), self._resolved_key, partition)
+            client.flush()
+        except InvalidMessageError:
+            if self._resolved_key is not None:
+                raise
+            # The topic is compacted.
+            self._resolved_key = RESOLVED_KEY
+            self.close()
+            self._send_resolved()
+        self._resolved_at = time.monotonic()
+
+    @contextlib.contextmanager
+    def _naming_large_row(self) -> Iterator[None]:
+        try:
+            yield
+        except LargeMessageError as error:
+            # A broker refuses a whole batch of messages, so the one that it names need not be the cause.
+            size, key = self._largest
+            raise too_large(key, size, "Kafka takes", _REMEDY) from error
 
     def close(self) -> None:
         """Forget what has not been sent."""
         if self._client is not None:
             client, self._client = self._client, None
             client.close()
-
-    def _keys(self, rows: pa.RecordBatch) -> list[bytes]:
-        if not self._round.key:
-            return [b"[]"] * rows.num_rows
-        out, by_name = io.BytesIO(), {column.name: column for column in self._round.columns}
-        _KeyWriter(out, [by_name[name] for name in self._round.key]).write(rows.select(list(self._round.key)))
-        return out.getvalue().splitlines()
 
     def _opened(self) -> KafkaClient:
         self._client = self._client or KafkaClient(self._place)

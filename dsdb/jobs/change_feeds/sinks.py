@@ -1,44 +1,33 @@
-"""Where the rows of a changefeed go: files in a directory, an HTTP server, or a Kafka topic (`kafka_sink`).
+"""Where the rows of a changefeed go: files in a directory, an HTTP server (`http_sink`), or a Kafka topic (`kafka_sink`).
 
-    files   DIRECTORY/00471304160130105344-00001.jsonl      timestamp of the round, number of the file in it
-    HTTP    POST {"feed": "f", "table": "t", "rows": [{…}, …], "resolved": 471304160130105344}
+    DIRECTORY/00471304160130105344-00001.jsonl      timestamp of the round, number of the file in it
 
 Invariants:
 - `end` returns when the sink has everything: files are complete and synced, and the server has answered each request with 2xx.
 - Files in the order of their names have the changes of each row in their order, if repetitions are left out.
-- A request goes to the server that the URL names.  Redirects are errors.
 
 All methods block, so they run in worker threads.
 """
 
-import base64
-import http.client
-import io
-import ssl
 from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Any, Protocol
-from urllib.parse import unquote, urlsplit
 
-import msgspec
 import pyarrow as pa
 
+from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaSink
-from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round, SinkError
+from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
 from dsdb.protocol.messages import Column
 from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.execute.changes import feed_commands
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.encoding.row_arrow import array_to_datums
 
 FILE_BYTES = 64 << 20
 """Arrow bytes of one file.  A larger round becomes several files."""
-REQUEST_BYTES = 1 << 20
-REQUEST_ROWS = 1_000
-"""Rows that are converted to JSON at once, and most rows of a request."""
-ANSWER_S = 30.0
-"""Time limit for each step of a request."""
 
 
 class Sink(Protocol):
@@ -58,14 +47,13 @@ class Sink(Protocol):
 
 
 def sink_of(feed: ChangeFeed) -> Sink:
-    """Return the sink of a changefeed."""
-    match feed.format:
-        case feed_commands.HTTP:
+    """Return the sink of a changefeed.  Raises RefusedError for a bad URL, which version 0.1.0 may have stored."""
+    try:
+        if feed.format == feed_commands.HTTP:
             return HttpSink(feed)
-        case feed_commands.KAFKA:
-            return KafkaSink(feed)
-        case _:
-            return FileSink(feed)
+        return KafkaSink(feed) if feed.format == feed_commands.KAFKA else FileSink(feed)
+    except InvalidParameterError as error:
+        raise RefusedError(f"{error}.  Mend it with ALTER CHANGEFEED … INTO.") from error
 
 
 def _with_labels(batch: pa.RecordBatch, columns: Sequence[Column]) -> pa.RecordBatch:
@@ -143,62 +131,3 @@ class FileSink:
             file, self._file = self._file, ExitStack()
             error = SinkError("the round was not finished")
             file.__exit__(SinkError, error, None)
-
-
-class HttpSink:
-    """Posts JSON.  The last request of a round has its timestamp in `resolved`, the others null."""
-
-    def __init__(self, feed: ChangeFeed) -> None:
-        self._feed = feed
-        self._url = urlsplit(feed.place)
-        self._round = NO_ROUND
-        self._lines: list[bytes] = []
-        self._size = 0
-
-    def begin(self, work: Round) -> None:
-        """Begin a round."""
-        self._round, self._lines, self._size = work, [], 0
-
-    def write(self, batch: pa.RecordBatch) -> None:
-        """Keep the last rows, and send those before them."""
-        from dsdb.driver.files.writing import JsonLinesWriter
-
-        for begin in range(0, batch.num_rows, REQUEST_ROWS):
-            if self._size >= REQUEST_BYTES or len(self._lines) >= REQUEST_ROWS:
-                self._post(None)
-            out = io.BytesIO()
-            JsonLinesWriter(out, self._round.columns).write(batch.slice(begin, REQUEST_ROWS))
-            self._lines += out.getvalue().splitlines()
-            self._size += out.tell()
-
-    def end(self) -> None:
-        """Send the last rows.  A round without changes sends nothing."""
-        if self._lines:
-            self._post(self._round.until)
-
-    def close(self) -> None:
-        """Do nothing: no connection stays open."""
-
-    def _post(self, resolved: int | None) -> None:
-        head = msgspec.json.encode({"feed": self._feed.name, "table": self._round.table, "resolved": resolved})
-        body = head[:-1] + b', "rows": [' + b", ".join(self._lines) + b"]}"
-        url, headers = self._url, {"Content-Type": "application/json"}
-        if url.username is not None:
-            pair = f"{unquote(url.username)}:{unquote(url.password or '')}"
-            headers["Authorization"] = "Basic " + base64.b64encode(pair.encode()).decode()
-        host = url.hostname or ""
-        connection = (
-            http.client.HTTPSConnection(host, url.port, timeout=ANSWER_S, context=ssl.create_default_context())
-            if url.scheme.lower() == "https"
-            else http.client.HTTPConnection(host, url.port, timeout=ANSWER_S)
-        )
-        try:
-            connection.request("POST", (url.path or "/") + (f"?{url.query}" if url.query else ""), body, headers)
-            status = connection.getresponse().status
-        except (OSError, http.client.HTTPException) as error:
-            raise SinkError(f"{host} did not take the changes: {error}") from error
-        finally:
-            connection.close()
-        if not 200 <= status < 300:
-            raise SinkError(f"{host} answered with HTTP status {status}")
-        self._lines, self._size = [], 0

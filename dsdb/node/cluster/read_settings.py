@@ -15,7 +15,7 @@ import trio
 
 from dsdb.audit.log import AuditLog
 from dsdb.coordinator import Coordinator
-from dsdb.jobs import Cleanup, Statistics, VersionCollector
+from dsdb.jobs import Cleanup, Statistics, VersionCollector, VersionHolds
 from dsdb.kv.errors import KvError, sentence
 from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.requests import ScanReply, ScanRequest
@@ -52,6 +52,7 @@ class ClusterSettings:
         coordinator: Coordinator,
         cleanup: Cleanup,
         version_collector: VersionCollector,
+        version_holds: VersionHolds,
         statistics: Statistics,
         sessions: Callable[[], SessionServer],
         audit: AuditLog,
@@ -62,6 +63,7 @@ class ClusterSettings:
         self._coordinator = coordinator
         self._cleanup = cleanup
         self._version_collector = version_collector
+        self._version_holds = version_holds
         self._statistics = statistics
         self._sessions = sessions
         self._audit = audit
@@ -129,5 +131,6 @@ class ClusterSettings:
         self._sessions().default_settings = {name: str(round(values[name] * 1000)) for name in SESSION_TIMEOUTS if name in values}
         self._cleanup.use_age(values.get("version_age"))
         self._version_collector.use_age(values.get("version_age"))
+        self._version_holds.limit_s = values.get("version_hold", CLUSTER_SETTINGS["version_hold"].default)
         self._audit.use_size(int(values.get("audit_bytes", 0)))
         self._statistics.percent = values.get("statistics_percent", CLUSTER_SETTINGS["statistics_percent"].default)

@@ -22,6 +22,7 @@ OPTIONS = (
     "message.max.bytes",
 )
 _TOPIC = re.compile(r"[\w.-]{1,249}", re.ASCII)
+_BROKER = re.compile(r"\s*(?:[\w.-]+|\[[\w:.%]+\])(?::(?P<port>\d{1,5}))?", re.ASCII)
 _EXAMPLE = "Write kafka://broker:9092/topic, with KEY:SECRET@ before the broker if it asks for a password."
 
 
@@ -34,15 +35,24 @@ class KafkaPlace(NamedTuple):
 
 def kafka_place(url: str) -> KafkaPlace:
     """Parse a URL.  Raises InvalidParameterError."""
-    parts = urlsplit(url)
+    try:
+        parts = urlsplit(url)
+    except ValueError:
+        raise InvalidParameterError("the URL of a Kafka topic has no valid broker", hint=_EXAMPLE) from None
     log_in, _, brokers = parts.netloc.rpartition("@")
     topic = unquote(parts.path[1:])
     if not brokers or _TOPIC.fullmatch(topic) is None:
         raise InvalidParameterError("the URL of a Kafka topic needs a broker and the topic's name", hint=_EXAMPLE)
+    for broker in filter(None, brokers.split(",")):
+        found = _BROKER.fullmatch(broker)
+        if found is None or not 0 < int(found["port"] or 1) <= 65535:
+            raise InvalidParameterError("each broker in the URL of a Kafka topic needs a host and a port from 1 to 65535", hint=_EXAMPLE)
     options = dict(parse_qsl(parts.query, keep_blank_values=True))
     unknown = sorted(set(options) - set(OPTIONS))
     if unknown:
         raise InvalidParameterError(f'unrecognized option "{unknown[0]}" of a Kafka topic', hint=f"The options are {', '.join(OPTIONS)}.")
+    if not re.fullmatch(r"\d{4,10}", options.get("message.max.bytes", "1000"), re.ASCII):
+        raise InvalidParameterError("message.max.bytes of a Kafka topic must be a number of at least 1000")
     settings = {"bootstrap.servers": brokers}
     if log_in:
         name, _, password = log_in.partition(":")

@@ -7,8 +7,10 @@ import pyarrow as pa
 
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
-from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError
 from dsdb.sql.execute.changes.table_changes import TableChanges
+from dsdb.sql.execute.changes.table_history import lacking_columns, lacking_error, table_versions, was_filled
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.plan.select import ChangesInput
@@ -29,6 +31,7 @@ class ChangeInputs:
         after, until = moments[0], moments[1] if len(moments) > 1 else await self._execution.txn.read_timestamp()
         if until is None or (after is not None and after > until):
             raise InvalidParameterError("the second moment must not come before the first")
+        required = await self._check_readable(use, until if after is None else after, until)
         changes = TableChanges(use.table)
         if after is None:
             found = changes.all_rows(services.begin, services.runner, until)
@@ -36,6 +39,9 @@ class ChangeInputs:
             found = changes.between(services.begin, after, until, is_net=use.is_net)
         async with aclosing(found) as batches:  # type: ignore[type-var]
             async for batch in batches:
+                for position, column in required:
+                    if batch.column(position).null_count:
+                        raise lacking_error(use.table, column)
                 yield batch
 
     async def table(self, use: ChangesInput) -> pa.Table:
@@ -48,6 +54,27 @@ class ChangeInputs:
                 async for batch in batches:
                     await part.add(pa.record_batch([batch.column(position) for _, position in use.columns], names=names))
             return part.table()
+
+    async def _check_readable(self, use: ChangesInput, after: Timestamp, until: Timestamp) -> list[tuple[int, ColumnDescriptor]]:
+        """Check that the present version of a table can read its rows between two moments.  Raises ObjectNotInStateError.
+
+        Return the columns that are NOT NULL although some of these rows may lack them, with their positions.
+        """
+        execution, present = self._execution, use.table
+        # The present version may be older than `until`: another node may already write to the next one.
+        found = await table_versions(execution.services.begin, present.table_id, after, max(until, execution.catalog.known_from))
+        versions = [*(table for _, table in found if table is not None), present]
+        if any(table.primary.index_id != present.primary.index_id for ts, table in found if table is not None and ts <= until):
+            raise ObjectNotInStateError(
+                f'table "{present.name}" was emptied by TRUNCATE or written anew since then, so its earlier changes are not known',
+                hint="Read the whole table again.",
+            )
+        visible = [column.column_id for column in present.columns if not column.hidden]
+        lacking = lacking_columns(versions[0], present, [visible[position] for _, position in use.columns if position < len(visible)])
+        for column in lacking:
+            if was_filled(column, versions):
+                raise lacking_error(present, column)
+        return [(visible.index(column.column_id), column) for column in lacking if not column.nullable]
 
     async def _moment(self, use: ChangesInput, place: int) -> Timestamp | None:
         """Return the timestamp that an argument means, as AS OF SYSTEM TIME takes it; None for NULL."""

@@ -3,11 +3,12 @@
     Transaction.changes ─▶ versions of each key ─▶ insert, update or delete, with the row's values ─▶ batches
 
 Invariants:
-- Batches have the visible columns of the table's present version, then `_change` and `_timestamp`.  Rows that were stored before a column
+- Batches have the visible columns of one version of the table, then `_change` and `_timestamp`.  Rows that were stored before a column
   was added have its initial value.
 - `all` gives every committed version, those of a key from the oldest on.  `net` gives a key once, unless it is the same at both moments.
 - A deleted row shows its last values.  A row that did not exist at any of the moments, nor between them, is left out.
-- If the rows have moved to a new index since (TRUNCATE, ALTER PRIMARY KEY), older changes are unknown, and reading them is an error.
+
+Not here: whether that version of the table can read the rows of those moments (`table_history`).
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -18,18 +19,13 @@ from typing import NamedTuple
 import pyarrow as pa
 
 from dsdb.sql.bind.queries.change_functions import with_change
-from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.errors import ObjectNotInStateError
 from dsdb.sql.execute.services import TransactionStart
-from dsdb.sql.ports import LeafStage, StageRunner, Transaction
+from dsdb.sql.ports import LeafStage, StageRunner
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.encoding.row_codec import decode_batches, decode_datum
 from dsdb.storage.timestamp import Timestamp
-
-FIRST_INDEX_ID = 1
-"""The primary index that each table begins with."""
 
 
 class ChangeKind(StrEnum):
@@ -38,16 +34,6 @@ class ChangeKind(StrEnum):
     INSERT = "insert"
     UPDATE = "update"
     DELETE = "delete"
-
-
-class TableMovedError(ObjectNotInStateError):
-    """The table's rows have moved to a new index, so earlier changes are no longer known."""
-
-    def __init__(self, name: str) -> None:
-        super().__init__(
-            f'table "{name}" was emptied by TRUNCATE or got another primary key since then, so its earlier changes are not known',
-            hint="Read the whole table again.",
-        )
 
 
 class _Rows(NamedTuple):
@@ -74,7 +60,7 @@ class TableChanges:
     """Reads the changes of one version of a table."""
 
     def __init__(self, table: TableDescriptor) -> None:
-        self._table = table
+        self.table = table
         positions = [position for position, column in enumerate(table.columns) if not column.hidden]
         columns = with_change(table).columns
         self.columns = tuple(ResultColumn(column.name, column.type) for column in columns)
@@ -86,29 +72,33 @@ class TableChanges:
             column_id: decode_datum(by_id[column_id], value) for column_id, value in self._scan.initials if column_id in by_id
         }
 
-    async def all_rows(self, begin: TransactionStart, runner: StageRunner, ts: Timestamp) -> AsyncIterator[pa.RecordBatch]:
-        """Yield all rows at a timestamp, as inserted then.  Raises TableMovedError, PortError."""
-        txn = begin(read_ts=ts)
-        await self._check_index(txn)
-        async with aclosing(runner.run(LeafStage(scan=self._scan, ordered=True), txn)) as batches:  # type: ignore[type-var]
+    async def all_rows(
+        self,
+        begin: TransactionStart,
+        runner: StageRunner,
+        ts: Timestamp,
+        *,
+        kind: ChangeKind = ChangeKind.INSERT,
+        changed_at: Timestamp | None = None,
+    ) -> AsyncIterator[pa.RecordBatch]:
+        """Yield all rows at a timestamp as changes of one kind, made then unless `changed_at` is given.  Raises PortError."""
+        async with aclosing(runner.run(LeafStage(scan=self._scan, ordered=True), begin(read_ts=ts))) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 rows = batch.num_rows
-                yield self._batch(batch.columns, [ChangeKind.INSERT] * rows, [ts] * rows)
+                yield self._batch(batch.columns, [kind] * rows, [changed_at or ts] * rows)
 
     async def between(
         self, begin: TransactionStart, after: Timestamp, until: Timestamp, *, is_net: bool = False
     ) -> AsyncIterator[pa.RecordBatch]:
         """Yield the changes with after < timestamp ≤ until.  is_net: only the difference between both moments.
 
-        Raises TableMovedError, InvalidParameterError if old versions are no longer kept, PortError.
+        Raises InvalidParameterError if old versions are no longer kept, PortError.
         """
         if after >= until:
             return
-        for moment in (after, until):
-            await self._check_index(begin(read_ts=moment))
         pending: list[tuple[Timestamp, bytes | None]] = []
         last_key = b""
-        async with aclosing(begin().changes(rows_of(self._table).span, after, until, with_base=True)) as pieces:  # type: ignore[type-var]
+        async with aclosing(begin().changes(rows_of(self.table).span, after, until, with_base=True)) as pieces:  # type: ignore[type-var]
             async for piece in pieces:
                 found = _Rows([], [], [])
                 for key, ts, value in zip(*piece):
@@ -122,15 +112,6 @@ class TableChanges:
         _add_key(found, pending, after, is_net=is_net)
         if found.values:
             yield self._decoded(found)
-
-    async def _check_index(self, past: Transaction) -> None:
-        """Check that the table's rows were in the same index at an earlier time.  Raises TableMovedError.
-
-        The present version of the table may be older than that time: another node may already write to the next one.
-        """
-        before = await read_table(past, self._table.table_id)
-        if self._table.primary.index_id != (FIRST_INDEX_ID if before is None else before.primary.index_id):
-            raise TableMovedError(self._table.name)
 
     def _decoded(self, found: _Rows) -> pa.RecordBatch:
         batch = decode_batches(found.values, self._layouts, self._scan.columns, self._initials)

@@ -17,6 +17,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, conjuncts_of
 from dsdb.sql.bind.queries.output_names import output_name, result_column
 from dsdb.sql.bind.queries.row_security import guarded
+from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.policies import SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlError
@@ -69,6 +70,7 @@ class PointSelectPlan:
         self._decode = target.rows.decode
         columns: list[ResultColumn] = []
         values: list[Compiled | int] = []
+        read = [condition]
         for item in node.expressions:
             if isinstance(item, exp.Star) or (isinstance(item, exp.Column) and isinstance(item.this, exp.Star)):
                 qualifiers = () if isinstance(item, exp.Star) else tuple(part.name for part in item.parts[:-1])
@@ -77,10 +79,13 @@ class PointSelectPlan:
                     values.append(column.ordinal)
                 continue
             bound = binder.bind_scalar(item.this if isinstance(item, exp.Alias) else item, target.scope, "SELECT")
+            read.append(bound)
             named = result_column(output_name(item, binder.type_of(bound).name), bound)
             is_column = isinstance(bound, exp.Column) and bound.name in target.columns
             columns.append(with_origin(named, target.table, target.columns[bound.name]) if is_column else named)
             values.append(target.columns[bound.name] if is_column else binder.compile(bound, target.columns))
+        used = [target.columns[found.name] for part in read for found in part.find_all(exp.Column) if found.name in target.columns]
+        record_columns(binder.catalog, target.table, [*used, *(value for value in values if isinstance(value, int))])
         self.columns = tuple(columns)
         self._positions = tuple(value for value in values if isinstance(value, int)) if all(isinstance(v, int) for v in values) else None
         is_whole_row = self._positions == tuple(range(len(target.table.columns)))

@@ -12,10 +12,11 @@ If the text names a fixed time that this node knows to be in the past, the oracl
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SqlError
+from dsdb.sql.execute.changes.table_history import lacking_columns, lacking_error, table_versions, was_filled
 from dsdb.sql.execute.services import Execution, Services
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.parser import ParsedStatement
@@ -62,18 +63,32 @@ def is_of_past(session: SessionState, statement: ParsedStatement) -> bool:
     return statement.as_of is not None or (session.transaction is not None and session.transaction.is_historical)
 
 
-async def check_rows_stayed(table_ids: Iterable[int], execution: Execution) -> None:
-    """Check that the rows of tables were then where they are now.  Otherwise nothing would be found.  Raises ObjectNotInStateError."""
+async def check_rows_stayed(
+    table_ids: Iterable[int], execution: Execution, read_columns: Mapping[int, Collection[int]] | None = None
+) -> None:
+    """Check that the rows of tables were then where they are now, and had the columns that a statement reads.
+
+    read_columns: ids of columns by table id.  Raises ObjectNotInStateError.
+    """
     if await execution.may_use_indexes():
         return  # the catalogue has not changed since
     for table_id in table_ids:
         present = execution.catalog.table_by_id(table_id)
         before = None if present is None or present.is_view else await read_table(execution.txn, table_id)
-        if present is not None and before is not None and before.primary.index_id != present.primary.index_id:
+        if present is None or before is None:
+            continue
+        if before.primary.index_id != present.primary.index_id:
             raise ObjectNotInStateError(
                 f'the rows that table "{present.name}" had then cannot be queried: it was emptied by TRUNCATE or written anew since',
                 hint="BACKUP … AS OF SYSTEM TIME still reads them.",
             )
+        if lacking := lacking_columns(before, present, (read_columns or {}).get(table_id, ())):
+            then = await execution.txn.read_timestamp()
+            found = await table_versions(execution.services.begin, table_id, then, execution.catalog.known_from)
+            versions = [*(table for _, table in found if table is not None), present]
+            for column in lacking:
+                if not column.nullable or was_filled(column, versions):
+                    raise lacking_error(present, column)
 
 
 def moment_of(text: str, now: Timestamp) -> Timestamp:

@@ -94,7 +94,7 @@ TRUNCATE TABLE
 
 SELECT id FROM diff(t, '-1h');
 ---
-55000 table "t" was emptied by TRUNCATE or got another primary key since then, so its earlier changes are not known
+55000 table "t" was emptied by TRUNCATE or written anew since then, so its earlier changes are not known
 hint: Read the whole table again.
 
 # They need the right to read the columns that the query uses.

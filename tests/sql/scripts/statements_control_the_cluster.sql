@@ -16,6 +16,7 @@ statement_timeout | 0s | 0s | Default of the session setting of this name, for s
 statistics_percent | 20 | 20 | When about so many percent of a table's rows have changed, its statistics are made anew; 0: only by ANALYZE.
 version | 3 | 3 | The version that all nodes must know. It rises by itself, with the first schema change that needs it.
 version_age | 600s | 600s | How long old versions of rows are kept at least, and AS OF SYSTEM TIME reads back.
+version_hold | 90000s | 90000s | How long changefeeds and schedules of backups keep the old versions that they still need; 0: not at all.
 SHOW
 
 SET CLUSTER SETTING dead_after = '5min';
@@ -89,7 +90,7 @@ hint: did you mean "dead_after"?
 SHOW CLUSTER SETTING nothing_like_it;
 ---
 42704 there is no cluster setting "nothing_like_it"
-hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, fold_percent, idle_in_transaction_session_timeout, merge_after, password_chars_min, rebalance_moves_max, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age.
+hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, fold_percent, idle_in_transaction_session_timeout, merge_after, password_chars_min, rebalance_moves_max, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age, version_hold.
 
 SHOW CLUSTER SETTING version;
 ---

@@ -1,0 +1,61 @@
+"""The rows of a round as JSON, for sinks that limit the size of a message."""
+
+import io
+from collections.abc import Iterator
+from typing import Any
+
+import pyarrow as pa
+
+from dsdb.driver.files.writing import JsonLinesWriter, json_value
+from dsdb.jobs.change_feeds.rounds import RefusedError, Round
+
+ROWS = 1_000
+"""Rows that are converted to JSON at once."""
+KEY_CHARS_MAX = 150
+"""Longest key in a message about a row."""
+
+
+class _KeyWriter(JsonLinesWriter):
+    """Writes the values of each row as an array."""
+
+    def _line(self, row: tuple[Any, ...]) -> str:
+        return f"[{', '.join([json_value(value, column.type) for value, column in zip(row, self._columns)])}]\n"
+
+
+class JsonRows:
+    """Some rows.  lines: an object for each."""
+
+    def __init__(self, batch: pa.RecordBatch, work: Round) -> None:
+        self._batch = batch
+        self._round = work
+        self._key = [[column.name for column in work.columns].index(name) for name in work.key]
+        self.lines = self._written(JsonLinesWriter, list(range(len(work.columns))), batch)
+
+    def keys(self) -> list[bytes]:
+        """Return the primary key of each row as an array, which is empty in a table without one."""
+        return self._written(_KeyWriter, self._key, self._batch) if self._key else [b"[]"] * len(self.lines)
+
+    def without_values(self, at: int) -> bytes:
+        """Return the object for a row that is too large: its key, `_change`, `_timestamp`, and its size in `_omitted_bytes`."""
+        width = len(self._round.columns)
+        [line] = self._written(JsonLinesWriter, [*self._key, width - 2, width - 1], self._batch.slice(at, 1))
+        return line[:-1] + b', "_omitted_bytes": %d}' % len(self.lines[at])
+
+    def _written(self, writer: type[JsonLinesWriter], places: list[int], batch: pa.RecordBatch) -> list[bytes]:
+        out = io.BytesIO()
+        writer(out, [self._round.columns[place] for place in places]).write(batch.select(places))
+        return out.getvalue().splitlines()
+
+
+def json_rows(batch: pa.RecordBatch, work: Round) -> Iterator[JsonRows]:
+    """Convert a batch, some rows at a time."""
+    for begin in range(0, batch.num_rows, ROWS):
+        yield JsonRows(batch.slice(begin, ROWS), work)
+
+
+def too_large(key: bytes, size: int, limit: str, remedy: str) -> RefusedError:
+    """Return the error for a row that a sink cannot take."""
+    return RefusedError(
+        f"the row with the key {key.decode()[:KEY_CHARS_MAX]} has {size} bytes, more than {limit}.  {remedy}, "
+        "or send only the keys of such rows: ALTER CHANGEFEED … SET (large_rows 'key')."
+    )
