@@ -89,6 +89,9 @@ class DsdbDialect(PGDialect):
         if loads is not None:
             # The driver has parsed the text already.
             self._json_deserializer = lambda value: loads(json.dumps(value))
+        elif not hasattr(PGDialect, "supports_native_json_deserialization"):
+            # SQLAlchemy 2.0 would parse it again.
+            self._json_deserializer = lambda value: value
         # Keeps a database in memory while the pool has no connection to it.
         self._memory: Connection | None = None
         # The levels that were asked for.
