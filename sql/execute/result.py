@@ -4,7 +4,7 @@
     large results   batches  a stream of record batches with exactly `arrow_schema(columns)`
 
 Invariants:
-- A result with columns has either `rows` or `batches`.  One without columns has neither.
+- The result of a query or of RETURNING has either `rows` or `batches`, also if it has no columns.  Others have neither.
 - The batches are read, or closed, before the session's next statement runs; in a transaction they wait (`cursors.waiting_batches`).
 """
 
@@ -73,6 +73,11 @@ class Result:
         self.row_count = row_count
         self.notices = notices
         self.is_binary = is_binary
+
+    @property
+    def has_rows(self) -> bool:
+        """Whether it is a set of rows, which may be empty, and may lack columns."""
+        return self.rows is not None or self.batches is not None
 
 
 def as_batches(result: Result) -> AsyncIterator[pa.RecordBatch]:

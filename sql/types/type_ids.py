@@ -169,20 +169,3 @@ def type_text(oid: int, modifier: int | None) -> str:
 
 _BY_OID = {oid: name for name, oid in TYPE_IDS.items() if name is not TypeName.UNKNOWN}
 _ARRAYS = {entry.array: entry.oid for entry in TYPE_ENTRIES if entry.array}
-
-_CLASSES_FROM = 10_000
-_SORTED_AS = {"varchar": "text", **dict.fromkeys(("regclass", "regnamespace", "regproc", "regrole", "regtype"), "oid")}
-"""Types that take the operator class of another one."""
-_CLASS_NAMES = {"anyenum": "enum", "anyarray": "array"}
-OPERATOR_CLASSES = {
-    entry.oid: (number, f"{_CLASS_NAMES.get(entry.name, entry.name)}_ops")
-    for number, entry in enumerate(TYPE_ENTRIES, start=_CLASSES_FROM)
-    if entry.name in _CLASS_NAMES or not (entry.category in "PX" or entry.name in (*_SORTED_AS, "json", "int2vector"))
-}
-"""Oid and name of the default operator class of B-trees, by oid of its type."""
-
-
-def operator_class_of(type_: SqlType) -> int:
-    """Return the oid of the operator class that sorts a type; 0 if it has none."""
-    name = "anyarray" if type_.is_array else entry_of(type_).name
-    return OPERATOR_CLASSES.get(_BY_NAME[_SORTED_AS.get(name, name)].oid, (0, ""))[0]

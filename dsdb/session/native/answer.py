@@ -82,7 +82,7 @@ class ArrowMessages:
         """Encode a batch as one or more messages.  bytes_max: approximate size of a message, which has at least one row."""
         if not batch.num_rows:
             return
-        count = min(batch.num_rows, -(-batch.nbytes // bytes_max) or 1)
+        count = min(batch.num_rows, -(-batch.nbytes // max(bytes_max, 1)) or 1)
         rows = -(-batch.num_rows // count)
         for start in range(0, batch.num_rows, rows):
             self._writer.write_batch(batch.slice(start, rows))

@@ -309,7 +309,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 tag = await self._copying.run(statement, is_last=not left)
             else:
                 result = await self.run_statement(statement, (), is_last=not left)
-                if result.columns:
+                if result.has_rows:
                     self.queue(row_form(result.columns, (result.is_binary,), formats_of(self._state.settings)).description)
                 tag = (await self._send_rows(result, (result.is_binary,))).tag
             if left:
@@ -322,7 +322,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _send_rows(self, result: Result, binary: tuple[bool, ...]) -> OpenRows:
         """Send the rows of a result, and return them, for their number."""
         rows = OpenRows(result, self._state.settings, binary)
-        if not rows.columns:
+        if not result.has_rows:
             return rows
         if (few := rows.few()) is not None:
             self.queue_rows(rows.encode(few))
@@ -461,9 +461,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         prepared = portal.prepared
         assert isinstance(prepared.statement, ParsedStatement), prepared.text
         result = await self.run_statement(prepared.statement, portal.parameters, is_last=is_last)
-        portal.tag, portal.has_rows = result.tag if result.batches is None else "", bool(result.columns)
+        portal.tag, portal.has_rows = result.tag if result.batches is None else "", result.has_rows
         if portal.is_described:
-            form = row_form(result.columns, portal.binary, formats_of(self._state.settings)) if result.columns else None
+            form = row_form(result.columns, portal.binary, formats_of(self._state.settings)) if result.has_rows else None
             self.queue(NO_DATA if form is None else form.description)
         elif prepared.described is not None:
             call = PreparedCall(statement=prepared.statement, parameters=portal.parameters, columns=prepared.described.columns)
@@ -473,7 +473,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _open_portal(self, name: str, portal: Portal) -> None:
         """Run the statement of a portal whose rows are read in steps."""
         result = await self._run_portal(portal, is_last=False)
-        if result.columns:
+        if result.has_rows:
             portal.cursor = self.session.executor.cursor_of(result)
             self._state.cursors.add(name, portal.cursor)
 

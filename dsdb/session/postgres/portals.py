@@ -68,7 +68,7 @@ class OpenRows:
         self._tag = result.tag
         self._has_count = result.batches is None
         self._encoders = row_form(self.columns, binary, formats_of(settings)).encoders if self.columns else ()
-        self._rows: list[Row] = (result.rows or []) if self.columns else []
+        self._rows: list[Row] = result.rows or []
         self._at = 0
         self.part_rows = PART_ROWS
         """Rows of a whole part."""

@@ -7,7 +7,7 @@ Rows are read from the query when they are needed.  With NO SCROLL, those before
 are many, or memory is short.  With SCROLL, all rows are read first, into a spool.
 
 Invariants:
-- The rows are those at DECLARE, whatever the session changes meanwhile.
+- The rows are those at DECLARE, whatever the session changes meanwhile, but for those of FOR UPDATE (`locked_rows`).
 
 Not here: which rows FETCH and MOVE name (`plans`).
 """

@@ -7,10 +7,14 @@ import pyarrow as pa
 
 from dsdb.sql.errors import NoActiveTransactionError
 from dsdb.sql.execute.cursors.cursor import Cursor
+from dsdb.sql.execute.cursors.locked_rows import locked_batches
+from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.port_failures import translate_errors
-from dsdb.sql.execute.result import Result, as_batches
+from dsdb.sql.execute.query.select_for_update import LockingJoinPlan, LockingSelectPlan
+from dsdb.sql.execute.result import Notice, Result, as_batches
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.parse.session.cursors import CloseStatement, CursorOptions, FetchStatement, Way
+from dsdb.sql.rows.result_columns import ResultColumn
 
 
 class DeclarePlan:
@@ -31,18 +35,25 @@ class DeclarePlan:
                 "DECLARE CURSOR can only be used in transaction blocks", hint="Send BEGIN first, or say WITH HOLD."
             )
         cursors.check_free(options.name)
-        found = await self._query.run(execution)
-        batches = as_batches(found) if found.batches is None else translate_errors(found.batches, execution.catalog, execution.access)
+        columns, batches, notices = await self._begin(execution)
         cursor = Cursor(
-            found.columns,
-            execution.services.waiting(batches, found.columns),
+            columns,
+            batches,
             is_scrollable=options.is_scrollable,
             is_binary=options.is_binary,
             is_held=options.is_held,
             statement=self._text,
         )
         cursors.add(options.name, cursor)
-        return Result("DECLARE CURSOR", notices=found.notices)
+        return Result("DECLARE CURSOR", notices=notices)
+
+    async def _begin(self, execution: Execution) -> tuple[tuple[ResultColumn, ...], WaitingBatches, tuple[Notice, ...]]:
+        query, options = self._query, self._options
+        if isinstance(query, LockingSelectPlan | LockingJoinPlan) and not options.is_held and not options.is_scrollable:
+            return query.columns, await locked_batches(query, execution), ()
+        found = await query.run(execution)
+        batches = as_batches(found) if found.batches is None else translate_errors(found.batches, execution.catalog, execution.access)
+        return found.columns, execution.services.waiting(batches, found.columns), found.notices
 
 
 class FetchPlan:

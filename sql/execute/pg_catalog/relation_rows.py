@@ -14,6 +14,8 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.object_ids import default_oid, role_oid, row_constraint_oids, type_oid
+from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, class_oids, method_of
+from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.pg_catalog.access_lists import shown_list
@@ -22,7 +24,7 @@ from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
 from dsdb.sql.execute.show.definitions import default_text
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.types.sql_type import SqlType
-from dsdb.sql.types.type_ids import entry_of, operator_class_of, type_modifier
+from dsdb.sql.types.type_ids import entry_of, type_modifier
 from dsdb.storage.datum import Datum
 
 Fields: TypeAlias = dict[str, Datum]
@@ -30,7 +32,8 @@ Fields: TypeAlias = dict[str, Datum]
 Rows: TypeAlias = Iterator[Fields]
 
 PG_CLASS, PG_CONSTRAINT = CATALOG_TABLES["pg_class"].table_id, CATALOG_TABLES["pg_constraint"].table_id
-_HEAP, _BTREE, _HASH = 2, 403, 405
+_HEAP = 2
+_STORAGES = {"plain": "p", "main": "m", "external": "e", "extended": "x"}
 _ACTIONS = {
     ForeignKeyAction.NO_ACTION: "a",
     ForeignKeyAction.RESTRICT: "r",
@@ -66,7 +69,8 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
             "relname": found.index.name,
             "relnamespace": shown.schema_oid(found.table),
             "relowner": role_oid(found.table.owner_id),
-            "relam": _HASH if found.index.buckets else _BTREE,
+            "relam": METHOD_OIDS[method_of(found.index)],
+            "reloptions": found.index.parameters or None,
             "relpersistence": persistence(shown, found.table),
             "relkind": "i",
             "relnatts": len(found.index.columns) + len(found.index.stored),
@@ -79,6 +83,8 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
 
 def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
     is_view = table.is_view or is_virtual(table)
+    parameters = [each for each in table.parameters if not each.startswith(TOAST_PREFIX)]
+    audit = [f"audit={', '.join(table.audited)}"] if table.audited else []
     return {
         "relkind": "m" if table.is_materialized else "v" if is_view else "r",
         "relam": 0 if is_view else _HEAP,
@@ -86,20 +92,23 @@ def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
         "relhasindex": bool(shown.indexes_of(table)),
         "relchecks": sum(check.not_null is None for check in table.checks),
         "relhasrules": is_view or table.is_materialized,
-        "relreplident": "n" if is_view else "d",
+        "relreplident": "n" if is_view else table.replica_identity,
         "relhastriggers": bool(table.foreign_keys or table.referenced_by),
         "reltuples": -1.0 if is_view else _row_count(shown, table),
         "relispopulated": table.is_populated,
         "relrowsecurity": table.has_row_security,
         "relforcerowsecurity": table.forces_row_security,
-        "reloptions": (f"audit={', '.join(table.audited)}",) if table.audited else None,
+        "reloptions": (*parameters, *audit) or None,
     }
 
 
 def persistence(shown: Shown, relation: TableDescriptor | SequenceDescriptor) -> str:
-    """Return t for a temporary relation, else p."""
+    """Return t for a temporary relation, u for an unlogged one and for the sequences of its columns, else p."""
+    owner_id = relation.owner_table_id if isinstance(relation, SequenceDescriptor) else None
+    owner = None if owner_id is None else shown.catalog.table_by_id(owner_id)
+    is_unlogged = relation.is_unlogged or (owner is not None and owner.is_unlogged)
     schema = shown.catalog.schema_by_id(relation.schema_id) if relation.schema_id else None
-    return "t" if schema is not None and schema.is_temporary else "p"
+    return "t" if schema is not None and schema.is_temporary else "u" if is_unlogged else "p"
 
 
 def _row_count(shown: Shown, table: TableDescriptor) -> float:
@@ -128,6 +137,10 @@ def _attribute(column: ColumnDescriptor) -> Fields:
     identity = column.identity
     return {
         "attname": column.name,
+        "attstattarget": column.statistics_target,
+        "attstorage": _STORAGES.get(column.storage) or entry_of(column.type).storage,
+        "attcompression": column.compression[:1],
+        "attoptions": column.parameters or None,
         "atthasdef": column.default is not None or column.generated is not None or (identity is not None and identity.is_default),
         "attidentity": "" if identity is None or identity.is_default else "a" if identity.always else "d",
         "attgenerated": "" if column.generated is None else "s",
@@ -188,13 +201,15 @@ def _index(found: Index) -> Fields:
         "indisunique": found.is_primary or index.unique,
         "indnullsnotdistinct": not index.nulls_distinct,
         "indisprimary": found.is_primary,
+        "indisclustered": index.is_clustered,
+        "indisreplident": index.is_replica_identity,
         "indimmediate": True,
         "indisvalid": True,
         "indisready": True,
         "indislive": True,
         "indkey": tuple([numbers.get(column_id, 0) for column_id in (*keys, *index.stored)]),
         "indcollation": tuple([entry_of(types[column_id]).collation for column_id in keys]),
-        "indclass": tuple([operator_class_of(types[column_id]) for column_id in keys]),
+        "indclass": class_oids(found.table, index),
         "indoption": tuple([3 if part.descending else 0 for part in index.columns]),
         "indexprs": ", ".join([each.text for each in index.expressions]) or None,
         "indpred": index.predicate,
@@ -284,6 +299,7 @@ def _foreign_key(shown: Shown, table: TableDescriptor, found: ForeignKeyDescript
         "confdeltype": _ACTIONS[found.on_delete],
         "confmatchtype": "f" if found.is_full else "s",
         "conkey": tuple([numbers[column_id] for column_id in found.columns]),
+        "confdelsetcols": tuple([numbers[column_id] for column_id in found.delete_columns]) or None,
         "confkey": tuple([theirs[column_id] for column_id in found.parent_columns]),
     }
 

@@ -1,14 +1,14 @@
 """Rows of the tables about types: pg_type, pg_enum, pg_cast and pg_opclass."""
 
 from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, schema_oid, type_oid
+from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, OPERATOR_CLASSES
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
-from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, OPERATOR_CLASSES, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry
+from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry
 
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
-_BTREE = 403
 _CASTS_FROM = 13_100
 _ELEMENTS = {"int2vector": TypeName.SMALLINT, "oidvector": TypeName.OID, "name": TypeName.INTERNAL_CHAR}
 """Types that take subscripts although they are no array types, with the types of their items."""
@@ -76,6 +76,6 @@ def cast_rows(_: Shown, __: Wanted) -> Rows:
 
 def operator_class_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_opclass."""
-    for type_id, (oid, name) in OPERATOR_CLASSES.items():
-        place: Fields = {"opcmethod": _BTREE, "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
-        yield place | {"oid": oid, "opcname": name, "opcintype": type_id, "opcdefault": True}
+    for found in OPERATOR_CLASSES.values():
+        place: Fields = {"opcmethod": METHOD_OIDS[found.method], "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
+        yield place | {"oid": found.oid, "opcname": found.name, "opcintype": found.type_oid, "opcdefault": found.is_default}

@@ -33,6 +33,7 @@ from dsdb.sql.execute.statement_kinds import words_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.plan.stages import row_count
 from dsdb.sql.ports import RowWait
+from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
@@ -81,16 +82,21 @@ class LockingSelectPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Find the rows, lock them, give them."""
-        width = len(self._outputs)
+        return _result(self.columns, await self.locked_rows(execution))
+
+    async def locked_rows(self, execution: Execution) -> list[Row]:
+        """Find the rows and lock them.  Each has the values of its key behind the outputs."""
 
         async def lock(found: list[Row]) -> None:
             check_count(len(found))
             if found:
-                await execution.lock([self._target.rows.key_of(row[width:]) for row in found], self._wait)
+                await execution.lock([key for row in found for key in self.keys_of(row)], self._wait)
 
-        found, _ = await lock_found(partial(self._binder.query_rows, self._query, execution), lock, execution)
-        rows = [row[:width] for row in found]
-        return Result(f"SELECT {len(rows)}", columns=self.columns, rows=rows, row_count=len(rows))
+        return (await lock_found(partial(self._binder.query_rows, self._query, execution), lock, execution))[0]
+
+    def keys_of(self, row: Row) -> list[bytes]:
+        """Return the key of one of `locked_rows`."""
+        return [self._target.rows.key_of(row[len(self.columns) :])]
 
     def explain(self) -> list[str]:
         """Describe it for EXPLAIN."""
@@ -123,16 +129,23 @@ class LockingJoinPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Find the rows, lock them, give them."""
-        found, _ = await lock_found(partial(self._binder.query_rows, self._query, execution), partial(self._lock, execution), execution)
-        rows = [row[: len(self.columns)] for row in found]
-        return Result(f"SELECT {len(rows)}", columns=self.columns, rows=rows, row_count=len(rows))
+        return _result(self.columns, await self.locked_rows(execution))
 
-    async def _lock(self, execution: Execution, found: list[Row]) -> None:
-        begin, keys = len(self.columns), dict[bytes, None]()
+    async def locked_rows(self, execution: Execution) -> list[Row]:
+        """Find the rows and lock them.  Each has the values of its keys behind the outputs."""
+        return (await lock_found(partial(self._binder.query_rows, self._query, execution), partial(self._lock, execution), execution))[0]
+
+    def keys_of(self, row: Row) -> list[bytes]:
+        """Return the key in each locked table of one of `locked_rows`."""
+        begin, keys = len(self.columns), list[bytes]()
         for target in self._targets:
             end = begin + len(target.rows.key_positions)
-            keys.update(dict.fromkeys(target.rows.key_of(row[begin:end]) for row in found))
+            keys.append(target.rows.key_of(row[begin:end]))
             begin = end
+        return keys
+
+    async def _lock(self, execution: Execution, found: list[Row]) -> None:
+        keys = dict.fromkeys(key for row in found for key in self.keys_of(row))
         check_count(len(keys))
         if keys:
             await execution.lock(list(keys), self._wait)
@@ -171,7 +184,7 @@ class SkipLockedPlan(LockingSelectPlan):
         some.set("limit", exp.Limit(expression=exp.Literal.number(CANDIDATES)))
         self._some = binder.plan_query(some, **_locked_rows(target))
 
-    async def run(self, execution: Execution) -> Result:
+    async def locked_rows(self, execution: Execution) -> list[Row]:
         """Find rows, lock those that are free, look at them again; go on until there are enough."""
         parameters = execution.parameters
         limit = row_count(self._bounds.limit, parameters, "LIMIT")
@@ -191,8 +204,8 @@ class SkipLockedPlan(LockingSelectPlan):
                 keys = keys[count:]
             if len(found) < CANDIDATES or (wanted is not None and len(rows) >= wanted):
                 break
-        rows = [tuple([value(row, parameters) for value in self._values]) for row in rows[offset:]]
-        return Result(f"SELECT {len(rows)}", columns=self.columns, rows=rows, row_count=len(rows))
+        positions = self._target.rows.key_positions
+        return [(*[value(row, parameters) for value in self._values], *[row[at] for at in positions]) for row in rows[offset:]]
 
     async def _free(self, keys: Sequence[bytes], execution: Execution) -> list[Row]:
         """Lock those of some keys that are free; return the rows there for which the condition still holds, in the keys' order."""
@@ -203,6 +216,10 @@ class SkipLockedPlan(LockingSelectPlan):
                 if all(holds(row, execution.parameters) is True for holds in self._filters):
                     rows.append(row)
         return rows
+
+
+def _result(columns: tuple[ResultColumn, ...], found: Sequence[Row]) -> Result:
+    return Result(f"SELECT {len(found)}", columns=columns, rows=[row[: len(columns)] for row in found], row_count=len(found))
 
 
 def _locked_rows(target: Target) -> dict[str, Any]:
@@ -300,8 +317,13 @@ def _check_named(locks: Sequence[exp.Expr], aliases: Container[str]) -> None:
                 )
 
 
-def plan_locking_select(node: exp.Select, binder: StatementBinder) -> LockingSelectPlan | LockingJoinPlan | PointSelectPlan:
-    """Bind a SELECT with FOR UPDATE or its like.  Raises FeatureNotSupportedError for what cannot be locked."""
+def plan_locking_select(
+    node: exp.Select, binder: StatementBinder, *, is_cursor: bool = False
+) -> LockingSelectPlan | LockingJoinPlan | PointSelectPlan:
+    """Bind a SELECT with FOR UPDATE or its like.  is_cursor: its plan must tell the keys of its rows.
+
+    Raises FeatureNotSupportedError for what cannot be locked.
+    """
     locks: list[exp.Expr] = node.args["locks"]
     words, position = words_of(locks[0]), position_of(node)
     for name, value in node.args.items():
@@ -320,7 +342,7 @@ def plan_locking_select(node: exp.Select, binder: StatementBinder) -> LockingSel
         raise FeatureNotSupportedError(f"{words} is only supported for the rows of one table", position=position)
     target = _locked(source, binder)
     _check_named(locks, (target.relation.alias,))
-    point = plan_point_select(_without(node, "locks"), binder, wait)
+    point = None if is_cursor else plan_point_select(_without(node, "locks"), binder, wait)
     if point is not None:
         return point
     return SkipLockedPlan(node, target, binder) if wait is RowWait.SKIP else LockingSelectPlan(node, target, wait, binder)

@@ -286,7 +286,8 @@ class SessionTransactions:
             own_sequences=transaction.own_sequences,
         )
         execution.is_alone, execution.may_wait = transaction.is_alone, transaction.may_wait
-        if transaction.job is not None:
+        # With a draft, this is the check of deferred constraints after the job's statement.
+        if transaction.job is not None and transaction.draft is None:
             try:
                 transaction.job.begin(execution)
             except SqlError:

@@ -187,3 +187,21 @@ SELECT viewname FROM pg_views WHERE viewname IN ('shelves', 'labels');
 viewname
 labels
 SELECT 1
+
+# A table with a deferred foreign key is written again.
+CREATE TABLE maker (id INT PRIMARY KEY); CREATE TABLE part (id BIGINT PRIMARY KEY, maker INT REFERENCES maker INITIALLY DEFERRED);
+   INSERT INTO maker VALUES (1); INSERT INTO part VALUES (1, 1);
+---
+CREATE TABLE
+CREATE TABLE
+INSERT 0 1
+INSERT 0 1
+
+ALTER TABLE part ALTER id TYPE INT;
+---
+ALTER TABLE
+
+ALTER TABLE part ALTER maker TYPE INT USING maker + 1;
+---
+23503 insert or update on table "part" violates foreign key constraint "part_maker_fkey"
+detail: Key (maker)=(2) is not present in table "maker".

@@ -1,0 +1,39 @@
+"""The rows of a cursor FOR UPDATE.
+
+DECLARE locks all of them.  As in PostgreSQL, FETCH leaves out a row that the transaction has changed or deleted since.
+"""
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+
+import pyarrow as pa
+
+from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
+from dsdb.sql.execute.query.select_for_update import LockingJoinPlan, LockingSelectPlan
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.ports import Transaction
+from dsdb.sql.rows.result_columns import batch_of_rows
+
+
+class _InMemory(WaitingBatches):
+    """Batches that need no spool, and must not be read before they are fetched."""
+
+    async def hold(self) -> None:
+        """Do nothing."""
+
+
+async def locked_batches(plan: LockingSelectPlan | LockingJoinPlan, execution: Execution) -> WaitingBatches:
+    """Run a query that locks its rows.  Return them one in a batch, so that each is checked when it is fetched."""
+    found = await plan.locked_rows(execution)
+    keys = [plan.keys_of(row) for row in found]
+    every = list(dict.fromkeys(key for of_row in keys for key in of_row))
+    stored = dict(zip(every, await execution.txn.get(every)))
+    batch = batch_of_rows([row[: len(plan.columns)] for row in found], plan.columns)
+    return _InMemory(_unchanged(batch, keys, stored, execution.txn), batch.schema, execution.services.engine.spool)
+
+
+async def _unchanged(
+    batch: pa.RecordBatch, keys: Sequence[list[bytes]], stored: Mapping[bytes, bytes | None], txn: Transaction
+) -> AsyncIterator[pa.RecordBatch]:
+    for at, of_row in enumerate(keys):
+        if await txn.get(of_row) == [stored[key] for key in of_row]:
+            yield batch.slice(at, 1)
