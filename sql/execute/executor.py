@@ -18,19 +18,27 @@ Invariants:
 Not here: time limits and cancellation, which the session handles.
 """
 
+import re
 from collections.abc import AsyncIterator, Collection, Sequence
 
 import trio
 
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import CannotConnectNowError, DiskFullError, SerializationError, SqlError, UnknownOutcomeError
+from dsdb.sql.errors import (
+    CannotConnectNowError,
+    DiskFullError,
+    InsufficientPrivilegeError,
+    SerializationError,
+    SqlError,
+    UnknownOutcomeError,
+)
 from dsdb.sql.execute.attempt import run_attempt
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
 from dsdb.sql.execute.direct_runs import DirectRun, DirectRuns
 from dsdb.sql.execute.discard import drop_temporary
 from dsdb.sql.execute.next_runs import may_run_together
-from dsdb.sql.execute.planning import StatementPlanner
+from dsdb.sql.execute.planning import SYNCHRONOUS_CHARS_MAX, StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.execute.prepared.execute import CALLS, check_columns, resolve_execute
 from dsdb.sql.execute.result import Parameter, Result, as_batches
@@ -41,9 +49,9 @@ from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.direct_block_runs import BlockRun, DirectBlockRuns
 from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX, SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.session.settings import ShowStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
 from dsdb.sql.ports import FREE_SPACE_HINT, DeadlineExceededError, PortError, Transaction, TransactionLateError, TransactionRetryError
+from dsdb.sql.scanner import masked
 from dsdb.sql.transaction_status import Begin
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.errors import CorruptionError
@@ -54,6 +62,8 @@ ATTEMPTS_MAX = 20
 _PAUSE_SECONDS = 0.001
 """Back-off after the first conflict.  It doubles with each further one, up to the maximum."""
 _PAUSE_SECONDS_MAX = 0.1
+_SHOWS = re.compile(r"\s*show\b", re.IGNORECASE)
+"""These statements have no effect, and must run to have their columns."""
 _OF_DISKS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 """Errors that a full disk may cause."""
 
@@ -186,13 +196,20 @@ class StatementExecutor:
 
         types: of the first parameters, UNKNOWN for those that the context decides.  Raises SqlErrors about the statement.
         """
-        if isinstance(statement.tree, ShowStatement):
+        if type(statement.tree) is TransactionStatement:
+            return PreparedStatement(statement=statement, types=(), columns=None)
+        if _SHOWS.match(masked(statement.text[:SYNCHRONOUS_CHARS_MAX])) and not statement.parameters:
             columns = (await self.run(session, statement, ())).columns
             return PreparedStatement(statement=statement, types=(), columns=columns)
         transaction = session.transaction
         catalog = None if transaction is None else transaction.shown_catalog
-        if catalog is not None:
-            return self._planner.describe(session, statement, types, catalog)
+        if transaction is not None and catalog is not None:
+            try:
+                return self._planner.describe(session, statement, types, catalog)
+            except InsufficientPrivilegeError:
+                # The transaction's next statement will have the present rights.
+                if transaction.draft is not None:
+                    raise
         catalogs = self._services.catalogs
         held = catalogs.acquire_nowait() or await catalogs.acquire()
         try:

@@ -74,15 +74,26 @@ class EarlyQueriesPlan:
 
     def _with_values(self, found: Sequence[Sequence[Row]], binder: StatementBinder) -> Plan:
         assert isinstance(self._statement.tree, exp.Expr), "checked above"
-        tree = self._statement.tree.copy()
-        for item in list(tree.args["returning"].expressions) if tree.args.get("returning") else ():
-            if not isinstance(item, exp.Alias) and any(map(_is_place, item.walk())):
-                # Its name comes from the sub-query.
-                name = exp.to_identifier(output_name(item, TypeName.UNKNOWN), quoted=True)
-                item.replace(exp.Alias(this=item.copy(), alias=name))
-        for place, query, rows in zip(list(_places(tree)), self._queries, found):
-            place.replace(_value_of(place, rows, query.columns[0].type))
+        tree = _with_rows(self._statement.tree, self._queries, found)
         return self._plan_statement(msgspec.structs.replace(self._statement, tree=tree), binder)
+
+
+def without_early_queries(tree: exp.Expr, binder: StatementBinder) -> exp.Expr:
+    """Return a statement with a value of the right type in place of each such sub-query, to describe it."""
+    queries = [_planned(place, binder) for place in _places(tree)]
+    return _with_rows(tree, queries, [[(None,)] for _ in queries])
+
+
+def _with_rows(tree: exp.Expr, queries: Sequence[SelectPlan], found: Sequence[Sequence[Row]]) -> exp.Expr:
+    tree = tree.copy()
+    for item in list(tree.args["returning"].expressions) if tree.args.get("returning") else ():
+        if not isinstance(item, exp.Alias) and any(map(_is_place, item.walk())):
+            # Its name comes from the sub-query.
+            name = exp.to_identifier(output_name(item, TypeName.UNKNOWN), quoted=True)
+            item.replace(exp.Alias(this=item.copy(), alias=name))
+    for place, query, rows in zip(list(_places(tree)), queries, found):
+        place.replace(_value_of(place, rows, query.columns[0].type))
+    return tree
 
 
 def _planned(place: exp.Expr, binder: StatementBinder) -> SelectPlan:

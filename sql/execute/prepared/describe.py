@@ -6,13 +6,9 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.execute.copy.copy_from import copied_columns
-from dsdb.sql.execute.dml.insert import insert_target
-from dsdb.sql.execute.dml.target_table import Returning, bind_target
-from dsdb.sql.execute.prepared.prepare import decide_types
-from dsdb.sql.execute.sequences.calls import has_sequence_calls, without_sequence_calls
+from dsdb.sql.execute.prepared.prepare import columns_of, decide_types
 from dsdb.sql.execute.services import Plan
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
-from dsdb.sql.execute.show.backend_calls import has_backend_calls, without_backend_calls
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement
@@ -37,7 +33,7 @@ def describe_statement(
     tree, session = statement.tree, binder.session
     if isinstance(tree, exp.Expr):
         types = decide_types(statement, binder, plan)
-        return PreparedStatement(statement=statement, types=types, columns=_columns_of(statement, tree, binder))
+        return PreparedStatement(statement=statement, types=types, columns=columns_of(statement, binder))
     if isinstance(tree, DeclareStatement):
         return msgspec.structs.replace(describe_statement(tree.query, binder, plan), statement=statement, columns=None)
     if isinstance(tree, CopyStatement):
@@ -53,25 +49,3 @@ def _own_columns(statement: ParsedStatement, session: SessionState) -> tuple[Res
     if isinstance(statement.tree, ExecuteStatement) and statement.tree.name in session.prepared:
         return session.prepared[statement.tree.name].columns
     return None
-
-
-def _columns_of(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> tuple[ResultColumn, ...] | None:
-    if isinstance(tree, exp.Insert | exp.Update | exp.Delete):
-        returning = tree.args.get("returning")
-        if returning is None:
-            return None
-        target = insert_target(tree, binder)[0] if isinstance(tree, exp.Insert) else bind_target(binder, tree.this)
-        return Returning(returning, target, binder).columns
-    if not isinstance(tree, exp.Query | exp.Values):
-        return None
-    if has_sequence_calls(tree):
-        without = without_sequence_calls(statement).tree
-        assert isinstance(without, exp.Expr), "a query stays one"
-        tree = without
-    if has_backend_calls(tree):
-        tree = without_backend_calls(tree)
-    if tree.args.get("locks"):
-        tree = tree.copy()
-        tree.set("locks", None)
-    with binder.context.policy_values.gathered():
-        return binder.plan_query(tree).columns

@@ -16,11 +16,14 @@ from dsdb.sql.errors import (
     ProgramLimitError,
     UndefinedPreparedStatementError,
 )
+from dsdb.sql.execute.dml.early_queries import has_early_queries, without_early_queries
+from dsdb.sql.execute.dml.insert import insert_target
+from dsdb.sql.execute.dml.target_table import Returning, bind_target
 from dsdb.sql.execute.result import Result
-from dsdb.sql.execute.sequences.calls import has_sequence_calls
+from dsdb.sql.execute.sequences.calls import has_sequence_calls, without_sequence_calls
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.session_state import PreparedStatement
-from dsdb.sql.execute.show.backend_calls import has_backend_calls
+from dsdb.sql.execute.show.backend_calls import has_backend_calls, without_backend_calls
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import ParsedStatement, PrepareStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement
@@ -49,7 +52,7 @@ class PreparePlan:
         inner = StatementBinder(binder.catalog, binder.session, declared, count)
         types = decide_types(statement, inner, plan)
         self._name = prepare.name
-        self._prepared = PreparedStatement(statement=statement, types=types, columns=_columns_of(statement, inner))
+        self._prepared = PreparedStatement(statement=statement, types=types, columns=columns_of(statement, inner))
 
     async def run(self, execution: Execution) -> Result:
         """Keep the statement in the session."""
@@ -81,16 +84,27 @@ def _parameters_in(statement: ParsedStatement) -> set[int]:
     return {int(node.this.this) for node in statement.tree.find_all(exp.Parameter)}
 
 
-def _columns_of(statement: ParsedStatement, binder: StatementBinder) -> tuple[ResultColumn, ...] | None:
-    """Return the columns of a query's result; None for other statements, and if they are known only when it runs."""
+def columns_of(statement: ParsedStatement, binder: StatementBinder) -> tuple[ResultColumn, ...] | None:
+    """Return the columns of the result of a query or a change of rows; None if it returns no rows."""
     tree = statement.tree
-    if not isinstance(tree, exp.Query | exp.Values) or has_sequence_calls(tree) or has_backend_calls(tree):
+    if not isinstance(tree, exp.Query | exp.Values | exp.Insert | exp.Update | exp.Delete):
         return None
-    if tree.args.get("locks"):
-        tree = tree.copy()
-        tree.set("locks", None)
+    rest: exp.Expr = without_backend_calls(tree) if has_backend_calls(tree) else tree
+    if has_sequence_calls(rest):
+        without = without_sequence_calls(msgspec.structs.replace(statement, tree=rest)).tree
+        assert isinstance(without, exp.Expr), "a statement stays one"
+        rest = without
     with binder.context.policy_values.gathered():
-        return binder.plan_query(tree).columns
+        if isinstance(rest, exp.Query | exp.Values):
+            if rest.args.get("locks"):
+                rest = rest.copy()
+                rest.set("locks", None)
+            return binder.plan_query(rest).columns
+        if rest.args.get("returning") is None:
+            return None
+        rest = without_early_queries(rest, binder) if has_early_queries(rest) else rest
+        target = insert_target(rest, binder)[0] if isinstance(rest, exp.Insert) else bind_target(binder, rest.this)
+        return Returning(rest.args["returning"], target, binder).columns
 
 
 class DeallocatePlan:

@@ -59,7 +59,9 @@ def without_sequence_calls(statement: ParsedStatement) -> ParsedStatement:
     for call in calls:
         _put_value(call, 1)
     for call in [each for each in tree.find_all(exp.Anonymous) if each.name in _CHANGING]:
-        call.replace(exp.cast(call.expressions[1] if len(call.expressions) > 1 else exp.Null(), exp.DType.BIGINT))
+        value = exp.cast(call.expressions[1] if len(call.expressions) > 1 else exp.Null(), exp.DType.BIGINT)
+        is_column = isinstance(call.parent, exp.Select | exp.Returning) and call.arg_key == "expressions"
+        call.replace(exp.alias_(value, call.name, quoted=True) if is_column else value)
     return msgspec.structs.replace(statement, tree=tree)
 
 

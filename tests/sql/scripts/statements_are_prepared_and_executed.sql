@@ -165,15 +165,15 @@ PREPARE within AS SELECT 'within' AS place;
 ---
 PREPARE
 
-EXECUTE none;
----
-26000 prepared statement "none" does not exist
-
 EXECUTE within;
 ---
 place
 within
 SELECT 1
+
+EXECUTE none;
+---
+26000 prepared statement "none" does not exist
 
 ROLLBACK;
 ---
