@@ -143,3 +143,31 @@ def test_the_context_decides_what_completes(tmp_path: Path) -> None:
     (tmp_path / "script.sql").touch()
     assert completed(f"\\i {tmp_path}/scr") == ["ipt.sql"]
     shell.close()
+
+
+def test_names_complete_with_the_quotes_that_they_need() -> None:
+    shell = Shell(parse_target(":memory:"), output_format="csv", out=io.StringIO(), err=io.StringIO())
+    assert shell.run('CREATE SCHEMA "My Shop"; CREATE TABLE "My Shop"."Orders" ("Order Id" INT, "user" TEXT); CREATE TABLE "Order" (a INT)')
+    completer = SqlCompleter(shell, MetaCommands(shell).names)
+
+    def completed(text: str) -> list[str]:
+        return [text[: len(text) + each.start_position] + each.text for each in completer.get_completions(Document(text), CompleteEvent())]
+
+    assert completed("SELECT * FROM Ord") == completed('SELECT * FROM "Ord') == ['SELECT * FROM "Order"']
+    assert completed('SELECT * FROM "My Shop".o') == ['SELECT * FROM "My Shop"."Orders"']
+    assert completed('DELETE FROM "My Shop"."Orders" WHERE "Order I') == ['DELETE FROM "My Shop"."Orders" WHERE "Order Id"']
+    assert completed('DELETE FROM "My Shop"."Orders" o WHERE o.us') == ['DELETE FROM "My Shop"."Orders" o WHERE o."user"']
+    assert completed("\\d ord") == ['\\d "Order"']
+    shell.close()
+
+
+def test_views_types_and_references_are_described() -> None:
+    out, err = io.StringIO(), io.StringIO()
+    shell = Shell(parse_target(":memory:"), output_format="csv", out=out, err=err)
+    assert shell.run("CREATE TABLE p (id INT PRIMARY KEY); CREATE TABLE c (p INT REFERENCES p); CREATE VIEW v AS SELECT id FROM p")
+    assert shell.run("CREATE TYPE mood AS ENUM ('sad', 'glad')")
+    assert all(map(MetaCommands(shell).run, ("\\d+ v", "\\d+ p", "\\dT"))), err.getvalue()
+    assert out.getvalue().count("referenced_by,constraint_name,definition") == 1
+    assert "c,c_p_fkey,FOREIGN KEY (p) REFERENCES p(id)" in out.getvalue()
+    assert out.getvalue().endswith('schema_name,type_name,labels\npublic,mood,"sad, glad"\n')
+    shell.close()

@@ -12,7 +12,7 @@ from getpass import getpass
 from pathlib import Path
 from typing import IO, NamedTuple
 
-from dsdb.cli.shell.listings import LISTINGS, function_lines
+from dsdb.cli.shell.listings import LISTINGS, function_lines, kind_query, references_query
 from dsdb.cli.shell.runner import Shell
 from dsdb.cli.shell.script_text import script_lines
 from dsdb.cli.shell.statement_help import OUTLINES, outline
@@ -39,13 +39,14 @@ Statements
   \\h [STATEMENT]  the outline of a statement
 
 Tables
-  \\d [TABLE]      tables, or the columns and the definition of one, with its indexes; \\d+ adds statistics and ranges
+  \\d [TABLE]      tables, or the columns and the definition of one, with its indexes and the foreign keys that refer to it;
+                  \\d+ adds statistics and ranges
   \\dt [PATTERN]   tables; \\dt+ adds rows and sizes as estimated by statistics
   \\di [TABLE]     indexes                \\dv [PATTERN]  views
   \\ds             sequences              \\dn            schemas
   \\df [PATTERN]   functions              \\du            roles and their sessions
   \\dp [PATTERN]   rights                 \\ddp           rights on what will be created
-  \\l              databases
+  \\l              databases              \\dT [PATTERN]  types
 
 Results
   \\x              show rows as lists of their columns, or no longer
@@ -256,13 +257,21 @@ class MetaCommands:
         is_described = self._shell.run(f"SHOW COLUMNS FROM {argument}")
         if not is_described or argument.lower().startswith(f"{SYSTEM_SCHEMA}."):
             return is_described
-        return self._shell.run(f"SHOW CREATE TABLE {argument}")
+        query = references_query(argument)
+        return self._shell.run(f"SHOW CREATE TABLE {argument}") and (not self._found(query) or self._shell.run(query))
+
+    def _found(self, query: str) -> list[str]:
+        """Return the first column of a query about the catalogue; nothing if it fails."""
+        try:
+            return [str(row[0]) for row in self._shell.rows(query)]
+        except Error:
+            return []
 
     def _describe_more(self, argument: str) -> bool:
         if not argument:
             return self.run("\\dt+")
         details = (f"SHOW STATISTICS FOR TABLE {argument}", f"SHOW RANGES FROM TABLE {argument}")
-        return self._describe(argument) and all(self._shell.run(sql) for sql in details)
+        return self._describe(argument) and (self._found(kind_query(argument)) == ["v"] or all(map(self._shell.run, details)))
 
     def _change_database(self, argument: str) -> bool:
         if not argument:

@@ -14,6 +14,7 @@ from dsdb.cli.shell.statement_help import OUTLINES
 from dsdb.cli.shell.statement_text import StatementSplitter
 from dsdb.driver.errors import Error
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
+from dsdb.sql.names import name_parts, quoted_name, quoted_text
 from dsdb.sql.scanner import Kind, replaced
 
 TABLES_MAX = 20
@@ -40,15 +41,28 @@ _PLACES = {
     "DATABASE": "database",
 }
 """What follows a keyword."""
-_LAST_WORD = re.compile(r"(?:(?P<qualifier>\w+)\.)?(?P<word>\w*)$")
-_TOKENS = re.compile(r"\w+|[^\w\s]")
-_USED_TABLES = re.compile(r"\b(?:FROM|JOIN|INTO|UPDATE|TABLE|,)\s+((?:\w+\.)?\w+)(?:\s+(?:AS\s+)?(\w+))?", re.IGNORECASE)
+_NAME = r'(?:"(?:[^"]|"")*"|\w+)'
+_LAST_WORD = re.compile(rf"(?:(?P<qualifier>{_NAME})\.)?(?P<word>\w*)$")
+_BEGUN_NAME = re.compile(r'"[^"]*$')
+_TOKENS = re.compile(rf"{_NAME}|[^\w\s]")
+_USED_TABLES = re.compile(rf"\b(?:FROM|JOIN|INTO|UPDATE|TABLE|,)\s+((?:{_NAME}\.)?{_NAME})(?:\s+(?:AS\s+)?({_NAME}))?", re.IGNORECASE)
 _COMMAND = re.compile(r"\s*\\(?P<name>\S*)(?:\s+(?P<argument>.*))?$", re.DOTALL)
 
 
 def _without_literals(text: str) -> str:
     """Return a text with each literal emptied and each comment removed."""
     return replaced(text, lambda part: {Kind.NAME: text[part.start : part.end], Kind.COMMENT: " "}.get(part.kind, "''"))
+
+
+def _is_within_quotes(text: str) -> bool:
+    splitter = StatementSplitter()
+    splitter.feed(text)
+    return splitter.is_within_quotes
+
+
+def _begins_with(name: str, begun: str) -> bool:
+    """Tell whether a name begins as the user has typed, whatever their quotes and letters' case."""
+    return name.replace('"', "").lower().startswith(begun.replace('"', "").lower())
 
 
 def _listed(text: str) -> list[str]:
@@ -80,13 +94,15 @@ class CatalogNames:
         """Return the tables and views of a schema, or those of all schemas as they can be used."""
         if schema == SYSTEM_SCHEMA:
             return list(SYSTEM_TABLES)
-        where = f"table_schema = '{schema}'" if schema else f"table_schema NOT IN ('information_schema', 'pg_catalog', '{SYSTEM_SCHEMA}')"
-        name = "table_name" if schema else "CASE table_schema WHEN 'public' THEN '' ELSE table_schema || '.' END || table_name"
+        where = f"table_schema NOT IN ('information_schema', 'pg_catalog', '{SYSTEM_SCHEMA}')"
+        name = "CASE table_schema WHEN 'public' THEN '' ELSE quote_ident(table_schema) || '.' END || quote_ident(table_name)"
+        if schema:
+            where, name = f"table_schema = {quoted_text(schema)}", "quote_ident(table_name)"
         return self._column(f"SELECT {name} AS name FROM information_schema.tables WHERE {where} ORDER BY 1", "name")
 
     def columns(self, table: str) -> list[str]:
         """Return the columns of a table."""
-        return self._column(f"SHOW COLUMNS FROM {table}", "column_name")
+        return list(map(quoted_name, self._column(f"SHOW COLUMNS FROM {table}", "column_name")))
 
     def databases(self) -> list[str]:
         """Return all databases."""
@@ -94,7 +110,7 @@ class CatalogNames:
 
     def schemas(self) -> list[str]:
         """Return the schemas, also those of virtual tables."""
-        return sorted({*self._column("SHOW SCHEMAS", "schema_name"), "information_schema", "pg_catalog"})
+        return sorted({*map(quoted_name, self._column("SHOW SCHEMAS", "schema_name")), "information_schema", "pg_catalog"})
 
     def settings(self) -> list[str]:
         """Return the settings."""
@@ -127,6 +143,9 @@ class SqlCompleter(Completer):
         if command is not None:
             yield from self._after_backslash(command["name"], command["argument"], complete_event)
             return
+        quoted = _BEGUN_NAME.search(before) if _is_within_quotes(before) else None
+        if quoted is not None:
+            before = before[: quoted.start()]
         splitter = StatementSplitter()
         splitter.feed(before)
         if splitter.is_within_quotes:
@@ -134,7 +153,7 @@ class SqlCompleter(Completer):
         begun = _without_literals(splitter.take_rest() + ("" if before[-1:].strip() else " "))
         last = _LAST_WORD.search(begun)
         assert last is not None  # it matches the empty word, too
-        word, place = last["word"], _place(begun[: last.start()])
+        word, place = last["word"] if quoted is None else quoted[0], _place(begun[: last.start()])
         statement = begun + _without_literals(document.text_after_cursor).partition(";")[0]
         if last["qualifier"] is not None:
             found: Iterator[str] = self._of_qualifier(last["qualifier"], place, statement)
@@ -142,7 +161,7 @@ class SqlCompleter(Completer):
             found = self._of_place(place, statement, word)
         seen = set()
         for name in found:
-            if name.lower().startswith(word.lower()) and name not in seen:
+            if _begins_with(name, word) and name not in seen:
                 seen.add(name)
                 yield Completion(name, start_position=-len(word))
 
@@ -155,18 +174,20 @@ class SqlCompleter(Completer):
             yield from self._files.get_completions(Document(quoted[1]), event)
         elif name in self._arguments or name == "copy":
             schema, dot, begun = argument.rpartition(".")
-            names = self._names.tables(schema) if dot and name.startswith("d") else self._arguments.get(name, self._names.tables)()
-            begun = begun if dot and name.startswith("d") else argument
-            yield from (Completion(each, start_position=-len(begun)) for each in names if each.lower().startswith(begun.lower()))
+            if dot and name.startswith("d"):
+                names: Iterable[str] = self._names.tables(name_parts(schema)[-1])
+            else:
+                names, begun = self._arguments.get(name, self._names.tables)(), argument
+            yield from (Completion(each, start_position=-len(begun)) for each in names if _begins_with(each, begun))
 
     def _of_qualifier(self, qualifier: str, place: str, statement: str) -> Iterator[str]:
         """Yield the columns of a table or alias, or the tables of a schema."""
         if place != "table":
             for table, alias in _USED_TABLES.findall(statement):
-                if qualifier.lower() in (alias.lower(), table.lower().rpartition(".")[2]):
+                if name_parts(qualifier)[-1] in (alias and name_parts(alias)[-1], name_parts(table)[-1]):
                     yield from self._names.columns(table)
                     return
-        yield from self._names.tables(qualifier.lower())
+        yield from self._names.tables(name_parts(qualifier)[-1])
 
     def _of_place(self, place: str, statement: str, word: str) -> Iterator[str]:
         """Yield the names that fit, then keywords in the letters that the user types."""
@@ -174,7 +195,7 @@ class SqlCompleter(Completer):
             yield from self._names.tables()
             yield from self._names.schemas()
         elif place == "database":
-            yield from self._names.databases()
+            yield from map(quoted_name, self._names.databases())
         elif place == "setting":
             yield from self._names.settings()
         elif place == "value":

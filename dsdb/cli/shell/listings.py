@@ -6,6 +6,8 @@ A pattern has `*` and `?`, and perhaps a schema: `\\dt sales.order*`.
 from collections.abc import Callable
 from fnmatch import fnmatchcase
 
+from dsdb.sql.names import quoted_text
+
 _HIDDEN = "('system', 'information_schema', 'pg_catalog')"
 _TABLES = "SELECT table_schema AS schema_name, table_name FROM information_schema.tables WHERE table_type = 'BASE TABLE'"
 _SIZES = f"""
@@ -18,6 +20,12 @@ WHERE t.table_type = 'BASE TABLE' AND t.table_schema NOT IN {_HIDDEN}"""
 _VIEWS = f"""
 SELECT table_schema AS schema_name, table_name AS view_name, view_definition AS definition
 FROM information_schema.views WHERE table_schema NOT IN {_HIDDEN}"""
+_TYPES = """
+SELECT n.nspname AS schema_name, t.typname AS type_name, e.labels
+FROM pg_catalog.pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
+LEFT JOIN (SELECT enumtypid, string_agg(enumlabel, ', ' ORDER BY enumsortorder) AS labels FROM pg_catalog.pg_enum GROUP BY enumtypid) e
+    ON e.enumtypid = t.oid
+WHERE t.typcategory <> 'A'"""
 _ROLES = """
 SELECT r.rolname AS role_name, concat_ws(', ',
     CASE WHEN r.rolsuper THEN 'superuser' END, CASE WHEN r.rolcreaterole THEN 'creates roles' END,
@@ -64,6 +72,7 @@ LISTINGS: dict[str, Callable[[str], str]] = {
     "dt+": lambda pattern: _named(_SIZES, pattern, schema="t.table_schema", name="t.table_name"),
     "di": lambda table: f"SHOW INDEXES FROM {table}" if table else "SHOW INDEXES",
     "dv": lambda pattern: _named(_VIEWS, pattern),
+    **dict.fromkeys(("dT", "dT+"), lambda pattern: _named(_TYPES, pattern, schema="n.nspname", name="t.typname")),
     "ds": lambda _: "SHOW SEQUENCES",
     "dn": lambda _: "SHOW SCHEMAS",
     "dp": lambda pattern: _named(_RIGHTS, pattern, schema="n.nspname", name="c.relname"),
@@ -73,6 +82,18 @@ LISTINGS: dict[str, Callable[[str], str]] = {
     "l": lambda _: "SHOW DATABASES",
 }
 """By command: returns the statement for the argument."""
+
+
+def kind_query(table: str) -> str:
+    """Return the query for the letter of a relation's kind in pg_class.  table: as the user has typed it."""
+    return f"SELECT relkind FROM pg_catalog.pg_class WHERE oid = to_regclass({quoted_text(table)})"
+
+
+def references_query(table: str) -> str:
+    """Return the query for the foreign keys that refer to a table."""
+    return f"""
+SELECT conrelid::regclass::text AS referenced_by, conname AS constraint_name, pg_get_constraintdef(oid) AS definition
+FROM pg_catalog.pg_constraint WHERE confrelid = to_regclass({quoted_text(table)}) ORDER BY 1, 2"""
 
 
 def function_lines(pattern: str) -> list[str]:
