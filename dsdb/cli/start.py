@@ -37,6 +37,7 @@ from dsdb.env import Address, memory_bytes, parse_address
 from dsdb.env.clock import LoopClock
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
+from dsdb.node.http.access import checked_origin
 from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
@@ -124,6 +125,7 @@ def _check_loopback(address: Address) -> None:
     show_default=True,
     help="HOST:PORT for the console, /health and /metrics; 'off': none.",
 )
+@click.option("--http-origin", multiple=True, metavar="URL", help="Where browsers open the console through a proxy: https://HOST[:PORT].")
 @click.option("--locality", default=None, help="KEY=VALUE,… from the widest to the narrowest.")
 @click.option(
     "--certs-dir", type=click.Path(path_type=Path, file_okay=False), default=None, help="Directory of this node's certificates: TLS is on."
@@ -168,6 +170,7 @@ def start_command(
     advertise: str | None,
     join: str | None,
     http: str,
+    http_origin: tuple[str, ...],
     locality: str | None,
     certs_dir: Path | None,
     key_file: Path | None,
@@ -186,6 +189,7 @@ def start_command(
             advertise=parse_address(advertise, default_port=DEFAULT_PORT) if advertise else None,
             join=_addresses(join),
             http=None if http == "off" else parse_address(http, default_port=DEFAULT_HTTP_PORT),
+            http_origins=tuple(map(checked_origin, http_origin)),
             locality=_locality(locality),
             certs_dir=certs_dir,
             dead_after_s=dead_after,

@@ -215,6 +215,7 @@ class Node:
             measured,
             runner=NodeStatements(lambda: self.parts, trio.lowlevel.current_trio_token()),
             host_names={self._config.http.host, (self._config.advertise or self._config.listen).host, socket.gethostname()},
+            origins=self._config.http_origins,
         )
         try:
             http = HttpServer(self._config.http, application, self._credentials)

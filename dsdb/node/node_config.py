@@ -31,6 +31,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The address by which other nodes reach this one; None: `listen`."""
     http: Address | None = None
     """The address for health and metrics; None serves neither."""
+    http_origins: tuple[str, ...] = ()
+    """The addresses at which browsers reach the console through a proxy, such as `https://db.example.com`."""
     certs_dir: Path | None = None
     """The directory of the node's certificate; None disables TLS."""
     store: Path | None = None

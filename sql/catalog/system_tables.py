@@ -169,6 +169,10 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("requests_per_s", DOUBLE),
         ("waits_for", TEXT),
     ),
+    "table_ranges": (
+        *(("database_name", TEXT), ("schema_name", TEXT), ("table_name", TEXT)),
+        *(("ranges", BIGINT), ("shared_ranges", BIGINT), ("bytes", BIGINT)),
+    ),
     "table_statistics": (("database_name", TEXT), ("table_name", TEXT), *STATISTICS_COLUMNS),
     "transactions": (
         ("node_id", BIGINT),

@@ -157,3 +157,13 @@ def test_an_error_of_a_statement_is_the_same_at_every_gateway(cluster: ProcessCl
                 with pytest.raises(kind) as caught:
                     rows(connection, sql)
                 assert caught.value.sqlstate == sqlstate
+
+
+def test_a_split_is_an_event_and_its_table_counts_shared_ranges() -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE TABLE a (id INT PRIMARY KEY); CREATE TABLE t (id INT PRIMARY KEY); CREATE TABLE z (id INT PRIMARY KEY)")
+        connection.execute("ALTER TABLE t SPLIT AT VALUES (10), (20)")
+        counts = rows(connection, "SELECT table_name, ranges, shared_ranges FROM system.table_ranges ORDER BY 1")
+        assert counts == [("a", 1, 1), ("t", 3, 2), ("z", 1, 1)]
+        events = "SELECT what FROM system.events WHERE kind = 'split'"
+        wait_until(lambda: rows(connection, events) == [("ranges were split on request at 2 keys",)])

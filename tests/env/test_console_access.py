@@ -2,7 +2,7 @@
 
 import pytest
 
-from dsdb.node.http.access import Refusal, check_request, client_of
+from dsdb.node.http.access import Refusal, check_request, checked_origin, client_of
 from dsdb.session.web_client import WebClient
 from dsdb.tls.identity import Identity
 
@@ -52,3 +52,27 @@ def test_certificates_headers_and_cookies_name_the_client() -> None:
     ):
         found = client_of(Identity(), {name: value}, "h")
         assert (found.status if isinstance(found, Refusal) else found) == wanted
+
+
+@pytest.mark.parametrize(
+    ("headers", "origins", "status"),
+    [
+        ({"host": "db.example.com"}, (), 403),
+        ({"host": "db.example.com"}, ("https://DB.example.com:443/",), None),
+        ({}, (), 403),  # the proxy replaces Host by the node's address
+        ({}, ("https://db.example.com",), None),
+        ({}, ("https://db.example.com:8443",), 403),
+        ({"x-forwarded-proto": "https", "x-forwarded-host": "db.example.com"}, (), None),
+        ({"host": "db.example.com", "x-forwarded-proto": "https", "x-forwarded-host": "db.example.com"}, (), 403),  # DNS rebinding
+    ],
+)
+def test_a_proxy_may_end_tls(headers: dict[str, str], origins: tuple[str, ...], status: int | None) -> None:
+    sent = OWN | {"origin": "https://db.example.com"} | headers
+    refusal = check_request(sent, is_encrypted=False, names=(), origins=list(map(checked_origin, origins)))
+    assert (refusal and refusal.status) == status
+
+
+@pytest.mark.parametrize("url", ["db.example.com", "https://", "https://db.example.com/console", "https://db:port"])
+def test_an_origin_has_only_a_scheme_a_host_and_a_port(url: str) -> None:
+    with pytest.raises(ValueError, match=r"is no origin|Port could not"):
+        checked_origin(url)

@@ -32,8 +32,9 @@ class RangeBounds:
         wake_coordinator: Callable[[], None],
         catalogs: CatalogLeases,
     ) -> None:
-        self.splits = RangeSplits(router=router, transactions=transactions, meta=meta, wake_coordinator=wake_coordinator)
-        self.splitter = Splitter(loads=store.loads, split=self.splits.split, router=router, clock=router.clock, events=events, tasks=tasks)
+        self.splits = RangeSplits(router=router, transactions=transactions, meta=meta, wake_coordinator=wake_coordinator, events=events)
+        split = self.splits.split_without_event
+        self.splitter = Splitter(loads=store.loads, split=split, router=router, clock=router.clock, events=events, tasks=tasks)
         self.merges = RangeMerges(
             router=router,
             unfinished=store.merges.unfinished,

@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 import trio
 
 from dsdb.coordinator import MetaWriter
+from dsdb.coordinator.events import EventSink
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, RangeKeyMismatch, sentence
 from dsdb.kv.ids import RangeId
@@ -21,6 +22,7 @@ from dsdb.kv.requests import SplitReply, SplitRequest
 from dsdb.node.cluster.joining import take_ids
 from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
+from dsdb.sql.plurals import counted
 from dsdb.sql.ports import PortError, RangeUnavailableError, TransactionRetryError
 from dsdb.txn import TransactionFactory
 
@@ -41,15 +43,28 @@ META_TRIES = 5
 class RangeSplits:
     """Splits ranges for this node's statements and for its `Splitter`.  One for each node."""
 
-    def __init__(self, *, router: Router, transactions: TransactionFactory, meta: MetaWriter, wake_coordinator: Callable[[], None]) -> None:
+    def __init__(
+        self, *, router: Router, transactions: TransactionFactory, meta: MetaWriter, wake_coordinator: Callable[[], None], events: EventSink
+    ) -> None:
+        self._events = events
         self._router = router
         self._transactions = transactions
         self._meta = meta
         self._wake_coordinator = wake_coordinator
 
     async def split(self, keys: Sequence[bytes]) -> None:
-        """Split ranges so that each key starts one.  Raises PortError, SqlError."""
-        wanted = [key for key in sorted(set(keys)) if await self._is_inside(key)]
+        """Split ranges so that each key starts one, and record one event for all keys.  Raises PortError, SqlError."""
+        wanted = await self._keys_inside(keys)
+        if wanted:
+            await self.split_without_event(wanted)
+            self._events.record("split", RangeId(0), f"ranges were split on request at {counted(len(wanted), 'key')}")
+
+    async def _keys_inside(self, keys: Sequence[bytes]) -> list[bytes]:
+        return [key for key in sorted(set(keys)) if await self._is_inside(key)]
+
+    async def split_without_event(self, keys: Sequence[bytes]) -> None:
+        """Do the same for a caller that records its own event."""
+        wanted = await self._keys_inside(keys)
         try:
             for begin in range(0, len(wanted), BATCH):
                 await self._split_some(wanted[begin : begin + BATCH])

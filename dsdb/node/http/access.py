@@ -14,6 +14,7 @@ from base64 import b64decode
 from collections.abc import Collection, Mapping
 from http import HTTPStatus
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 from dsdb.session.web_client import TOKEN_S, WebClient
 from dsdb.tls.identity import Identity
@@ -22,6 +23,8 @@ USER = "root"
 """Who uses the console of a node without certificates."""
 JSON = "application/json"
 COOKIE = "dsdb_log_in"
+_PORTS = {"http": 80, "https": 443}
+_PROXY = "Behind a proxy, start the node with --http-origin and the address that browsers open."
 
 
 class Refusal(NamedTuple):
@@ -40,17 +43,30 @@ def host_name(host: str) -> str:
     return name.partition(":")[0]
 
 
-def check_request(headers: Mapping[str, str], *, is_encrypted: bool, names: Collection[str]) -> Refusal | None:
+def checked_origin(url: str) -> str:
+    """Return an address such as `https://db.example.com/` as browsers send it in Origin.  Raises ValueError."""
+    parts = urlsplit(url.lower())
+    if parts.scheme not in _PORTS or not parts.hostname or parts.path not in ("", "/") or parts.query or "@" in parts.netloc:
+        raise ValueError(f"{url!r} is no origin: expected https://HOST or https://HOST:PORT")
+    return f"{parts.scheme}://{parts.netloc.rpartition(':')[0] if parts.port == _PORTS[parts.scheme] else parts.netloc}"
+
+
+def check_request(
+    headers: Mapping[str, str], *, is_encrypted: bool, names: Collection[str], origins: Collection[str] = ()
+) -> Refusal | None:
     """Return why a request may not run statements, or None.
 
-    headers: by lower-case name; names: host names of the node, besides addresses and localhost.
+    headers: by lower-case name; names: host names of the node, besides addresses and localhost; origins: of proxies in front of it.
     """
     host, origin = headers.get("host", ""), headers.get("origin")
     name = host_name(host)
-    if not is_encrypted and not _is_address(name) and name != "localhost" and not name.endswith(".localhost") and name not in names:
-        return Refusal(HTTPStatus.FORBIDDEN, f"this node is not known as {name!r}", "Open the console by the node's IP address.")
-    if origin is not None and origin.lower() != f"{'https' if is_encrypted else 'http'}://{host.lower()}":
-        return Refusal(HTTPStatus.FORBIDDEN, f"{origin} may not use this console")
+    is_known = _is_address(name) or name == "localhost" or name.endswith(".localhost") or name in names
+    if not is_encrypted and not is_known and not any(name == host_name(each.partition("://")[2]) for each in origins):
+        return Refusal(HTTPStatus.FORBIDDEN, f"this node is not known as {name!r}", f"Open the console by the node's IP address.  {_PROXY}")
+    # Another site cannot add these headers to its visitors' requests, because the node allows no cross-origin request.
+    scheme = headers.get("x-forwarded-proto", "https" if is_encrypted else "http")
+    if origin is not None and origin.lower() not in (f"{scheme}://{headers.get('x-forwarded-host', host)}".lower(), *origins):
+        return Refusal(HTTPStatus.FORBIDDEN, f"{origin} may not use this console", _PROXY)
     if headers.get("sec-fetch-site", "same-origin") not in ("same-origin", "none"):
         return Refusal(HTTPStatus.FORBIDDEN, "another web site may not use this console")
     if headers.get("content-type", "").partition(";")[0].strip().lower() != JSON:

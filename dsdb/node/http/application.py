@@ -71,7 +71,8 @@ class LogInRequest(msgspec.Struct, frozen=True):
 class HttpApplication:
     """Answers all requests.
 
-    host_names: names of the node, by which browsers may reach it; runner: None for a port without a console.
+    host_names: names of the node, by which browsers may reach it; origins: of proxies in front of it; runner: None for a port without a
+    console.
     """
 
     def __init__(
@@ -81,11 +82,13 @@ class HttpApplication:
         *,
         runner: StatementRunner | None = None,
         host_names: Collection[str] = (),
+        origins: Collection[str] = (),
     ) -> None:
         self._health = health
         self._registry = CollectorRegistry()
         self._registry.register(metrics)
         self._runner = runner
+        self._origins = origins
         self._host_names = {name.lower() for name in host_names}
         pages = resources.files("dsdb.node.http") / "pages"
         self._files = {file.name: file.read_bytes() for file in pages.iterdir() if file.name.rpartition(".")[2] in _TYPES}
@@ -99,7 +102,7 @@ class HttpApplication:
         path, method = scope["path"], scope["method"]
         host = str((scope.get("client") or ("",))[0])
         if method == "POST" and path in ("/console/sql", "/console/log-in") and self._runner is not None:
-            refusal = check_request(headers, is_encrypted=identity is not None, names=self._host_names)
+            refusal = check_request(headers, is_encrypted=identity is not None, names=self._host_names, origins=self._origins)
             client = client_of(identity, headers, host)
             if refusal is not None:
                 await answer(refusal.status, JSON, _encoded_error(refusal.message, refusal.hint))

@@ -6,6 +6,8 @@ Invariants:
 - If a node does not answer, its rows are missing, and a notice says so.
 """
 
+from bisect import bisect_left, bisect_right
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
@@ -15,6 +17,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.placement_constraints import constraints_text
+from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, virtual_schema
 from dsdb.sql.cluster_ports import PIDS_OF_NODE, RangeInfo
 from dsdb.sql.execute.pg_catalog.shown import Wanted
@@ -31,7 +34,7 @@ from dsdb.sql.execute.show.key_text import TableNames, bound_text
 from dsdb.sql.execute.show.statistics_rows import statistics_rows
 from dsdb.sql.ports import PortError
 from dsdb.sql.table.table_rows import Row
-from dsdb.storage.keys import EVERYTHING, KEY_MIN, Span
+from dsdb.storage.keys import EVERYTHING, KEY_MIN, Span, prefix_span, table_prefix
 from dsdb.storage.timestamp import to_milliseconds
 
 PAUSE_ROWS = 200
@@ -66,8 +69,6 @@ async def _all_rows(execution: Execution, table: TableDescriptor) -> Sequence[Ro
     sequence = execution.catalog.sequence_by_id(-table.table_id)
     assert sequence is not None, "the statement was planned for this version of the catalogue"
     last_value, is_called = await position_of_sequence(execution, sequence)
-    if last_value + sequence.increment == sequence.start:
-        last_value, is_called = sequence.start, False
     return [(last_value, 0, is_called)]
 
 
@@ -111,6 +112,21 @@ async def _ranges(execution: Execution) -> list[Row]:
         return (info.range_id, database, table, start, end, info.leaseholder, replicas, quarantined, *load)
 
     return await _range_rows(execution, row_of)
+
+
+async def _table_ranges(execution: Execution) -> list[Row]:
+    """Count the ranges of each table with its indexes.  The bytes are those of the ranges that it does not share."""
+    catalog, ranges = execution.catalog, await execution.services.cluster.ranges(EVERYTHING)
+    starts = [info.start_key for info in ranges]
+    tables = [(database, table) for database in catalog.databases() for table in catalog.tables(database.database_id) if not table.is_view]
+    spans = [prefix_span(table_prefix(table.database_id, table.table_id)) for _, table in tables]
+    places = [range(max(bisect_right(starts, span.start) - 1, 0), bisect_left(starts, span.end)) for span in spans]
+    users = Counter([0, *(at for place in places for at in place)])  # the first range also has the cluster's own data
+    rows: list[Row] = []
+    for (database, table), place in zip(tables, places):
+        own = [ranges[at].size_bytes or 0 for at in place if users[at] == 1]
+        rows.append((database.name, schema_name(catalog, table), table.name, len(place), len(place) - len(own), sum(own) if own else None))
+    return rows
 
 
 async def _range_settings(execution: Execution) -> list[Row]:
@@ -273,6 +289,7 @@ _TABLES: dict[str, Callable[[Execution], Awaitable[Sequence[Row]]]] = {
     "slow_statements": _slow_statements,
     "statement_statistics": _statement_statistics,
     "stores": store_rows,
+    "table_ranges": _table_ranges,
     "table_statistics": statistics_rows,
     "transactions": _transactions,
 }

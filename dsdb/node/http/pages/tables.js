@@ -9,23 +9,29 @@ LEFT JOIN (SELECT table_name, max(row_count) AS row_count, max(row_count) * sum(
            FROM system.table_statistics WHERE database_name = current_database() GROUP BY table_name) s
   ON s.table_name IN (t.table_name, t.table_schema || '.' || t.table_name)
 WHERE t.table_schema NOT IN ('system', 'information_schema', 'pg_catalog') ORDER BY 1, 2`;
-const RANGES = `
-SELECT table_name, count(*) AS ranges, sum(bytes) AS bytes FROM system.ranges WHERE database_name = current_database() GROUP BY table_name`;
+const RANGES = "SELECT * FROM system.table_ranges WHERE database_name = current_database()";
 
 export function tablesPage(place, schema, name) {
   return name ? tablePage(place, schema, name) : listPage(place);
+}
+
+/** The size of a table's ranges if it shares none, else an estimate. */
+function sizeText(row, found) {
+  if (found && !found.shared_ranges) return bytes(found.bytes);
+  const estimate = row.estimated_bytes ?? found?.bytes;
+  return estimate == null ? "–" : `≈ ${bytes(Math.max(estimate, found?.bytes ?? 0))}`;
 }
 
 function listPage(place) {
   const list = h("div");
   const choice = h("span");
   let sizes = null;
-  const sizeOf = (row) => sizes?.get(row.table_name) ?? sizes?.get(`${row.table_schema}.${row.table_name}`);
+  const sizeOf = (row) => sizes?.get(`${quoted(row.table_schema)}.${quoted(row.table_name)}`);
   const show = (found) => table(found, [
     ["Table", (row) => [row.table_schema === "public" ? "" : h("span", { class: "soft" }, `${row.table_schema}.`), h("b", {}, row.table_name), row.table_type === "VIEW" ? [" ", pill("view")] : ""]],
     ["Rows", (row) => row.row_count == null ? "–" : `≈ ${number(row.row_count)}`, true],
-    ["Size", (row) => sizeOf(row) ? bytes(sizeOf(row).bytes) : row.estimated_bytes != null ? `≈ ${bytes(row.estimated_bytes)}` : "–", true],
-    ["Ranges", (row) => sizeOf(row) ? number(sizeOf(row).ranges) : sizes ? "shared" : "–", true],
+    ["Size", (row) => sizeText(row, sizeOf(row)), true],
+    ["Ranges", (row) => !sizeOf(row) ? "–" : sizeOf(row).ranges === 1 && sizeOf(row).shared_ranges ? "shared" : number(sizeOf(row).ranges), true],
   ], {
     empty: "This database has no tables yet. Create one on the SQL page.",
     onchoose: (row) => { location.hash = `tables/${encodeURIComponent(row.table_schema)}/${encodeURIComponent(row.table_name)}`; },
@@ -36,7 +42,7 @@ function listPage(place) {
     if (!found.length) return;
     await fill(list, async () => {
       // All nodes are asked for the sizes, so these come later.
-      sizes = new Map((await rows(RANGES)).map((row) => [row.table_name, row]));
+      sizes = new Map((await rows(RANGES)).map((row) => [`${quoted(row.schema_name)}.${quoted(row.table_name)}`, row]));
       return show(found);
     });
   };
