@@ -39,7 +39,7 @@ class IdentityKind(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True):
-    """A column of a table.  default: SQL text of its DEFAULT expression, or None."""
+    """A column of a table.  default: stored text of its DEFAULT expression (`stored.texts`), or None."""
 
     column_id: int
     name: str
@@ -262,7 +262,7 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     audited: tuple[str, ...] = ()
     """`read` and `write`, if the audit log has statements that do that."""
     parameters: tuple[str, ...] = ()
-    """Storage parameters, each as `name=value`.  Like the next two fields, they are kept for clients, and have no effect."""
+    """Storage parameters, each as `name=value`.  Like the next two fields, they have no effect, except for those of views."""
     is_unlogged: bool = False
     replica_identity: str = "d"
     """As in pg_class.relreplident."""

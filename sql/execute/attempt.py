@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 
+from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.audited import note_failure, note_statement
@@ -38,14 +39,14 @@ async def run_attempt(
     SqlErrors.
     """
     catalog, session, audit = execution.catalog, execution.session, execution.services.audit
-    session.now = now
+    session.now, session.reads_past = now, is_of_past(session, statement)
     execution.text, arrays = statement.text, None
     try:
         cached = await planner.plan_in_thread(session, statement, parameters, catalog)
         plan = cached.plan
         if catalog.fences:
             check_unfenced(cached.tables, catalog, execution.txn)
-        if cached.tables and is_of_past(session, statement):
+        if cached.tables and session.reads_past:
             await check_rows_stayed(cached.tables, execution)
         is_heavy, number = cached.is_long or are_heavy(list(map(value_of_parameter, parameters))), session.caller.number
         mark_statement(is_heavy=is_heavy)
@@ -55,12 +56,14 @@ async def run_attempt(
             arrays = hold_items(sum([len(value) for value in execution.parameters if type(value) is tuple]))
         else:
             execution.parameters = cached.values(parameters, now, number)
-        if session.next_runs and execution.is_in_block and may_run_together(statement, execution.services):
-            result = await NextRuns(cached, execution, (now, number)).run()
-        else:
-            result = await plan.run(execution)
-            if execution.unchecked_keys:
-                await enforce_foreign_keys(execution)
+        # Some plans choose casts while they run, for instance when they see the types of the client's rows.
+        with in_formats(formats_of(session.settings)):
+            if session.next_runs and execution.is_in_block and may_run_together(statement, execution.services):
+                result = await NextRuns(cached, execution, (now, number)).run()
+            else:
+                result = await plan.run(execution)
+                if execution.unchecked_keys:
+                    await enforce_foreign_keys(execution)
         if execution.is_in_block and execution.txn.is_full:
             await execution.flush()
         if catalog.fences:

@@ -189,6 +189,8 @@ class SessionState:
         """Lets the engine's functions read the catalogue for this session."""
         self.now = 0
         """The value of now() in the running statement, for literals such as 'today' in what it stores."""
+        self.reads_past = False
+        """Whether the running statement reads AS OF SYSTEM TIME."""
         self.pid = 0
         """Process id, by which other sessions cancel this one."""
         self._defaults: Mapping[str, str] = DEFAULT_SETTINGS

@@ -90,7 +90,9 @@ SIGNATURES = """
     pg_get_userbyid(oid) -> text
     pg_get_viewdef(oid) -> text
     pg_get_viewdef(oid, bool) -> text
+    pg_get_viewdef(oid, int4) -> text
     pg_get_viewdef(text) -> text
+    pg_get_viewdef(text, bool) -> text
     pg_indexes_size(regclass) -> int8
     pg_is_in_recovery() -> bool
     pg_is_other_temp_schema(oid) -> bool

@@ -4,7 +4,9 @@ Users cannot call the functions with names in upper case.  They exist because `C
 while the engine and the evaluator know no session.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.python_udfs import define_udf
@@ -98,6 +100,20 @@ def moment_in_zone(zone: str, text: str) -> int:
     return parse_timestamp(text, with_zone=True, zone=time_zone(zone))
 
 
+ZONE_CASTS: Mapping[tuple[str, str], Callable[[str, Any], Any]] = {
+    ("timestamptz", "timestamp"): _to_local,
+    ("timestamp", "timestamptz"): _to_utc,
+    ("timestamptz", "text"): text_in_zone,
+    ("text", "timestamptz"): moment_in_zone,
+}
+"""The casts that depend on a time zone, by source and target.  All others that do go through one of these."""
+
+
+def cast_items(cast: Callable[[str, Any], Any], zone: str, items: Sequence[Any]) -> tuple[Any, ...]:
+    """Apply one of ZONE_CASTS to the items of an array."""
+    return tuple([None if item is None else cast(zone, item) for item in items])
+
+
 def _zone_or_offset(name: str) -> TimeZone:
     """Return the zone of make_timestamptz, in which +03 is east of Greenwich, as in a literal and unlike in AT TIME ZONE."""
     if name[:1].isdigit():
@@ -138,6 +154,8 @@ def _define_all() -> None:
     define("ZONE_FIELD(text, text, timestamptz) -> int4", engine="{udf}", evaluate=_zone_field)
     define("TEXT_IN_ZONE(text, timestamptz) -> text", engine="{udf}", evaluate=text_in_zone, takes_infinity=True)
     define("MOMENT_IN_ZONE(text, text) -> timestamptz", engine="{udf}", evaluate=moment_in_zone)
+    for (source, target), cast in ZONE_CASTS.items():
+        define(f"ITEMS_IN_ZONE_AS_{target.upper()}(text, {source}[]) -> {target}[]", engine="{udf}", evaluate=partial(cast_items, cast))
 
 
 _define_all()

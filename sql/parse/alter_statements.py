@@ -112,7 +112,7 @@ def _action(words: Words, kind: str, parse: Parse) -> AlterAction:
     if kind in ("TABLE", "MATERIALIZED VIEW") and words.take("ALTER"):
         words.take("COLUMN")
         return _alter_column(words, words.word(), parse)
-    if kind != "VIEW" and (storage := _storage(words)) is not None:
+    if (storage := _parameters(words, None) if kind == "VIEW" else _storage(words)) is not None:
         return storage
     raise _unsupported(words, kind)
 

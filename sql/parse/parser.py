@@ -232,14 +232,13 @@ def parse_stored(sql: str) -> ParsedStatement:
 
 
 def parse_expression(sql: str) -> exp.Expr:
-    """Parse the stored text of a scalar expression, such as a DEFAULT or a CHECK.  Its meta has `stored`.
+    """Parse the stored text of a scalar expression, such as a DEFAULT or a CHECK.
 
     Raises: SqlSyntaxError, ProgramLimitError, StatementTooComplexError.
     """
     statement = parse_stored(f"SELECT {sql}")
     assert isinstance(statement.tree, exp.Select), f"not an expression: {sql}"
     expression: exp.Expr = statement.tree.expressions[0].pop()
-    expression.meta["stored"] = True
     return expression
 
 
@@ -453,7 +452,7 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return alter
     if (sequence := parse_sequence(words, verb)) is not None:
         return sequence
-    if (view := parse_view(words, verb, lambda part: _parse_general_tree(part, sql), sql)) is not None:
+    if (view := parse_view(words, verb, lambda part: _parse_general_tree(part, sql))) is not None:
         return view
     if (changing := parse_table_statement(words, verb)) is not None:
         return changing

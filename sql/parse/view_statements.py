@@ -8,7 +8,7 @@ from sqlglot import exp
 from sqlglot.tokenizer_core import Token
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.tables.storage_clauses import StorageParameter, take_table_clauses
+from dsdb.sql.parse.tables.storage_clauses import StorageParameter, parse_parameters, take_table_clauses
 from dsdb.sql.parse.word_reader import TableName, Words, keywords
 
 Parse: TypeAlias = Callable[[list[Token]], exp.Expr]
@@ -16,16 +16,11 @@ Parse: TypeAlias = Callable[[list[Token]], exp.Expr]
 
 
 class CreateViewStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """CREATE [OR REPLACE] [TEMPORARY | MATERIALIZED] VIEW [IF NOT EXISTS] name [(column, …)] AS query [WITH [NO] DATA].
-
-    text: of the query; start: its offset in the statement's text, as `meta["start"]` counts.
-    """
+    """CREATE [OR REPLACE] [TEMPORARY | MATERIALIZED] VIEW [IF NOT EXISTS] name [(column, …)] [WITH (…)] AS query [WITH [NO] DATA]."""
 
     name: TableName
     columns: tuple[str, ...]
     query: exp.Expr
-    text: str
-    start: int
     is_materialized: bool = False
     is_temporary: bool = False
     or_replace: bool = False
@@ -45,7 +40,7 @@ class RefreshStatement(msgspec.Struct, frozen=True, kw_only=True):
 ViewStatement: TypeAlias = CreateViewStatement | RefreshStatement
 
 
-def parse_view(words: Words, verb: str, parse: Parse, sql: str) -> ViewStatement | None:
+def parse_view(words: Words, verb: str, parse: Parse) -> ViewStatement | None:
     """Parse a statement of this module; None if the statement is another one.  Raises SqlSyntaxError, FeatureNotSupportedError."""
     if verb == "REFRESH":
         return _parse_refresh(words)
@@ -69,9 +64,7 @@ def parse_view(words: Words, verb: str, parse: Parse, sql: str) -> ViewStatement
         while words.take(","):
             columns.append(words.word())
         words.expect(")")
-    parameters = take_table_clauses(words) if is_materialized else ()
-    if words.peek() in ("WITH", "USING", "TABLESPACE"):
-        raise FeatureNotSupportedError(f"CREATE VIEW … {words.peek()} … is not supported")
+    parameters = take_table_clauses(words) if is_materialized else parse_parameters(words) if words.take("WITH") else ()
     words.expect("AS")
     tokens = words.tokens[words.index :]
     has_data, tokens = _take_data(tokens) if is_materialized else (True, tokens)
@@ -84,8 +77,6 @@ def parse_view(words: Words, verb: str, parse: Parse, sql: str) -> ViewStatement
         is_temporary=is_temporary or name[-2:-1] == ("pg_temp",),
         columns=tuple(columns),
         query=parse(tokens),
-        text=sql[tokens[0].start : tokens[-1].end + 1],
-        start=tokens[0].start,
         is_materialized=is_materialized,
         or_replace=or_replace,
         if_not_exists=if_not_exists,

@@ -252,12 +252,16 @@ def _named_relation(
     """Return the relation for a table or view of the catalogue, under its alias or name."""
     alias = node.args.get("alias")
     name = "" if isinstance(node.this, exp.Parameter) else node.name
+    columns = tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name) for each in columns])
+    ids = {found.engine_name: column.column_id for found, column in zip(columns, table.columns)}
     if reference is not None:
         columns, schema = as_referenced(columns, table, reference), reference.schema
+        # A whole row also has the columns that were added later.
+        state.stored_reads.append((NamedTable(table, ids), state.row_access))
     else:
         schema = _schema_of(state, table)
         if not is_given(table) and not is_virtual(table):
-            named = NamedTable(table, {found.engine_name: column.column_id for found, column in zip(columns, table.columns)})
+            named = NamedTable(table, ids)
             state.reads.append(named)
             if (position := position_of(node)) is not None:
                 state.named[position] = named
@@ -371,7 +375,7 @@ def push_down(conditions: Sequence[exp.Expr], sources: Sequence[BaseSource]) -> 
     for condition in conditions:
         names = {column.name for column in condition.find_all(exp.Column)}
         holder = next((source for source in sources if names and names <= source.positions.keys()), None)
-        if holder is None or condition.find(exp.Query) is not None:
+        if holder is None or condition.find(exp.Query) is not None or not holder.takes(condition):
             kept.append(condition)
         else:
             holder.add_filter(condition)

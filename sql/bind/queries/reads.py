@@ -1,7 +1,8 @@
 """Finds the columns that a bound query reads, and checks that the user may read them.
 
 Invariants:
-- A query needs rights on the tables, views and sequences that its text names.  A view reads its tables with the rights of its owner.
+- A query needs rights on the tables, views and sequences that its text names.  A view reads its tables with the rights of its owner,
+  unless it has security_invoker.
 """
 
 from sqlglot import exp
@@ -20,12 +21,10 @@ def used_columns(state: QueryState, bound: BoundQuery) -> set[str]:
 
 def check_reads(state: QueryState, bound: BoundQuery, unchecked: int | None = None) -> None:
     """Check the user's right to read what a query names.  unchecked: id of a table to leave out.  Raises InsufficientPrivilegeError."""
-    access = state.context.access
-    if access is None:
-        return
     used: set[str] | None = None
-    for named in state.reads:
-        if named.table.table_id == unchecked or access.may(named.table, Right.SELECT):
+    own = [(named, state.context.access) for named in state.reads if named.table.table_id != unchecked]
+    for named, access in (*own, *state.stored_reads):
+        if access is None or access.may(named.table, Right.SELECT):
             continue
         if used is None:
             used = used_columns(state, bound)

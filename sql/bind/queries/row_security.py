@@ -61,10 +61,11 @@ def guarded(policy: exp.Expr | None, conditions: Sequence[exp.Expr]) -> list[exp
     """Return bound conditions behind a bound policy."""
     if policy is None:
         return list(conditions)
-    return [*conjuncts_of(policy), *[each if _is_harmless(each) else _behind(policy, each) for each in conditions]]
+    return [*conjuncts_of(policy), *[each if is_harmless(each) else _behind(policy, each) for each in conditions]]
 
 
-def _is_harmless(condition: exp.Expr) -> bool:
+def is_harmless(condition: exp.Expr) -> bool:
+    """Tell whether a bound condition cannot raise an error for any row."""
     pending = [condition]
     while pending:
         node = pending.pop()

@@ -45,6 +45,8 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     ordinal: int = 0
     hidden: bool = False
     is_system: bool = False
+    row_name: str | None = None
+    """Its name in a whole row of a table or view, which has the present columns whatever an alias or a stored query calls them."""
 
     def scope_column(self) -> ScopeColumn:
         """Return the column in the form that the scalar binder uses."""
@@ -83,6 +85,10 @@ class BaseSource:
         self.policy: exp.Expr | None = None
         """Condition of row-level security.  Planning puts it before the filters."""
 
+    def takes(self, condition: exp.Expr) -> bool:
+        """Tell whether a condition may see all rows of the table."""
+        return True
+
     def add_filter(self, condition: exp.Expr) -> None:
         """Add a condition on the table's columns."""
         self.filters.append(condition)
@@ -92,12 +98,18 @@ class PassedSource(BaseSource):
     """A base table inside a sub-query or view, to which conditions on the query's outputs can be pushed down.
 
     inner: the table as the sub-query uses it; names: engine name of each output that is a column of it, and of that column.
+    allows: tells which conditions may pass.
     """
 
-    def __init__(self, inner: BaseSource, names: Mapping[str, str]) -> None:
+    def __init__(self, inner: BaseSource, names: Mapping[str, str], allows: Callable[[exp.Expr], bool] = lambda _: True) -> None:
         super().__init__(inner.input_name, inner.table, {output: inner.positions[name] for output, name in names.items()})
         self._inner = inner
         self._names = names
+        self._allows = allows
+
+    def takes(self, condition: exp.Expr) -> bool:
+        """Tell whether a condition may pass all views above the table."""
+        return self._allows(condition) and self._inner.takes(condition)
 
     def add_filter(self, condition: exp.Expr) -> None:
         """Add a condition on outputs as one on the table's columns."""
@@ -207,7 +219,7 @@ class QueryScope:
                 return None
             found = next((relation for relation in scope.relations if relation.is_named(parts)), None)
             if found is not None:
-                shown = [(column.name, column.scope_column()) for column in found.columns if not column.hidden]
+                shown = [(each.row_name or each.name, each.scope_column()) for each in found.columns if each.row_name or not each.hidden]
                 return shown, [column.scope_column() for column in found.columns] if found.is_extended else []
             scope = scope.parent
         return None

@@ -23,6 +23,7 @@ from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.policies import SELECT
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
@@ -102,8 +103,10 @@ class QueryState:
         self.sources: list[BaseSource] = []
         self.reads: list[NamedTable] = []
         """The tables and views that the statement names."""
+        self.stored_reads: list[tuple[NamedTable, Access | None]] = []
+        """Those that views and policies name, each with the rights that it is read with."""
         self.named: dict[int, NamedTable] = {}
-        """Those of them with a position in the text, by that, for CREATE VIEW."""
+        """Those of `reads` with a position in the text, by that, for queries that are stored."""
         self.row_access = context.access
         """Whose policies hold: the user's, or in a view its owner's."""
         self.changed: Mapping[int, Sequence[str]] = {}

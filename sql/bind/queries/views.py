@@ -5,24 +5,33 @@
 
 Invariants:
 - A view reads the tables and columns that its names meant when it was created, whatever search_path is, and whatever they are called now.
+- A view reads with the rights and policies of its owner, or with security_invoker with those of the user.
 - The views of a statement are nested at most DEPTH_MAX deep, and at most VIEWS_MAX in all.
 """
 
 
 import msgspec
+from sqlglot import exp
 
-from dsdb.sql.bind.queries.scope import BoundQuery, RelationColumn
+from dsdb.sql.bind.bound import column, constant
+from dsdb.sql.bind.queries.row_security import is_harmless
+from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.stored.reading import view_query
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.options.storage_parameters import SECURITY_BARRIER, SECURITY_INVOKER, is_on
 from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import StatementTooComplexError
+from dsdb.sql.types.sql_type import BIGINT
 
 DEPTH_MAX = 32
 """Views within views.  Each level takes some of the interpreter's stack."""
 VIEWS_MAX = 1_000
 """Views in a statement, each counted as often as it is used."""
+_ALL_ROWS = 2**61
+"""A LIMIT that no query reaches, and that the engine accepts."""
 
 
 def bind_view(state: QueryState, view: TableDescriptor) -> BoundQuery:
@@ -33,24 +42,43 @@ def bind_view(state: QueryState, view: TableDescriptor) -> BoundQuery:
         raise StatementTooComplexError(f'view "{view.name}" is nested in more than {DEPTH_MAX} other views')
     if state.view_count > VIEWS_MAX:
         raise StatementTooComplexError(f"the statement uses more than {VIEWS_MAX} views", hint="Use materialized views.")
-    _check_owner(state, view)
-    outside, state.row_access = state.row_access, None if state.context.access is None else state.context.access.of_role(view.owner_id)
+    access = state.context.access
+    reader = access if access is None or is_on(view.parameters, SECURITY_INVOKER) else access.of_role(view.owner_id)
+    if reader is not None:
+        _check_reader(state, view, reader)
+    outside, state.row_access = state.row_access, reader
     bound = state.bind_query(view_query(view, state.names), Environment())
     state.row_access = outside
     state.view_depth -= 1
-    columns = [msgspec.structs.replace(found, name=column.name) for found, column in zip(bound.columns, view.columns, strict=True)]
+    if is_on(view.parameters, SECURITY_BARRIER):
+        bound = _behind_barrier(state, bound)
+    columns = [msgspec.structs.replace(found, name=each.name) for found, each in zip(bound.columns, view.columns, strict=True)]
     return BoundQuery(tree=bound.tree, columns=tuple(columns), filterable=bound.filterable)
 
 
-def _check_owner(state: QueryState, view: TableDescriptor) -> None:
-    """Check that the view's owner may read what its query names.  Raises InsufficientPrivilegeError."""
-    if state.context.access is None:
-        return
-    owner = state.context.access.of_role(view.owner_id)
-    for reference in () if owner.role.is_superuser else view.references:
+def _check_reader(state: QueryState, view: TableDescriptor, reader: Access) -> None:
+    """Check that a role may read what a view's query names.  Raises InsufficientPrivilegeError."""
+    for reference in () if reader.role.is_superuser else view.references:
         table = state.catalog.table_by_id(reference.table_id)
         if table is not None:
-            owner.check(table, Right.SELECT, [column_id for column_id, _ in reference.columns])
+            reader.check(table, Right.SELECT, [column_id for column_id, _ in reference.columns])
+
+
+def _behind_barrier(state: QueryState, bound: BoundQuery) -> BoundQuery:
+    """Keep the conditions of the outer query from the rows that a view hides, except those that cannot raise an error.
+
+    The engine moves no condition below a LIMIT.
+    """
+    inner = {state.engine_name(): each for each in bound.columns}
+    outputs = [exp.alias_(column(each.engine_name, each.type, nullable=each.nullable, ordinal=0), name) for name, each in inner.items()]
+    source = exp.From(this=bound.tree.subquery(state.query_name(), copy=False))
+    tree = exp.Select(expressions=outputs, from_=source, limit=exp.Limit(expression=constant(_ALL_ROWS, BIGINT)))
+    columns = [msgspec.structs.replace(each, engine_name=name) for name, each in inner.items()]
+    filterable = [
+        PassedSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions}, is_harmless)
+        for table in bound.filterable
+    ]
+    return BoundQuery(tree=tree, columns=tuple(columns), filterable=tuple(filterable))
 
 
 def as_referenced(columns: tuple[RelationColumn, ...], table: TableDescriptor, reference: ViewReference) -> tuple[RelationColumn, ...]:
@@ -58,7 +86,7 @@ def as_referenced(columns: tuple[RelationColumn, ...], table: TableDescriptor, r
     names = dict(reference.columns)
     return tuple(
         [
-            msgspec.structs.replace(found, name=names.get(column.column_id, found.name), hidden=column.column_id not in names)
-            for found, column in zip(columns, table.columns, strict=True)
+            msgspec.structs.replace(found, name=names.get(each.column_id, found.name), hidden=each.column_id not in names)
+            for found, each in zip(columns, table.columns, strict=True)
         ]
     )

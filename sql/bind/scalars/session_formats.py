@@ -10,8 +10,7 @@
 So neither the engine nor other nodes know sessions, and with the defaults nothing changes.
 
 Invariants:
-- Stored expressions (CHECK, keys of indexes, generated columns) are bound with the defaults, so that all sessions compute the same
-  values.  DEFAULT is an exception.
+- Indexes and generated columns are bound with the defaults, so that all sessions compute the same values.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -25,10 +24,10 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call, constant, constant_of, is_constant, nullable_of, type_of
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.functions.strings import escaped
-from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
+from dsdb.sql.functions.time_zones import ZONE_CASTS, cast_items, moment_in_zone
 from dsdb.sql.functions.to_char import shows_zone
 from dsdb.sql.types.array_format import items_of_text
-from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
+from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName, array_of
 from dsdb.sql.types.text_format import text_reader
 from dsdb.sql.types.time_format import round_seconds
 from dsdb.sql.types.time_zone import UTC, TimeZone, time_zone
@@ -132,17 +131,11 @@ def assignment_function(source: SqlType, target: SqlType) -> Callable[[Any], Any
     if _is_escaped.get() and source.name is TypeName.BYTEA and target.is_text:
         fit = cast_function(TEXT, target, explicit=False)
         return escaped if fit is None else partial(_escaped_to, fit)
-    if zone is None or source.name is target.name or TypeName.TIMESTAMPTZ not in (source.name, target.name):
+    way = None if zone is None else _way_through_zone(source, target)
+    if zone is None or way is None:
         return cast_function(source, target, explicit=False)
-    if source.is_text:
-        return text_parser(target)
-    if target.is_text:
-        fit = cast_function(TEXT, target, explicit=False)
-        return lambda moment: text_in_zone(f":{zone.name}", moment) if fit is None else fit(text_in_zone(f":{zone.name}", moment))
-    if source.name is TypeName.TIMESTAMPTZ:
-        steps = [zone.to_local, cast_function(TIMESTAMP, target)]
-    else:
-        steps = [cast_function(source, TIMESTAMP), zone.to_utc, cast_function(TIMESTAMPTZ, target)]
+    before, after = way
+    steps = [cast_function(source, before, explicit=False), _zone_cast(before, after, zone), cast_function(after, target, explicit=False)]
 
     def convert(value: Any) -> Any:
         for step in steps:
@@ -152,27 +145,45 @@ def assignment_function(source: SqlType, target: SqlType) -> Callable[[Any], Any
     return convert
 
 
-def cast_in_zone(node: exp.Expr, target: SqlType, zone: TimeZone, cast: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr | None:
-    """Cast a node to or from TIMESTAMPTZ; None for a cast that does not depend on the zone.  cast: the cast without a zone."""
-    source = type_of(node)
-    if source.name is target.name or TypeName.TIMESTAMPTZ not in (source.name, target.name):
+def _way_through_zone(source: SqlType, target: SqlType) -> tuple[SqlType, SqlType] | None:
+    """Return the types before and after the step of a cast that needs the time zone; None if it has no such step.
+
+    date[] ─▶ timestamp[] ═▶ timestamptz[] ─▶ timestamptz(3)[]          timestamptz[] ═▶ text[] ─▶ text
+    """
+    items = (source.element or source, target.element or target)
+    if sum(item.name is TypeName.TIMESTAMPTZ for item in items) != 1:
         return None
-    if target.is_text:
-        if is_constant(node):
-            value = constant_of(node)
-            return cast(constant(text_in_zone(f":{zone.name}", value) if isinstance(value, int) else None, TEXT), target)
-        shown = exp.Anonymous(this="TEXT_IN_ZONE", expressions=[_name(zone), node])
-        return cast(call(shown, "TEXT_IN_ZONE(text,timestamptz)", TEXT, nullable=nullable_of(node)), target)
-    if source.is_text:
-        node = cast(node, TEXT)
-        if is_constant(node):
-            value = constant_of(node)
-            return constant(parse_moment(value, zone) if isinstance(value, str) else None, TIMESTAMPTZ)
-        read = exp.Anonymous(this="MOMENT_IN_ZONE", expressions=[_name(zone), node])
-        return call(read, "MOMENT_IN_ZONE(text,text)", TIMESTAMPTZ, nullable=nullable_of(node))
-    if source.name is TypeName.TIMESTAMPTZ:
-        return cast(to_local(node, zone), target)
-    return to_moment(cast(node, TIMESTAMP), zone)
+    before, after = [TIMESTAMPTZ if item.name is TypeName.TIMESTAMPTZ else TEXT if item.is_text else TIMESTAMP for item in items]
+    return (array_of(before), array_of(after)) if source.is_array or target.is_array else (before, after)
+
+
+_CODES = {TEXT: "text", TIMESTAMP: "timestamp", TIMESTAMPTZ: "timestamptz"}
+_SCALAR_CASTS = {("timestamptz", "text"): "TEXT_IN_ZONE", ("text", "timestamptz"): "MOMENT_IN_ZONE"}
+
+
+def _codes(before: SqlType, after: SqlType) -> tuple[str, str]:
+    return _CODES[before.element or before], _CODES[after.element or after]
+
+
+def _zone_cast(before: SqlType, after: SqlType, zone: TimeZone) -> Callable[[Any], Any]:
+    cast = ZONE_CASTS[_codes(before, after)]
+    return partial(cast_items, cast, f":{zone.name}") if before.is_array else partial(cast, f":{zone.name}")
+
+
+def cast_in_zone(node: exp.Expr, target: SqlType, zone: TimeZone, cast: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr | None:
+    """Cast a node to or from TIMESTAMPTZ or its array; None for a cast that does not depend on the zone.  cast: the cast without a zone."""
+    way = _way_through_zone(type_of(node), target)
+    if way is None:
+        return None
+    before, after = way
+    node = node if type_of(node).plain == before else cast(node, before)
+    if is_constant(node):
+        value = constant_of(node)
+        return cast(constant(None if value is None else _zone_cast(before, after, zone)(value), after), target)
+    codes = _codes(before, after)
+    name = f"ITEMS_IN_ZONE_AS_{codes[1].upper()}" if before.is_array else _SCALAR_CASTS.get(codes, "timezone")
+    key = f"{name}(text,{codes[0]}{'[]' if before.is_array else ''})"
+    return cast(call(exp.Anonymous(this=name, expressions=[_name(zone), node]), key, after, nullable=nullable_of(node)), target)
 
 
 MakeCall = Callable[[str, Sequence[exp.Expr]], exp.Expr]
@@ -200,6 +211,9 @@ def call_in_zone(key: str, arguments: Sequence[exp.Expr], zone: TimeZone, make: 
             return make(name, [to_local(node, zone) if type_of(node).name is TypeName.TIMESTAMPTZ else node for node in arguments])
         case "to_timestamp(text,text)":
             return make("TIMESTAMP_IN_ZONE", [*arguments, _name(zone)])
+        case _ if name == "array_to_string" and type_of(arguments[0]).plain == array_of(TIMESTAMPTZ):
+            texts = cast_in_zone(arguments[0], array_of(TEXT), zone, lambda node, _: node)
+            return None if texts is None else make(name, [texts, *arguments[1:]])
         case "date_trunc(text,timestamptz)":
             return make(name, [*arguments, _name(zone)])
         case "+(timestamptz,interval)":

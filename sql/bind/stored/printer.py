@@ -21,9 +21,9 @@ _NESTED_BLANKS = 8
 """Indentation of each level of sub-queries in PostgreSQL's styles."""
 
 
-def expression_text(tree: exp.Expr, style: Style = Style.PLAIN) -> str:
-    """Print an expression."""
-    return _Printer(style).text(tree)
+def expression_text(tree: exp.Expr, style: Style = Style.PLAIN, level: Level = Level.OR) -> str:
+    """Print an expression, in parentheses unless it binds as tightly as `level`."""
+    return _Printer(style).operand(tree, level)
 
 
 def query_text(tree: exp.Expr, style: Style = Style.PLAIN) -> str:

@@ -15,18 +15,19 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
-from dsdb.sql.bind.stored.expression_printer import Style, without_parentheses
+from dsdb.sql.bind.stored.expression_printer import Level, Style
 from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, query_text
 from dsdb.sql.bind.stored.reading import own_columns, policy_condition, stored_tree, view_query
 from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
+from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import TIMESTAMPTZ
 from dsdb.sql.types.time_format import CLOCK_WORDS
 
@@ -38,13 +39,27 @@ class Display(NamedTuple):
     style: Style = Style.PLAIN
     zone: str = "UTC"
 
-    def expression(self, text: str, table: TableDescriptor) -> str:
-        """Show an expression of a table."""
-        return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names)), self.style)
+    def expression(self, text: str, table: TableDescriptor, level: Level = Level.OR) -> str:
+        """Show an expression of a table, in parentheses unless it binds as tightly as `level`."""
+        return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names)), self.style, level)
+
+    def default(self, column: ColumnDescriptor, table: TableDescriptor) -> str | None:
+        """Show the DEFAULT of a column, or the sequence of its identity; None if it has neither."""
+        if column.identity is None:
+            # After DEFAULT, PostgreSQL's grammar has no conditions.
+            level = Level.SUM if self.style is Style.PLAIN else Level.OR
+            return None if column.default is None else self.expression(column.default, table, level)
+        sequence = self.names.catalog.sequence_by_id(column.identity.sequence_id)
+        if sequence is None:
+            return None
+        schema = self.names.schema_of(sequence)
+        is_visible = schema == PUBLIC_SCHEMA if self.style is Style.PLAIN else self.names.relation((sequence.name,)) == sequence
+        name = quoted_text(".".join(map(quoted_name, [sequence.name] if is_visible else [schema, sequence.name])))
+        return f"nextval({name})" if self.style is Style.PLAIN else f"nextval({name}::regclass)"
 
     def key(self, text: str, table: TableDescriptor) -> str:
-        """Show an expression as a key of an index, where all but calls need parentheses."""
-        is_call = isinstance(without_parentheses(stored_tree(text, Use.DEFAULT, table, self.names)), exp.Anonymous)
+        """Show an expression as a key of an index, where PostgreSQL puts all but calls into parentheses."""
+        is_call = isinstance(stored_tree(text, Use.DEFAULT, table, self.names), exp.Anonymous)
         shown = self.expression(text, table)
         return shown if is_call and self.style is not Style.PLAIN else f"({shown})"
 
@@ -72,8 +87,8 @@ class Display(NamedTuple):
 def display_for_dumps(catalog: Catalog, table: TableDescriptor) -> Display:
     """Return the display for SQL that any session can run: each object has its schema."""
     database = catalog.descriptor("database", table.database_id)
-    assert database is not None, "a table is in a database"
-    return Display(Names(catalog, table.database_id, database.name, ()))
+    # System tables are in no database.
+    return Display(Names(catalog, table.database_id, "" if database is None else database.name, ()))
 
 
 class _Tables:

@@ -144,7 +144,7 @@ def _object_text(text: str, type_: SqlType, names: Names) -> str:
         number = found.labels.type_id
     elif type_.name is TypeName.REGNAMESPACE and parts[-1] != PUBLIC_SCHEMA:
         number = names.schema_id(parts[-1])
-    elif type_.name is TypeName.REGCLASS and not VIRTUAL_SCHEMAS & set(parts[-2:-1]):
+    elif type_.name is TypeName.REGCLASS and set(parts[-2:-1]).isdisjoint(VIRTUAL_SCHEMAS):
         if (index := names.index(parts)) is not None:
             return f"{quoted_name(names.schema_of(index[0]))}.{quoted_name(index[1].name)}"
         relation = names.relation(parts)

@@ -1,4 +1,4 @@
-"""PostgreSQL's storage parameters, as in WITH (fillfactor = 70).  They are checked and kept for clients, and have no effect.
+"""PostgreSQL's storage parameters, as in WITH (fillfactor = 70).  They are checked and kept; only those of views have an effect.
 
 A descriptor has them as PostgreSQL's `reloptions` does: each as `name=value`, with the value as it was written.
 """
@@ -54,6 +54,8 @@ OF_TABLES: Known = {
     "toast_tuple_target": _Values("integer", 128, 8_160),
     "user_catalog_table": _BOOLEAN,
 }
+SECURITY_BARRIER, SECURITY_INVOKER = "security_barrier", "security_invoker"
+OF_VIEWS: Known = {SECURITY_BARRIER: _BOOLEAN, SECURITY_INVOKER: _BOOLEAN}
 OF_COLUMNS: Known = dict.fromkeys(("n_distinct", "n_distinct_inherited"), _Values("floating point", -1, _FLOAT_MAX))
 OF_INDEXES: Mapping[str, Known] = {
     "btree": {
@@ -78,6 +80,8 @@ def with_parameters(old: Sequence[str], given: Iterable[tuple[str, str | None]],
             if _boolean(name, value):
                 raise FeatureNotSupportedError("tables declared WITH OIDS are not supported")
             continue
+        if name == "check_option" and known is OF_VIEWS:
+            raise FeatureNotSupportedError("WITH CHECK OPTION is not supported", hint="No row can be written through a view.")
         namespace, _, short = name.rpartition(".")
         if namespace and not any(each.startswith(f"{namespace}.") for each in known):
             raise InvalidParameterError(f'unrecognized parameter namespace "{namespace}"')
@@ -95,6 +99,11 @@ def without_parameters(old: Sequence[str], given: Sequence[tuple[str, str | None
     if any(value is not None for _, value in given):
         raise SqlSyntaxError("RESET must not include values for parameters")
     return tuple([each for each in old if each.partition("=")[0] not in dict(given)])
+
+
+def is_on(parameters: Sequence[str], name: str) -> bool:
+    """Tell whether a boolean parameter is set, and true."""
+    return any(_boolean(name, each.partition("=")[2]) for each in parameters if each.partition("=")[0] == name)
 
 
 def _check(name: str, value: str, values: _Values) -> None:

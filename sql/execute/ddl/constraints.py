@@ -30,6 +30,7 @@ from dsdb.sql.catalog.descriptors import (
 from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateColumnError,
@@ -44,7 +45,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     WrongObjectTypeError,
 )
-from dsdb.sql.execute.dml.target_table import Target
+from dsdb.sql.execute.ddl.stored_definitions import stored_expression
 from dsdb.sql.execute.services import find_table, names_of, table_parts
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.functions.casts import CastContext, cast_context
@@ -166,9 +167,7 @@ def _with_check(
     if name is None:
         named = sorted({part.name for part in node.find_all(exp.Column)})
         name = _free_name(table, named if len(named) == 1 else [], "check", constraint_names(table).__contains__)
-    target = Target(table, binder.database.name)
-    binder.compile(binder.bind_condition(node.this, target.scope, "CHECK"), target.columns)
-    check = CheckDescriptor(name=name, expression=node.this.unnest().sql(dialect="postgres"), is_valid=is_valid)
+    check = CheckDescriptor(name=name, expression=stored_expression(node.this, Use.CHECK, table, binder), is_valid=is_valid)
     return msgspec.structs.replace(table, checks=(*table.checks, check))
 
 

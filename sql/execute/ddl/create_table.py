@@ -2,7 +2,7 @@
 
 Invariants:
 - Each clause is either used or refused.
-- DEFAULT is bound once here, so a table with an invalid expression is never created.
+- Expressions are bound once here, so a table with an invalid expression is never created.
 
 Not here: UNIQUE, CHECK and foreign keys (`constraints`), which are added to the table when the catalogue for it is known.
 """
@@ -12,7 +12,6 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
@@ -23,6 +22,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     DuplicateColumnError,
     FeatureNotSupportedError,
@@ -35,12 +35,11 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key
 from dsdb.sql.execute.ddl.indexes import read_storage
-from dsdb.sql.execute.dml.target_table import Target, compile_default
+from dsdb.sql.execute.ddl.stored_definitions import stored_expression
 from dsdb.sql.execute.sequences.options import column_sequence
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.functions.registry import OVERLOADS, Volatility
 from dsdb.sql.limits import COLUMNS_MAX
-from dsdb.sql.parse.parser import parse_expression, position_of
+from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.sequence_options import SequenceOptions, identity_options
 from dsdb.sql.parse.tables.storage_clauses import COMPRESSION, parameters_of
 from dsdb.sql.parse.word_reader import DESCENDING
@@ -64,6 +63,8 @@ class ColumnPlan(msgspec.Struct, kw_only=True):
     is_serial: bool = False
     sequence: SequenceDescriptor | None = None
     used_sequence: int | None = None
+    expression: exp.Expr | None = None
+    """Its DEFAULT or generation expression.  The descriptor has an empty text for it until all columns are known."""
 
 
 class TablePlan(msgspec.Struct, kw_only=True):
@@ -163,7 +164,7 @@ class _Reader:
             self._add_row_id()
         if len(self.plan.columns) + (0 if self.plan.base is None else len(self.plan.base.columns)) > COLUMNS_MAX:
             raise ProgramLimitError(f"tables can have at most {COLUMNS_MAX} columns")
-        self._check_defaults()
+        self._store_expressions()
         return self.plan
 
     def _column(self, node: exp.ColumnDef) -> list[tuple[str | None, exp.Expr]]:
@@ -237,7 +238,7 @@ class _Reader:
             column.used_sequence = sequence.sequence_id
             return
         if not isinstance(node, exp.Null):
-            column.descriptor = msgspec.structs.replace(column.descriptor, default=node.sql(dialect="postgres"))
+            column.descriptor, column.expression = msgspec.structs.replace(column.descriptor, default=""), node
 
     def _identity(self, column: ColumnPlan, kind: exp.Expr) -> None:
         refuse_clauses(kind, "this", "start", "expression")
@@ -257,7 +258,7 @@ class _Reader:
             raise SqlSyntaxError(f"multiple generation clauses specified for {what}", position=position_of(node))
         if column.sequence is not None or column.used_sequence is not None or column.descriptor.default is not None:
             raise SqlSyntaxError(f"both default and generation expression specified for {what}", position=position_of(node))
-        column.descriptor = msgspec.structs.replace(column.descriptor, generated=node.sql(dialect="postgres"))
+        column.descriptor, column.expression = msgspec.structs.replace(column.descriptor, generated=""), node
 
     def _own_sequence(self, column: str, column_type: SqlType, options: SequenceOptions | None = None) -> SequenceDescriptor:
         return column_sequence(f"{self.plan.name}_{column}_seq", column_type, options)
@@ -297,33 +298,33 @@ class _Reader:
         self.plan.columns.append(ColumnPlan(descriptor=hidden, sequence=self._own_sequence(name, BIGINT)))
         self.plan.key.append((name, False))
 
-    def _check_defaults(self) -> None:
+    def _store_expressions(self) -> None:
         sequences = [1] * sum(column.sequence is not None for column in self.plan.columns)
-        is_new = self.plan.base is None
-        target = Target(self.plan.descriptor(0, 0, sequences) if is_new else self.plan.extended(sequences), self._binder.database.name)
-        for described in target.table.columns:
-            compile_default(target, described, self._binder)
-            if described.generated is not None:
-                _check_generated(described, target, self._binder)
+        table = self.plan.descriptor(0, 0, sequences) if self.plan.base is None else self.plan.extended(sequences)
+        for column in self.plan.columns:
+            described = column.descriptor
+            if column.expression is None:
+                continue
+            if described.generated is None:
+                default = stored_expression(column.expression, Use.DEFAULT, table, self._binder, described)
+                column.descriptor = msgspec.structs.replace(described, default=default)
+            else:
+                _check_generated(column.expression, described, table)
+                generated = stored_expression(column.expression, Use.GENERATED, table, self._binder, described)
+                column.descriptor = msgspec.structs.replace(described, generated=generated)
 
 
-def _check_generated(column: ColumnDescriptor, target: Target, binder: StatementBinder) -> None:
-    """Check that a generated column depends on ordinary columns of its row only."""
-    assert column.generated is not None, "a generated column"
-    node = parse_expression(column.generated)
+def _check_generated(node: exp.Expr, column: ColumnDescriptor, table: TableDescriptor) -> None:
+    """Check that a generated column has no default, and depends on ordinary columns only."""
+    if column.default is not None:
+        raise SqlSyntaxError(f'both default and generation expression specified for column "{column.name}" of table "{table.name}"')
     for name in sorted({part.name for part in node.find_all(exp.Column)}):
-        other = target.table.column(name)
+        other = table.column(name)
         if other is not None and other.generated is not None:
             raise InvalidObjectDefinitionError(
                 f'cannot use generated column "{name}" in column generation expression',
                 detail="A generated column cannot reference another generated column.",
             )
-    bound = binder.bind_assignment(node, target.stored_scope, column, "GENERATED")
-    calls = [OVERLOADS.get(key) for part in bound.walk() if (key := call_of(part)) is not None]
-    # now() and its relatives are parameters of the statement.
-    if bound.find(exp.Parameter) or any(called is not None and called.volatility is not Volatility.IMMUTABLE for called in calls):
-        raise InvalidObjectDefinitionError("generation expression is not immutable")
-    binder.compile(bound, target.columns)
 
 
 def _storage_of(node: exp.PrimaryKey) -> tuple[int, tuple[str, ...]]:

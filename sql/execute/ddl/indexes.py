@@ -17,15 +17,15 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import checked_class, key_types, method_of
 from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     DuplicateTableError,
     FeatureNotSupportedError,
     InvalidParameterError,
     UndefinedColumnError,
 )
+from dsdb.sql.execute.ddl.stored_definitions import key_type, stored_expression
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
-from dsdb.sql.execute.ddl.volatility import check_immutable
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.services import find_table, table_parts
 from dsdb.sql.execute.statement_binder import StatementBinder
@@ -58,11 +58,6 @@ def plan_create_index(node: exp.Create, binder: StatementBinder) -> TableChangeP
                 return (Notice(f'relation "{name}" already exists, skipping', DuplicateTableError.sqlstate),)
             raise DuplicateTableError(f'relation "{name}" already exists')
         where = parameters.args.get("where")
-        if where is not None:
-            target = Target(table, binder.database.name)
-            bound = binder.bind_condition(where.this, target.scope, "WHERE")
-            check_immutable(bound, "functions in index predicate must be marked IMMUTABLE")
-            binder.compile(bound, target.columns)
         new = IndexDescriptor(
             index_id=table.next_index_id,
             name=name,
@@ -70,7 +65,7 @@ def plan_create_index(node: exp.Create, binder: StatementBinder) -> TableChangeP
             unique=bool(node.args.get("unique")),
             stored=tuple([_column_id(table, column) for column in parameters.args.get("include") or ()]),
             expressions=expressions,
-            predicate=None if where is None else where.this.sql(dialect="postgres"),
+            predicate=None if where is None else stored_expression(where.this, Use.INDEX_PREDICATE, table, binder),
             state=IndexState.PUBLIC,
             buckets=buckets,
             nulls_distinct=nulls_distinct,
@@ -174,18 +169,15 @@ def _keys(
 ) -> tuple[tuple[IndexColumn, ...], tuple[IndexExpression, ...]]:
     keys: list[IndexColumn] = []
     expressions: list[IndexExpression] = []
-    target = Target(table, binder.database.name)
     for part in parameters.args["columns"]:
         node, descending = (part.this, bool(part.args.get("desc"))) if isinstance(part, exp.Ordered) else (part, False)
         node = _without_order(node)
         if isinstance(node, exp.Column):
             keys.append(IndexColumn(_column_id(table, node), descending))
             continue
-        bound = binder.bind_scalar(node.unnest(), target.scope, "INDEX")
-        check_immutable(bound, "functions in index expression must be marked IMMUTABLE")
-        binder.compile(bound, target.columns)
+        text = stored_expression(node, Use.INDEX_KEY, table, binder)
         column_id = table.next_column_id + len(expressions)
-        expressions.append(IndexExpression(column_id, node.unnest().sql(dialect="postgres"), binder.type_of(bound)))
+        expressions.append(IndexExpression(column_id, text, key_type(text, table, binder)))
         keys.append(IndexColumn(column_id, descending))
     return tuple(keys), tuple(expressions)
 

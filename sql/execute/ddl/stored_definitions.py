@@ -25,7 +25,7 @@ from dsdb.sql.execute.show.backend_calls import session_call
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.functions.registry import OVERLOADS, Volatility
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import SqlType, TypeName
 
 _NOT_IMMUTABLE = {
     Use.GENERATED: "generation expression is not immutable",
@@ -109,14 +109,20 @@ def is_volatile(bound: exp.Expr) -> bool:
     return Volatility.VOLATILE in _volatilities(bound)
 
 
-def _bound(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> exp.Expr:
+def _bound(stored: StoredText, table: TableDescriptor, binder: StatementBinder, tree: exp.Expr | None = None) -> exp.Expr:
     column = stored.holder if isinstance(stored.holder, ColumnDescriptor) else None
-    tree = stored_tree(stored.text, stored.use, table, binder.names)
+    tree = tree or stored_tree(stored.text, stored.use, table, binder.names)
     return binder.bind_for(tree, stored.use, Target(table, binder.database.name).stored_scope, column)
 
 
 def _depends_on_zone(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> bool:
-    return not is_same(*[_bound(stored, table, binder.in_zone(zone)) for zone in ("UTC", _OTHER_ZONE)])
+    tree = stored_tree(stored.text, stored.use, table, binder.names)
+    for call in [each for each in tree.find_all(exp.Anonymous) if each.name == "age" and len(each.expressions) == 2]:
+        # PostgreSQL takes age(a, b) for immutable, although its months depend on the zone.
+        scope = Target(table, binder.database.name).stored_scope
+        if all(type_of(binder.bind_scalar(each, scope, "age")).name is TypeName.TIMESTAMPTZ for each in call.expressions):
+            call.set("expressions", [exp.AtTimeZone(this=each, zone=exp.Literal.string("UTC")) for each in call.expressions])
+    return not is_same(*[_bound(stored, table, binder.in_zone(zone), tree) for zone in ("UTC", _OTHER_ZONE)])
 
 
 def _depends_on_user(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> bool:

@@ -111,9 +111,10 @@ def _datums(column: pa.ChunkedArray, type_: SqlType) -> list[Any]:
     if array.type == pa.list_(pa.bool8()):
         array = with_items(array, array.flatten().storage.cast(pa.bool_()))
     array = without_uuids(array)
-    if type_.name is TypeName.TIMESTAMPTZ:
+    if (type_.element or type_).name is TypeName.TIMESTAMPTZ:
         # The engine names the time zone of the machine here, although the values are in UTC.
-        array = array.cast(pa.timestamp("us", tz="UTC"))
+        moment = pa.timestamp("us", tz="UTC")
+        array = array.cast(pa.list_(moment) if type_.is_array else moment)
     return array_to_datums(layout_column(0, type_), array)
 
 

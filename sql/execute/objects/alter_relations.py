@@ -11,6 +11,7 @@ import msgspec
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.storage_parameters import OF_VIEWS, with_parameters, without_parameters
 from dsdb.sql.catalog.search_path import Names, refuse_system
 from dsdb.sql.errors import (
     DuplicateColumnError,
@@ -28,7 +29,7 @@ from dsdb.sql.execute.services import names_of
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.object_statements import RelationKind
-from dsdb.sql.parse.tables.alter_actions import Rename, SetLogged, SetOwner, SetRowSecurity, SetSchema, StorageAction
+from dsdb.sql.parse.tables.alter_actions import Rename, SetLogged, SetOwner, SetParameters, SetRowSecurity, SetSchema, StorageAction
 
 _replace = msgspec.structs.replace
 
@@ -72,6 +73,12 @@ def plan_alter_relation(statement: AlterStatement, binder: StatementBinder) -> D
                     _change(editor, found, _with_renamed_column(found, action))
                 case SetLogged() if isinstance(found, SequenceDescriptor):
                     _change(editor, found, _replace(found, is_unlogged=not action.is_logged))
+                case SetParameters(column=None) if isinstance(found, TableDescriptor) and found.is_view:
+                    view = editor.changes.get(("table", found.table_id), (None, found))[1]
+                    assert isinstance(view, TableDescriptor), "an earlier action may have changed it"
+                    given, old = action.parameters, view.parameters
+                    parameters = without_parameters(old, given) if action.is_reset else with_parameters(old, given, OF_VIEWS)
+                    _change(editor, found, _replace(view, parameters=parameters))
                 case SetRowSecurity():
                     raise WrongObjectTypeError(f'"{found.name}" is not a table')
                 case _:

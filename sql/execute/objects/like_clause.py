@@ -10,13 +10,14 @@ from collections.abc import Iterator, Sequence
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.execute.sequences.options import options_text
 from dsdb.sql.execute.services import table_parts
-from dsdb.sql.execute.show.definitions import constraints_of, default_text, shown_indexes
+from dsdb.sql.execute.show.definitions import constraints_of, shown_indexes, type_name
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.parser import parse_statements, position_of
@@ -82,9 +83,10 @@ def _definitions(source: LikeSource, binder: StatementBinder) -> Iterator[str]:
 
 
 def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: frozenset[str], binder: StatementBinder) -> str:
-    text = f"{quoted_name(column.name)} {column.type}" + ("" if column.nullable else " NOT NULL")
+    text = f"{quoted_name(column.name)} {type_name(column.type, binder.catalog)}" + ("" if column.nullable else " NOT NULL")
+    display = display_for_dumps(binder.catalog, table)
     if column.generated is not None:
-        return f"{text} GENERATED ALWAYS AS ({column.generated}) STORED" if "generated" in options else text
+        return f"{text} GENERATED ALWAYS AS ({display.expression(column.generated, table)}) STORED" if "generated" in options else text
     sequence = None if column.identity is None else binder.sequence(column.identity.sequence_id)
     if column.identity is not None and sequence is not None and sequence.owner_table_id == table.table_id:
         if "identity" in options:
@@ -92,7 +94,7 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: froz
             return f"{text} GENERATED {'ALWAYS' if column.identity.always else 'BY DEFAULT'} AS IDENTITY ({described})".replace(" ()", "")
         if column.identity.always:
             return text
-    default = default_text(column, binder.catalog) if "defaults" in options else None
+    default = display.default(column, table) if "defaults" in options else None
     return text if default is None else f"{text} DEFAULT {default}"
 
 

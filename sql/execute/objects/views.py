@@ -13,7 +13,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
+from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, OF_VIEWS, with_parameters
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, Names
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -43,6 +43,7 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
     name = checked_parts(statement.name, binder, is_temporary=statement.is_temporary)
     if statement.is_materialized:
         return CreateMaterializedPlan(statement, binder)
+    parameters = with_parameters((), statement.parameters, OF_VIEWS)
 
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
         definition = read_view(statement, binder.for_catalog(editor.catalog))
@@ -65,12 +66,13 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
                     next_column_id=len(definition.columns) + 1,
                     query=definition.query,
                     references=definition.references,
+                    parameters=parameters,
                 ),
             )
             return tuple(notices)
         place = new_place(names, editor.catalog, parts, if_not_exists=False)
         assert isinstance(place, int), "there is no IF NOT EXISTS"
-        editor.add_table(definition.view(name[-1], await editor.new_id(), names.database_id, place))
+        editor.add_table(_replace(definition.view(name[-1], await editor.new_id(), names.database_id, place), parameters=parameters))
         return tuple(notices)
 
     return DdlPlan("CREATE VIEW", lambda execution: edit)

@@ -6,6 +6,8 @@
 Not here: the statements that SHOW prints and dumps contain (`execute.show.definitions`).
 """
 
+from dsdb.sql.bind.stored.expression_printer import Style
+from dsdb.sql.bind.stored.printer import expression_text, parse_query
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, TableDescriptor
 from dsdb.sql.execute.pg_catalog.shown import Index, Relation, Shown
 from dsdb.sql.execute.show.definitions import constraints_of, foreign_key_text, index_text, key_text
@@ -24,12 +26,18 @@ def short_name(shown: Shown, relation: Relation) -> str:
 
 def index_definition(shown: Shown, found: Index, part: int, is_pretty: bool) -> str:
     """Return the statement that would create an index, or one part of its key if `part` is not 0."""
-    index, table = found.index, found.table
+    index, table, display = found.index, found.table, shown.display(is_pretty=is_pretty)
     if part:
         keys = [*index.columns][part - 1 : part]
-        return key_text(table, keys[0], {each.column_id: each.text for each in index.expressions}).removesuffix(" DESC") if keys else ""
+        expressions = {each.column_id: display.key(each.text, table) for each in index.expressions}
+        return key_text(table, keys[0], expressions).removesuffix(" DESC") if keys else ""
     name = (short_name if is_pretty else full_name)(shown, table)
-    return index_text(table, index, f"{name} USING {'hash' if index.buckets else 'btree'}")
+    return index_text(table, index, f"{name} USING {'hash' if index.buckets else 'btree'}", display)
+
+
+def pretty_expressions(text: str) -> str:
+    """Return expressions of the catalogue, such as the keys of an index, with few parentheses."""
+    return ", ".join([expression_text(each, Style.PRETTY) for each in parse_query(f"SELECT {text}").expressions])
 
 
 def key_constraint(shown: Shown, found: Index) -> str:
@@ -41,7 +49,7 @@ def row_constraint(shown: Shown, table: TableDescriptor, found: CheckDescriptor 
     """Return the definition of a CHECK constraint or a foreign key."""
     ending = "" if found.is_valid else " NOT VALID"
     if isinstance(found, CheckDescriptor):
-        return f"CHECK ({found.expression if is_pretty else f'({found.expression})'}){ending}"
+        return f"CHECK ({shown.display(is_pretty=is_pretty).expression(found.expression, table)}){ending}"
     parent = table if found.parent_id == table.table_id else shown.catalog.table_by_id(found.parent_id)
     assert parent is not None, "a parent table cannot be dropped alone"
     return foreign_key_text(table, found, parent, short_name(shown, parent)) + ending

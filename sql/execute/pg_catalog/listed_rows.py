@@ -10,7 +10,6 @@ from dsdb.sql.execute.pg_catalog.definitions import index_definition
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted, relation_oid
 from dsdb.sql.execute.sequences.show_sequences import position_of_sequence, type_of_sequence
-from dsdb.sql.execute.show.view_text import view_text
 
 
 def _own(shown: Shown, wanted: Wanted, names: str) -> Iterator[TableDescriptor]:
@@ -49,7 +48,7 @@ def materialized_view_rows(shown: Shown, wanted: Wanted) -> Rows:
 
 
 def _view(shown: Shown, view: TableDescriptor) -> Fields:
-    return {"schemaname": shown.schema_name(view), "definition": f" {view_text(view, shown.catalog)};"}
+    return {"schemaname": shown.schema_name(view), "definition": f"{shown.display().query(view)};"}
 
 
 def index_rows(shown: Shown, wanted: Wanted) -> Rows:

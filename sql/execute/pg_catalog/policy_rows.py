@@ -8,7 +8,6 @@ from dsdb.sql.catalog.policies import ALL, DELETE, INSERT, SELECT, UPDATE, Polic
 from dsdb.sql.catalog.roles import PUBLIC_ID
 from dsdb.sql.execute.pg_catalog.relation_rows import Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted
-from dsdb.sql.execute.show.view_text import policy_text
 
 _COMMANDS = {ALL: "*", SELECT: "r", INSERT: "a", UPDATE: "w", DELETE: "d"}
 
@@ -28,8 +27,8 @@ def policy_rows(shown: Shown, wanted: Wanted) -> Rows:
             "polcmd": _COMMANDS[policy.command],
             "polpermissive": policy.is_permissive,
             "polroles": tuple(map(role_oid, policy.role_ids)),
-            "polqual": policy_text(table, policy, shown.catalog, of_new_rows=False),
-            "polwithcheck": policy_text(table, policy, shown.catalog, of_new_rows=True),
+            "polqual": shown.display().policy(table, policy, of_new_rows=False),
+            "polwithcheck": shown.display().policy(table, policy, of_new_rows=True),
         }
 
 
@@ -43,6 +42,6 @@ def listed_policy_rows(shown: Shown, wanted: Wanted) -> Rows:
             "permissive": "PERMISSIVE" if policy.is_permissive else "RESTRICTIVE",
             "roles": tuple(["public" if role_id == PUBLIC_ID else shown.role_text(role_id) for role_id in policy.role_ids]),
             "cmd": policy.command.upper(),
-            "qual": policy_text(table, policy, shown.catalog, of_new_rows=False),
-            "with_check": policy_text(table, policy, shown.catalog, of_new_rows=True),
+            "qual": shown.display().policy(table, policy, of_new_rows=False),
+            "with_check": shown.display().policy(table, policy, of_new_rows=True),
         }

@@ -22,7 +22,6 @@ from dsdb.sql.execute.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT
 from dsdb.sql.execute.pg_catalog.shown import Shown
 from dsdb.sql.execute.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.show.view_text import view_text
 from dsdb.sql.functions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.names import name_parts
 from dsdb.sql.types.type_ids import type_text
@@ -93,11 +92,11 @@ def _constraint(shown: Shown, oid: int, is_pretty: bool = False) -> str | None:
     return None if index is None or not index.is_constraint else definitions.key_constraint(shown, index)
 
 
-def _view(shown: Shown, view: int | str, _: bool = False) -> str | None:
+def _view(shown: Shown, view: int | str, pretty: bool | int = False) -> str | None:
     found = shown.relation(relation_id(shown, view) if isinstance(view, str) else view)
     if not isinstance(found, TableDescriptor) or found.query is None:
         return None
-    return f" {view_text(found, shown.catalog)};"
+    return f"{shown.display(is_pretty=pretty is not False).query(found)};"
 
 
 def _is_visible(shown: Shown, oid: int) -> bool | None:
@@ -191,7 +190,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_char_to_encoding": lambda _, name: _UTF8 if name.upper().replace("-", "") == "UTF8" else -1,
     "pg_encoding_to_char": lambda _, number: "UTF8" if number == _UTF8 else "",
     "pg_get_constraintdef": _constraint,
-    "pg_get_expr": lambda _, text, __, ___=False: text,
+    "pg_get_expr": lambda _, text, __, is_pretty=False: definitions.pretty_expressions(text) if is_pretty else text,
     "pg_get_function_arguments": _function_arguments,
     "pg_get_function_identity_arguments": _function_arguments,
     "pg_get_function_result": _function_result,

@@ -4,6 +4,9 @@
         the row has customer 540   ─▶   SELECT id FROM customers WHERE id = ANY ('{540}')
 
 A statement that looks at few rows asks only for their values.  For others, a sub-query runs once and returns all its rows.
+
+Invariants:
+- In a read of the past, the sub-queries read the present.  So access that a deleted row gave ends at once, as after REVOKE.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -19,6 +22,7 @@ from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.select import SelectPlan
+from dsdb.sql.ports import Transaction
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
@@ -65,6 +69,7 @@ class _AskedQueries:
         self._execution = execution
         self._queries = binder.context.policy_values.queries
         self._asked: dict[int, AskedItems] = {}
+        self._txn = _txn_of(execution)
         self._client_values = len(execution.parameters) - len(STATEMENT_VALUES)
 
     async def begin(self) -> None:
@@ -74,7 +79,7 @@ class _AskedQueries:
         for number, query in enumerate(self._queries):
             value: Datum | AskedItems
             if query.among is None:
-                value = await self.supplied(partial(_value, query, self._binder, self._execution))
+                value = await self.supplied(partial(_value, query, self._binder, self._execution.within(self._txn)))
             else:
                 value = self._asked[number] = AskedItems(number)
             _put(value, self._execution, self._client_values)
@@ -95,13 +100,13 @@ class _AskedQueries:
         given, begin = self._execution.parameters, self._client_values
         values = given[len(given) - len(STATEMENT_VALUES) - needed.number :]
         if needed.value is not None and len(asked.known) < ASKED_MAX:
-            within = self._execution.with_parameters((*given[:begin], (needed.value,), *values))
+            within = self._execution.within(self._txn).with_parameters((*given[:begin], (needed.value,), *values))
             try:
                 asked.known[needed.value] = bool(await self.supplied(partial(_rows, query.among, self._binder, within)))
                 return
             except NumericOutOfRangeError:
                 pass  # the value does not fit the column
-        within = self._execution.with_parameters((*given[:begin], *values))
+        within = self._execution.within(self._txn).with_parameters((*given[:begin], *values))
         rows = await self.supplied(partial(_rows, query.plan, self._binder, within))
         asked.set_all([value for (value,) in rows if value is not None])
 
@@ -111,8 +116,14 @@ async def run_policy_queries(binder: StatementBinder, execution: Execution) -> N
     client_values = len(execution.parameters) - len(STATEMENT_VALUES)
     # The next runs may find other values, so they run on their own.
     execution.next_parameters = ()
+    txn = _txn_of(execution)
     for query in binder.context.policy_values.queries:
-        _put(await _value(query, binder, execution), execution, client_values)
+        _put(await _value(query, binder, execution.within(txn)), execution, client_values)
+
+
+def _txn_of(execution: Execution) -> Transaction:
+    """Return the transaction in which the sub-queries of a statement read."""
+    return execution.services.begin() if execution.session.reads_past else execution.txn
 
 
 def _put(value: Any, execution: Execution, client_values: int) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
+from dsdb.sql.bind.stored.showing import Display, display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     ColumnDescriptor,
@@ -115,7 +116,8 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Cata
     words = [quoted_name(column.name), type_name(column.type, catalog)]
     if not column.nullable:
         words.append("NOT NULL")
-    default = default_text(column, catalog)
+    display = display_for_dumps(catalog, table)
+    default = display.default(column, table)
     if (sequence := _own_sequence(table, column, catalog)) is not None:
         always = column.identity is not None and column.identity.always
         options = options_text(sequence, column.type)
@@ -125,7 +127,7 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Cata
     elif default is not None:
         words.append(f"DEFAULT {default}")
     if column.generated is not None:
-        words.append(f"GENERATED ALWAYS AS ({column.generated}) STORED")
+        words.append(f"GENERATED ALWAYS AS ({display.expression(column.generated, table)}) STORED")
     return " ".join(words)
 
 
@@ -147,19 +149,20 @@ def _own_sequence(table: TableDescriptor, column: ColumnDescriptor, catalog: Cat
 
 def create_index_text(table: TableDescriptor, index: IndexDescriptor, catalog: Catalog) -> str:
     """Return the CREATE INDEX statement for an equal index."""
-    return index_text(table, index, f"{relation_name(table, catalog)}{' USING HASH' if index.buckets else ''}")
+    display = display_for_dumps(catalog, table)
+    return index_text(table, index, f"{relation_name(table, catalog)}{' USING HASH' if index.buckets else ''}", display)
 
 
-def index_text(table: TableDescriptor, index: IndexDescriptor, place: str) -> str:
+def index_text(table: TableDescriptor, index: IndexDescriptor, place: str, display: Display) -> str:
     """Return the CREATE INDEX statement for an index.  place: the table's name and the method, as SQL."""
     unique = "UNIQUE " if index.unique else ""
-    text = f"CREATE {unique}INDEX {quoted_name(index.name)} ON {place} ({keys_text(table, index)})"
+    text = f"CREATE {unique}INDEX {quoted_name(index.name)} ON {place} ({keys_text(table, index, display)})"
     if index.stored:
         text += f" INCLUDE ({_names(table, index.stored)})"
     if index.unique and not index.nulls_distinct:
         text += " NULLS NOT DISTINCT"
     text += _with_text(index)
-    return text if index.predicate is None else f"{text} WHERE {index.predicate}"
+    return text if index.predicate is None else f"{text} WHERE {display.expression(index.predicate, table)}"
 
 
 def _with_text(index: IndexDescriptor) -> str:
@@ -167,17 +170,17 @@ def _with_text(index: IndexDescriptor) -> str:
     return f" WITH ({', '.join(parameters)})" if parameters else ""
 
 
-def keys_text(table: TableDescriptor, index: IndexDescriptor) -> str:
+def keys_text(table: TableDescriptor, index: IndexDescriptor, display: Display) -> str:
     """Return the key of an index as SQL, without its parentheses."""
-    expressions = {found.column_id: found.text for found in index.expressions}
+    expressions = {found.column_id: display.key(found.text, table) for found in index.expressions}
     classes = index.operator_classes or [""] * len(index.columns)
     return ", ".join([key_text(table, part, expressions, name) for part, name in zip(index.columns, classes)])
 
 
 def key_text(table: TableDescriptor, part: IndexColumn, expressions: Mapping[int, str], operator_class: str = "") -> str:
-    """Return a part of an index key as SQL.  expressions: those of the index, by column id."""
+    """Return a part of an index key as SQL.  expressions: those of the index as SQL, by column id."""
     found = expressions.get(part.column_id)
-    text = quoted_name(table.column_by_id(part.column_id).name) if found is None else f"({found})"
+    text = quoted_name(table.column_by_id(part.column_id).name) if found is None else found
     text = f"{text} {operator_class}" if operator_class else text
     return f"{text} DESC" if part.descending else text
 
@@ -191,22 +194,23 @@ def _names(table: TableDescriptor, column_ids: tuple[int, ...]) -> str:
 
 def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constraint]:
     """Yield the constraints of a table, but not NOT NULL."""
-    primary = table.primary
+    primary, display = table.primary, display_for_dumps(catalog, table)
     if table.query is None and not any(table.column_by_id(part.column_id).hidden for part in primary.columns):
         # Buckets belong to the definition, because they have an effect.
         hashed, storage = (f" USING HASH{_with_text(primary)}", "") if primary.buckets else ("", _with_text(primary))
         yield Constraint(
-            name=primary.name, kind="PRIMARY KEY", definition=f"PRIMARY KEY ({keys_text(table, primary)}){hashed}", storage=storage
+            name=primary.name, kind="PRIMARY KEY", definition=f"PRIMARY KEY ({keys_text(table, primary, display)}){hashed}", storage=storage
         )
     for index in shown_indexes(table):
         if index.is_constraint:
             nulls = "" if index.nulls_distinct else " NULLS NOT DISTINCT"
             included = f" INCLUDE ({_names(table, index.stored)})" if index.stored else ""
-            definition = f"UNIQUE{nulls} ({keys_text(table, index)}){included}"
+            definition = f"UNIQUE{nulls} ({keys_text(table, index, display)}){included}"
             yield Constraint(name=index.name, kind="UNIQUE", definition=definition, storage=with_clause(index.parameters))
     for check in table.checks:
         if check.not_null is None:
-            yield Constraint(name=check.name, kind="CHECK", definition=f"CHECK ({check.expression})", is_valid=check.is_valid)
+            definition = f"CHECK ({display.expression(check.expression, table)})"
+            yield Constraint(name=check.name, kind="CHECK", definition=definition, is_valid=check.is_valid)
     for key in table.foreign_keys:
         parent = table if key.parent_id == table.table_id else catalog.table_by_id(key.parent_id)
         if parent is not None:

@@ -7,8 +7,8 @@ Invariants:
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
-from sqlglot import exp
-
+from dsdb.sql.bind.stored.expression_printer import Style
+from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -25,10 +25,9 @@ from dsdb.sql.catalog.rights import EVERY_RIGHT
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
+from dsdb.sql.execute.ddl.alter.stored_expressions import columns_in
 from dsdb.sql.execute.sequences.show_sequences import owner_of, type_of_sequence
-from dsdb.sql.execute.services import Execution, current_database
-from dsdb.sql.execute.show.definitions import default_text
-from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.execute.services import Execution, current_database, names_of
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.type_ids import short_name
@@ -57,6 +56,7 @@ class ShownDatabase:
             schemas = [database.database_id, *(schema.schema_id for schema in self.catalog.schemas(database.database_id))]
             relations = [self.catalog.table(schema_id, str(name)) for schema_id in schemas for name in names]
         self.access = execution.access
+        self.display = Display(names_of(self.catalog, execution.session), Style.POSTGRES, execution.session.settings["timezone"])
         self.tables = [found for found in relations if isinstance(found, TableDescriptor) and self._may_see(found)]
         self.sequences = [found for found in self.catalog.sequences(database.database_id) if self._may_see(found)]
 
@@ -115,7 +115,7 @@ def _tables(shown: ShownDatabase) -> Iterator[Row]:
 def _views(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         if table.query is not None and not table.is_materialized:
-            definition = table.query if shown.access.owns(table.owner_id) else None
+            definition = f"{shown.display.query(table)};" if shown.access.owns(table.owner_id) else None
             yield (*shown.place(table), definition, "NONE", "NO", "NO", "NO", "NO", "NO")
 
 
@@ -125,13 +125,14 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
             continue
         for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             shown_type, place, short = _type_names(shown, column.type)
+            generated = None if column.generated is None else shown.display.expression(column.generated, table)
             yield (
-                *(*shown.place(table), column.name, position, _default(column, shown.catalog), _yes(column.nullable)),
+                *(*shown.place(table), column.name, position, _default(column, table, shown), _yes(column.nullable)),
                 *(shown_type, *_sizes(column.type)),
                 *(None,) * 9,  # character sets, collations and domains
                 *(shown.name, place, short, None, None, None, None, str(position), "NO"),
                 *_identity(column, shown.catalog),
-                *("NEVER" if column.generated is None else "ALWAYS", column.generated, _yes(table.query is None)),
+                *("NEVER" if generated is None else "ALWAYS", generated, _yes(table.query is None)),
             )
 
 
@@ -154,8 +155,8 @@ def _element_types(shown: ShownDatabase) -> Iterator[Row]:
                 yield (*own, *(None,) * 15, shown.name, place, short, None, None, None, None, f"a{position}")
 
 
-def _default(column: ColumnDescriptor, catalog: Catalog) -> str | None:
-    return default_text(column, catalog) if column.identity is not None and column.identity.is_default else column.default
+def _default(column: ColumnDescriptor, table: TableDescriptor, shown: ShownDatabase) -> str | None:
+    return shown.display.default(column, table) if column.identity is None or column.identity.is_default else None
 
 
 def _sizes(type_: SqlType) -> Row:
@@ -262,7 +263,7 @@ def _constraint_column_usage(shown: ShownDatabase) -> Iterator[Row]:
             for part in index.columns:
                 yield (*shown.place(table), table.column_by_id(part.column_id).name, *shown.of_table(table, index.name))
         for check in _checks(table):
-            for name in sorted({column.name for column in parse_expression(check.expression).find_all(exp.Column)}):
+            for name in sorted(columns_in(check.expression)):
                 yield (*shown.place(table), name, *shown.of_table(table, check.name))
         for key in table.foreign_keys:
             parent = shown.catalog.table_by_id(key.parent_id)
@@ -284,7 +285,8 @@ def _constraint_table_usage(shown: ShownDatabase) -> Iterator[Row]:
 def _check_constraints(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         for check in _checks(table):
-            yield (*shown.of_table(table, check.name), f"({check.expression}){'' if check.is_valid else ' NOT VALID'}")
+            clause = shown.display.expression(check.expression, table)
+            yield (*shown.of_table(table, check.name), f"({clause}){'' if check.is_valid else ' NOT VALID'}")
 
 
 _COLUMN_RIGHTS = (Right.INSERT, Right.REFERENCES, Right.SELECT, Right.UPDATE)

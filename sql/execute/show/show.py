@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 
 from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
@@ -19,7 +20,7 @@ from dsdb.sql.execute.session_state import SETTING_DESCRIPTIONS
 from dsdb.sql.execute.setting_values import WITHOUT_EFFECT
 from dsdb.sql.execute.show.cluster_rows import job_rows
 from dsdb.sql.execute.show.create_database import STATEMENT_COLUMNS, statement_rows
-from dsdb.sql.execute.show.definitions import constraints_of, create_index_text, create_table_text, default_text
+from dsdb.sql.execute.show.definitions import constraints_of, create_index_text, create_table_text
 from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
 from dsdb.sql.execute.show.key_text import bound_text
 from dsdb.sql.execute.show.statistics_rows import statistics_of_table
@@ -93,10 +94,10 @@ def _is_virtual(parts: Sequence[str]) -> bool:
 def _columns(statement: ShowStatement, execution: Execution) -> _Table:
     parts = statement.table or ()
     table = system_table(parts[1]) if _is_virtual(parts) else find_table_or_view(parts, execution.catalog, execution.session)
-    in_key = {part.column_id for part in table.primary.columns}
+    in_key, display = {part.column_id for part in table.primary.columns}, display_for_dumps(execution.catalog, table)
     described = [("column_name", TEXT), ("data_type", TEXT), ("is_nullable", BOOL), ("column_default", TEXT), ("is_primary_key", BOOL)]
     rows: list[Row] = [
-        (column.name, str(column.type), column.nullable, default_text(column, execution.catalog), column.column_id in in_key)
+        (column.name, str(column.type), column.nullable, display.default(column, table), column.column_id in in_key)
         for column in table.columns
         if not column.hidden
     ]

@@ -95,10 +95,10 @@ t | CREATE TABLE t (
     id integer NOT NULL,
     "A b" text,
     b integer,
-    "C d" timestamp without time zone DEFAULT '2020-02-02',
+    "C d" timestamp without time zone DEFAULT '2020-02-02 00:00:00'::timestamp without time zone,
     e character(3) DEFAULT 'e',
     CONSTRAINT t_pkey PRIMARY KEY (id),
-    CONSTRAINT t_a_check CHECK ("A b" <> 'no')
+    CONSTRAINT t_a_check CHECK ("A b" <> 'no'::text)
 )
 SHOW
 
@@ -297,7 +297,7 @@ n | CREATE TABLE n (
     id integer NOT NULL,
     b integer DEFAULT 5,
     s integer NOT NULL,
-    u uuid NOT NULL DEFAULT GEN_RANDOM_UUID(),
+    u uuid NOT NULL DEFAULT gen_random_uuid(),
     i integer NOT NULL GENERATED ALWAYS AS IDENTITY (SEQUENCE NAME numbers INCREMENT BY 5 CACHE 1),
     CONSTRAINT n_pkey PRIMARY KEY (id),
     CONSTRAINT n_b_id_key UNIQUE (b, id),

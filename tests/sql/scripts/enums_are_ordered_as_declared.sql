@@ -133,10 +133,10 @@ table | public | colour | CREATE TABLE colour (
 )
 table | public | person | CREATE TABLE person (
     id integer NOT NULL,
-    m feeling NOT NULL DEFAULT '562949953421312'::pg_enum."2",
+    m feeling NOT NULL DEFAULT 'fine'::public.feeling,
     n feeling,
     CONSTRAINT person_pkey PRIMARY KEY (id),
-    CONSTRAINT person_check CHECK (m <> '562949953421312'::pg_enum."2" OR n IN ('562949953421312'::pg_enum."2", '844424930131968'::pg_enum."2"))
+    CONSTRAINT person_check CHECK (m <> 'fine'::public.feeling OR n IN ('fine'::public.feeling, 'happy'::public.feeling))
 )
 SHOW
 

@@ -14,7 +14,7 @@ SHOW INDEXES FROM t;
 ---
 table_name | index_name | is_unique | is_primary_key | state | definition
 t | t_pkey | t | t | public | CREATE UNIQUE INDEX t_pkey ON t (id)
-t | by Name | t | f | public | CREATE UNIQUE INDEX "by Name" ON t ((LOWER("Name")) DESC, amount) INCLUDE (id) WHERE amount < 10
+t | by Name | t | f | public | CREATE UNIQUE INDEX "by Name" ON t ((lower("Name")) DESC, amount) INCLUDE (id) WHERE amount < 10
 t | t_amount_id_idx | f | f | public | CREATE INDEX t_amount_id_idx ON t (amount DESC, id)
 SHOW
 
@@ -35,7 +35,7 @@ t | CREATE TABLE t (
     CONSTRAINT t_pkey PRIMARY KEY (id),
     CONSTRAINT positive CHECK (amount > 0)
 );
-CREATE UNIQUE INDEX "by Name" ON t ((LOWER("Name")) DESC, amount) INCLUDE (id) WHERE amount < 10;
+CREATE UNIQUE INDEX "by Name" ON t ((lower("Name")) DESC, amount) INCLUDE (id) WHERE amount < 10;
 CREATE INDEX t_amount_id_idx ON t (amount DESC, id)
 SHOW
 
@@ -65,7 +65,7 @@ SHOW INDEXES;
 ---
 table_name | index_name | is_unique | is_primary_key | state | definition
 t | t_pkey | t | t | public | CREATE UNIQUE INDEX t_pkey ON t (id)
-t | by Name | t | f | public | CREATE UNIQUE INDEX "by Name" ON t ((LOWER("Name")) DESC, amount) INCLUDE (id) WHERE amount < 10
+t | by Name | t | f | public | CREATE UNIQUE INDEX "by Name" ON t ((lower("Name")) DESC, amount) INCLUDE (id) WHERE amount < 10
 t | t_amount_id_idx | f | f | public | CREATE INDEX t_amount_id_idx ON t (amount DESC, id)
 u | u_a_idx | f | f | public | CREATE INDEX u_a_idx ON u (a)
 SHOW

@@ -27,7 +27,7 @@ SELECT table_name, column_name, ordinal_position, column_default, is_nullable, d
 ---
 table_name | column_name | ordinal_position | column_default | is_nullable | data_type | udt_name | is_identity
 customers | id | 1 | NULL | NO | integer | int4 | NO
-customers | name | 2 | 'x' | NO | character varying | varchar | NO
+customers | name | 2 | 'x'::character varying | NO | character varying | varchar | NO
 orders | id | 1 | NULL | NO | bigint | int8 | YES
 orders | customer | 2 | NULL | YES | integer | int4 | NO
 orders | price | 3 | NULL | YES | numeric | numeric | NO
@@ -82,7 +82,7 @@ SELECT 5
 SELECT constraint_name, check_clause FROM information_schema.check_constraints;
 ---
 constraint_name | check_clause
-orders_price_check | (price > 0)
+orders_price_check | ((price > 0))
 SELECT 1
 
 SELECT * FROM information_schema.sequences;
@@ -147,7 +147,7 @@ SELECT attname, attidentity FROM pg_attribute WHERE attrelid = 'counted'::regcla
 ---
 CREATE TABLE
 column_name | column_default | is_identity
-a | nextval('counted_a_seq') | NO
+a | nextval('counted_a_seq'::regclass) | NO
 b | NULL | YES
 SELECT 2
 adnum | pg_get_expr

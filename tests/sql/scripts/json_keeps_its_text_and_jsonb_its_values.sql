@@ -156,7 +156,7 @@ CREATE INDEX
 INSERT INTO t (id, d) VALUES (7, '{"a": "x"}');
 ---
 23505 duplicate key value violates unique constraint "ta"
-detail: Key (d ->> 'a')=(x) already exists.
+detail: Key (d ->> 'a'::text)=(x) already exists.
 
 EXPLAIN SELECT id FROM t WHERE d->>'a' = 'x';
 ---

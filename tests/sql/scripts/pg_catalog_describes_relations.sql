@@ -99,7 +99,8 @@ SELECT 2
 SELECT * FROM pg_views;
 ---
 schemaname | viewname | viewowner | definition
-public | w | root |  SELECT ab.a FROM public.ab;
+public | w | root |  SELECT ab.a
+   FROM ab;
 SELECT 1
 
 SELECT * FROM pg_sequence;

@@ -51,7 +51,7 @@ SELECT 2
 SELECT pg_get_indexdef(indexrelid), pg_get_indexdef(indexrelid, 2, true) AS second, indkey, pg_get_expr(indpred, indrelid) FROM pg_index WHERE indrelid = 'other.c'::regclass;
 ---
 pg_get_indexdef | second | indkey | pg_get_expr
-CREATE INDEX c_b ON other.c USING btree ("B" DESC, (ABS(a))) WHERE a > 5 | (ABS(a)) | 2 0 | a > 5
+CREATE INDEX c_b ON other.c USING btree ("B" DESC, abs(a)) WHERE (a > 5) | abs(a) | 2 0 | a > 5
 SELECT 1
 
 SELECT conname, contype, pg_get_constraintdef(oid), pg_get_constraintdef(oid, true), confrelid::regclass FROM pg_constraint ORDER BY conname;
@@ -81,7 +81,8 @@ SELECT 1
 SELECT obj_description('p'::regclass), obj_description('p'::regclass, 'pg_class'), obj_description('s'::regclass), pg_get_viewdef('v'::regclass), pg_get_viewdef(5), pg_get_userbyid(10);
 ---
 obj_description | obj_description | obj_description | pg_get_viewdef | pg_get_viewdef | pg_get_userbyid
-parents | parents | NULL |  SELECT p.id FROM public.p; | NULL | root
+parents | parents | NULL |  SELECT p.id
+   FROM p; | NULL | root
 SELECT 1
 
 SELECT has_table_privilege('p', 'SELECT'), has_schema_privilege('root', 'other', 'USAGE'), has_table_privilege(99::oid, 'SELECT');

@@ -451,16 +451,16 @@ SELECT policyname, qual, with_check FROM pg_policies WHERE tablename = 'docs' OR
 ---
 policyname | qual | with_check
 added | NULL | ((tenant + 1) IN ( SELECT m.company AS tenant
-           FROM public.people m
+           FROM people m
           WHERE (m.name = CURRENT_USER)))
 few | ((id < ( SELECT (100 + count(*))
-           FROM public.people)) OR (body = ANY ( SELECT people.name
-           FROM public.people))) | NULL
+           FROM people)) OR (body = ANY ( SELECT people.name
+           FROM people))) | NULL
 left_alone | (NOT COALESCE((tenant IN ( SELECT m.company AS tenant
-           FROM public.people m
+           FROM people m
           WHERE ((m.name <> 'x'::text) AND (m.company IS NOT NULL)))), false)) | NULL
 own | (tenant IN ( SELECT m.company AS tenant
-           FROM public.people m
+           FROM people m
           WHERE (m.name = CURRENT_USER))) | NULL
 SELECT 4
 

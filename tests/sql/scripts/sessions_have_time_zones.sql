@@ -4,8 +4,9 @@ CREATE TABLE moments (id INT PRIMARY KEY, moment TIMESTAMPTZ, day DATE, CHECK (e
 ---
 CREATE TABLE
 
-CREATE INDEX moments_by_hour ON moments (extract(hour FROM moment));
+SET check_immutability = off; CREATE INDEX moments_by_hour ON moments (extract(hour FROM moment));
 ---
+SET
 CREATE INDEX
 
 SET TIME ZONE 'europe/berlin';

@@ -59,7 +59,7 @@ SHOW
 SELECT pg_get_indexdef('i'::regclass), pg_get_constraintdef(oid) FROM pg_constraint WHERE conname = 'u';
 ---
 pg_get_indexdef | pg_get_constraintdef
-CREATE UNIQUE INDEX i ON public.t USING btree (a text_pattern_ops DESC, id, v varchar_pattern_ops) NULLS NOT DISTINCT WITH (fillfactor='30', deduplicate_items='on') WHERE id > 0 | UNIQUE (compression)
+CREATE UNIQUE INDEX i ON public.t USING btree (a text_pattern_ops DESC, id, v varchar_pattern_ops) NULLS NOT DISTINCT WITH (fillfactor='30', deduplicate_items='on') WHERE (id > 0) | UNIQUE (compression)
 SELECT 1
 
 # Bad ones are refused as in PostgreSQL.

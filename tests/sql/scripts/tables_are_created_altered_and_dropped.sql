@@ -16,7 +16,7 @@ SHOW CREATE TABLE t;
 table_name | create_statement
 t | CREATE TABLE t (
     id integer NOT NULL,
-    name character varying(10) NOT NULL DEFAULT 'nobody',
+    name character varying(10) NOT NULL DEFAULT 'nobody'::character varying,
     amount numeric(10,2),
     CONSTRAINT t_pkey PRIMARY KEY (id),
     CONSTRAINT positive CHECK (amount > 0)
@@ -27,7 +27,7 @@ SHOW COLUMNS FROM t;
 ---
 column_name | data_type | is_nullable | column_default | is_primary_key
 id | integer | f | NULL | t
-name | character varying(10) | f | 'nobody' | f
+name | character varying(10) | f | 'nobody'::character varying | f
 amount | numeric(10,2) | t | NULL | f
 SHOW
 

@@ -11,11 +11,13 @@ from sqlglot import exp
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import check_classes
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import check_no_view_uses
 from dsdb.sql.execute.ddl.alter.stored_expressions import columns_in
 from dsdb.sql.execute.ddl.constraints import check_key_types
+from dsdb.sql.execute.ddl.stored_definitions import check_immutable
 from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.tables.alter_actions import SetType
@@ -28,6 +30,7 @@ _WIDER = {
     TypeName.INT: (TypeName.BIGINT,),
     TypeName.REAL: (TypeName.DOUBLE,),
 }
+_OF_INDEXES = (Use.INDEX_KEY, Use.INDEX_PREDICATE)
 _VARYING = (TypeName.TEXT, TypeName.VARCHAR)
 
 
@@ -60,7 +63,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     alteration.replace_column(alteration.column(column.name), storage="", compression="")
     check_classes(alteration.table)
     _widen_sequence(column, new_type, alteration)
-    _check_expressions(alteration)
+    _check_expressions(alteration, column.name)
 
 
 def check_foreign_keys(alteration: Alteration) -> list[tuple[int, str]]:
@@ -155,10 +158,16 @@ def _widen_sequence(column: ColumnDescriptor, new_type: SqlType, alteration: Alt
     alteration.editor.changes["sequence", sequence.sequence_id] = (sequence, new)
 
 
-def _check_expressions(alteration: Alteration) -> None:
-    """Bind all expressions of the table once, because they may not fit the new type."""
+def _check_expressions(alteration: Alteration, name: str) -> None:
+    """Bind all expressions of the table once, because they may not fit the new type of a column."""
     target, binder = Target(alteration.table, alteration.binder.database.name), alteration.binder
     RowRules(target, binder)
     bind_writer(target, binder)
     for column in alteration.table.columns:
-        compile_default(target, column, binder)
+        try:
+            compile_default(target, column, binder)
+        except DatatypeMismatchError:
+            raise DatatypeMismatchError(f'default for column "{column.name}" cannot be cast automatically to type {column.type}') from None
+    for stored in texts_of(alteration.table):
+        if (stored.use is Use.GENERATED and stored.holder.name == name) or (stored.use in _OF_INDEXES and name in columns_in(stored.text)):
+            check_immutable(stored, alteration.table, binder)

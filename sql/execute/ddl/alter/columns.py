@@ -13,6 +13,7 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     DependentObjectsError,
     DuplicateColumnError,
@@ -26,10 +27,9 @@ from dsdb.sql.execute.ddl.alter.renames import free_hidden_name
 from dsdb.sql.execute.ddl.alter.stored_expressions import check_uses_column, columns_in, uses_column
 from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key
 from dsdb.sql.execute.ddl.create_table import TablePlan, read_additions
-from dsdb.sql.execute.ddl.volatility import is_volatile
+from dsdb.sql.execute.ddl.stored_definitions import is_volatile, stored_expression
 from dsdb.sql.execute.objects.new_place import add_own_sequences
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.tables.alter_actions import AddElement, DropColumn, SetDefault, SetNotNull
 from dsdb.storage.encoding.row_codec import encode_datum
 
@@ -88,7 +88,7 @@ def _with_initial(column: ColumnDescriptor, alteration: Alteration) -> ColumnDes
     if column.default is None:
         return column
     binder = alteration.binder
-    bound = binder.bind_assignment(parse_expression(column.default), QueryScope((), ()), column, "DEFAULT")
+    bound = binder.bind_stored(column.default, Use.DEFAULT, alteration.table, QueryScope((), ()), column)
     if is_volatile(bound):
         return _replace(column, is_filling=True)
     value = binder.compile(bound, {})((), alteration.execution.parameters)
@@ -164,9 +164,7 @@ def set_default(action: SetDefault, alteration: Alteration) -> None:
     if sequence is not None:
         alteration.replace_column(column, default=None, identity=IdentityKind(sequence.sequence_id, is_default=True))
         return
-    changed = _replace(column, default=node.sql(dialect="postgres"), identity=None)
-    binder.compile(binder.bind_assignment(node, QueryScope((), ()), changed, "DEFAULT"), {})
-    alteration.replace_columns({column.column_id: changed})
+    alteration.replace_column(column, default=stored_expression(node, Use.DEFAULT, table, binder, column), identity=None)
 
 
 def set_not_null(action: SetNotNull, alteration: Alteration) -> None:
