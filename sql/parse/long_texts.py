@@ -15,6 +15,7 @@ from typing import Any, ClassVar
 
 from sqlglot.dialects.dialect import Dialect
 from sqlglot.dialects.postgres import Postgres
+from sqlglot.errors import TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
 PIECE_CHARS = 4_096
@@ -38,6 +39,8 @@ class _Tokenizer(Postgres.Tokenizer):
 
 def tokenize(text: str) -> list[Token]:
     """Split a text without quotes and comments into tokens.  Raises TokenError."""
+    if "{#" in text:
+        raise TokenError("sqlglot would skip what follows, as a comment of a template")
     tokenizer = _Tokenizer(_DIALECT)
     if len(text) <= 2 * PIECE_CHARS:
         return tokenizer.tokenize(text)

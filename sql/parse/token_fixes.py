@@ -4,6 +4,7 @@
     123abc                ─▶  an error                       sqlglot reads a number and an alias
     DATE '…'::text        ─▶  CAST('…' AS DATE)::text        sqlglot would cast the literal to text first, then to DATE
     JSON '…'              ─▶  CAST('…' AS JSON)              sqlglot reads a function
+    EXTRACT("year" …      ─▶  EXTRACT('year' …               sqlglot would change the case of a name
     INTERVAL '1-2' YEAR   ─▶  CAST('1 year' AS INTERVAL)     sqlglot would split the literal into a number and a unit
 
 Invariants:
@@ -91,7 +92,9 @@ def rewrite_typed_literals(tokens: list[Token]) -> list[Token]:
     while index < len(tokens):
         token = tokens[index]
         index += 1
-        if token.token_type is TokenType.STRING and mended:
+        if token.token_type is TokenType.IDENTIFIER and keywords(mended[-2:]) == ["EXTRACT", "("]:
+            token = Token(TokenType.STRING, token.text, token.line, token.col, token.start, token.end)
+        elif token.token_type is TokenType.STRING and mended:
             start = _type_start(mended)
             if start is not None and mended[start].token_type is TokenType.INTERVAL:
                 text, index = _interval_text(token, mended[start + 1 :], tokens, index)

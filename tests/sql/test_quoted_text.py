@@ -228,7 +228,7 @@ def test_a_literal_has_postgresqls_value(word: str, value: str) -> None:
         ("22021", [r"E'\xff'", r"E'\0'", r"E'\xc3'"]),
         ("22P02", ["B'12'", "X'g'"]),
         ("42601", [r"E'\uD83D'", r"E'\u0000'", r"U&'\00e'", r"U&'\+110000'", "U&'a' UESCAPE '+'", "'a' 'b'", "'a' /**/\n'b'"]),
-        ("42601", ["'a", r"E'a\'", '"a', "$a$ $b$", "1 /* /* */"]),
+        ("42601", ["'a", r"E'a\'", '"a', "$a$ $b$", "1 /* /* */", "1 {# a #}"]),
     ],
 )
 def test_a_bad_literal_has_postgresqls_error(sqlstate: str, words: list[str]) -> None:
@@ -249,6 +249,7 @@ def test_a_quoted_type_is_the_users_unless_it_is_spelled_as_a_built_in_one(type_
 
 def test_names_are_not_taken_for_marks_or_split_at_blanks() -> None:
     assert parse_expression("(SELECT 1 AS call$x, 2 AS name$x)").this.named_selects == ["call$x", "name$x"]
+    assert parse_expression('extract("year" FROM d)').name.lower() == "year"
     assert name_parts(' "public" . "a . b" ') == ("public", "a . b")
 
 
