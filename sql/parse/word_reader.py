@@ -7,6 +7,7 @@ from typing import TypeAlias
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.hidden_passwords import without_passwords
 
 TableName: TypeAlias = tuple[str, ...]
 """The parts of a dotted name, unquoted ones in lower case: (table,), (schema, table) or (database, schema, table)."""
@@ -29,7 +30,7 @@ def syntax_error(token: Token, detail: str | None = None) -> SqlSyntaxError:
     """Return the error for a token that cannot stand in its place."""
     is_marked = token.token_type is not TokenType.STRING and len(token.text) > token.end + 1 - token.start
     text = token.text.removeprefix(NAME_MARK) if is_marked else token.text
-    return SqlSyntaxError(f'syntax error at or near "{text}"', detail=detail, position=token.start + 1)
+    return SqlSyntaxError(f'syntax error at or near "{without_passwords(text)}"', detail=detail, position=token.start + 1)
 
 
 _BEGINS_NAME = re.compile(r"[^\W\d]")
