@@ -1,6 +1,7 @@
 """An object store on 127.0.0.1 that speaks the part of S3's protocol that pyarrow needs.  It keeps buckets in memory and records reads.
 
-It knows one access key (`KEY`), and denies requests with another key or none.
+It knows one access key (`KEY`), and denies requests with another key or none.  `LIMITED_KEY` may list, read and write below `own/` only,
+and may not delete.
 """
 
 import hashlib
@@ -13,6 +14,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 from xml.sax.saxutils import escape
 
 KEY, SECRET = "tester", "sesame"
+LIMITED_KEY = "limited"
 
 
 class ObjectStore:
@@ -22,6 +24,10 @@ class ObjectStore:
         self.buckets: dict[str, dict[str, bytes]] = {name: {} for name in buckets}
         self.uploads: dict[str, dict[int, bytes]] = {}
         self.read: list[tuple[str, int]] = []
+        self.denied: list[str] = []
+        """The requests of LIMITED_KEY that were denied."""
+        self.failing_part = 0
+        """Number of the part of each upload that is refused; 0 for none."""
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _Handler)
         self._server.daemon_threads = True
         self._server.store = self  # type: ignore[attr-defined]
@@ -87,7 +93,15 @@ class _Handler(BaseHTTPRequestHandler):
         self.rfile.readline()
 
     def _is_refused(self, store: ObjectStore, bucket: str) -> bool:
-        if f"Credential={KEY}/" not in self.headers.get("Authorization", ""):
+        is_limited = f"Credential={LIMITED_KEY}/" in self.headers.get("Authorization", "")
+        _, _, key, options = self._asked()
+        is_own = (key or options.get("prefix", "")).startswith("own/") and self.command != "DELETE"
+        # S3 tells that an object is missing only to those who may list the whole bucket.
+        is_allowed = is_own and not (key and self.command in ("GET", "HEAD") and key not in store.buckets.get(bucket, ()))
+        if is_limited and not is_allowed:
+            store.denied.append(f"{self.command} {self.path}")
+        is_failing = options.get("partNumber") == str(store.failing_part)
+        if is_failing or not (is_allowed if is_limited else f"Credential={KEY}/" in self.headers.get("Authorization", "")):
             self._body()
             self._fault(403, "AccessDenied")
         elif bucket not in store.buckets:

@@ -1,8 +1,13 @@
-"""Directories, on this machine or in an object store, to which a dump or a backup is written as a whole."""
+"""Directories, on this machine or in an object store, to which a dump or a backup is written as a whole.
+
+Invariants:
+- In an object store, only `remove` needs more than the rights to list, read and write below the directory's prefix.
+"""
 
 from typing import Any
 
 from dsdb.driver.files.locations import Location, inside, located, public_name, unreachable
+from dsdb.driver.files.uploads import upload
 from dsdb.driver.files.writing import created
 
 
@@ -34,8 +39,10 @@ class Folder:
         return located(inside(self._name, name))
 
     def make(self) -> None:
-        """Create the directory if it does not exist."""
+        """Create the directory if it does not exist.  An object store needs none, and would be asked about the whole bucket."""
         where = located(self._name)
+        if where.is_object:
+            return
         try:
             where.system.create_dir(where.path, recursive=True)
         except OSError as error:
@@ -46,6 +53,9 @@ class Folder:
         from pyarrow import fs
 
         where = self.file(name)
+        if where.is_object:
+            # To keys that may list only a prefix, S3 answers "access denied" about a missing object.
+            return self.sizes().get(name)
         try:
             found: Any = where.system.get_file_info(where.path)
         except OSError as error:
@@ -68,8 +78,15 @@ class Folder:
 
     def write(self, name: str, data: bytes | memoryview) -> None:
         """Create or replace a file.  It has either its old contents or all of the new ones."""
-        with created(self.file(name)) as out:
-            out.write(data)
+        where = self.file(name)
+        if not where.is_object:
+            with created(where) as out:
+                out.write(data)
+            return
+        try:
+            upload(where, data)
+        except OSError as error:
+            raise unreachable(where.name, error) from None
 
     def remove(self, name: str) -> None:
         """Remove a file, if it exists."""

@@ -12,17 +12,23 @@ Invariants:
 
 import fnmatch
 import re
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, unquote
 
 import msgspec
 
 from dsdb.driver.errors import DatabaseError, NotSupportedError, OperationalError
+from dsdb.sql.hidden_passwords import without_passwords
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-_URL = re.compile(r"(?P<scheme>[a-z][a-z0-9+]*)://(?:[^/@]*@)?(?P<rest>.*?)(?P<options>\?[a-z_]+=.*)?", re.IGNORECASE | re.DOTALL)
+_URL = re.compile(
+    r"(?P<scheme>[a-z][a-z0-9+]*)://(?:(?P<log_in>[^/]*|(?<=s3://)[^/:@]*:[^@]*|(?<=gs://)[^/:@]*:[^@]*)@)?"
+    r"(?P<path>.*?)(?:\?(?P<options>[\w%.-]+=.*))?",
+    re.IGNORECASE | re.DOTALL,
+)
+"""No bucket has a colon in its name.  So a secret may have slashes, as those of Amazon often do."""
 _CODECS = {".gz": "gzip", ".bz2": "bz2", ".zst": "zstd"}
 _NO_ESCAPE = re.compile(r"%(?![0-9a-f]{2})", re.IGNORECASE)
 _STORES = frozenset({"s3", "gs", "gcs"})
@@ -44,6 +50,15 @@ _HADOOP_HINT = "Install Java and Hadoop's client, and set JAVA_HOME, HADOOP_HOME
 _ENDPOINT_HINT = "Another server than the provider's is named in the URL: ?endpoint_override=host:port&scheme=http"
 
 
+class UrlParts(NamedTuple):
+    """A URL: scheme://log_in@path?options.  The path begins with the bucket or the host.  Nothing is decoded."""
+
+    scheme: str
+    log_in: str
+    path: str
+    options: str
+
+
 class Location(msgspec.Struct, frozen=True):
     """A file: its file system, its path there, and its name in messages.
 
@@ -54,6 +69,11 @@ class Location(msgspec.Struct, frozen=True):
     path: str
     name: str
     folders: tuple[tuple[str, str | None], ...] = ()
+
+    @property
+    def is_object(self) -> bool:
+        """Whether it is in an object store, which has no directories, and cannot rename."""
+        return getattr(self.system, "type_name", "") in _STORES
 
     def open(self) -> "pa.NativeFile":
         """Open the file for reading.  It is decompressed according to its extension.  Raises OperationalError."""
@@ -97,31 +117,40 @@ def known_fault(name: str, error: Exception) -> DatabaseError | None:
 
 
 def _first_line(error: Exception) -> str:
-    return str(error).partition("\n")[0][:500]
+    return without_passwords(str(error).partition("\n")[0])[:500]
+
+
+def url_parts(name: str) -> UrlParts | None:
+    """Return the parts of a URL; None for a path."""
+    match = _URL.fullmatch(name)
+    return None if match is None else UrlParts(**match.groupdict(""))
 
 
 def public_name(name: str) -> str:
     """Return a name without the keys and options of a URL, for messages."""
-    match = _URL.fullmatch(name)
-    return name if match is None else f"{match['scheme']}://{match['rest']}"
+    parts = url_parts(name)
+    if parts is None:
+        return name
+    # With a colon before the first slash, the path may begin with a password that has slashes.
+    return without_passwords(f"{parts.scheme}://{parts.path}") if ":" in parts.path.partition("/")[0] else f"{parts.scheme}://{parts.path}"
 
 
 def inside(directory: str, file: str) -> str:
     """Return the name of a file in a directory.  The directory may be a URL with options."""
-    match = _URL.fullmatch(directory)
-    options = "" if match is None else match["options"] or ""
+    parts = url_parts(directory)
+    options = f"?{parts.options}" if parts is not None and parts.options else ""
     return f"{directory[: len(directory) - len(options)].rstrip('/')}/{file}{options}"
 
 
-def _system_of(name: str, match: re.Match[str]) -> tuple[Any, str]:
+def _system_of(parts: UrlParts) -> tuple[Any, str]:
     from pyarrow import fs
 
-    options = match["options"] or ""
-    path = name[match.start("rest") : match.end("rest")]
-    spelled = quote(_NO_ESCAPE.sub("%25", path), safe="/%*~!$&'()+,;=:@")
-    if match["scheme"].lower() in ("gs", "gcs") and "retry_limit_seconds=" not in options:
-        options += ("&" if options else "?") + _GS_PATIENCE
-    system, found = fs.FileSystem.from_uri(name[: match.start("rest")] + spelled + options)
+    options = [parts.options] if parts.options else []
+    if parts.scheme.lower() in ("gs", "gcs") and "retry_limit_seconds=" not in parts.options:
+        options.append(_GS_PATIENCE)
+    log_in = f"{quote(_NO_ESCAPE.sub('%25', parts.log_in), safe='%:')}@" if parts.log_in else ""
+    path = quote(_NO_ESCAPE.sub("%25", parts.path), safe="/%*~!$&'()+,;=:@")
+    system, found = fs.FileSystem.from_uri(f"{parts.scheme}://{log_in}{path}{'?' if options else ''}{'&'.join(options)}")
     return system, found
 
 
@@ -130,15 +159,15 @@ def located(name: str) -> Location:
     import pyarrow as pa
     from pyarrow import fs
 
-    match = _URL.fullmatch(name)
-    if match is None:
+    parts = url_parts(name)
+    if parts is None:
         return Location(fs.LocalFileSystem(), name, name)
     plain = public_name(name)
-    if match["scheme"].lower() in _STORES and not match["rest"].partition("/")[0]:
+    if parts.scheme.lower() in _STORES and not parts.path.partition("/")[0]:
         # The library would ask the provider for all buckets.
-        raise OperationalError(f"{plain} names no bucket", sqlstate="22023", hint=f"Write {match['scheme']}://bucket/directory.")
+        raise OperationalError(f"{plain} names no bucket", sqlstate="22023", hint=f"Write {parts.scheme}://bucket/directory.")
     try:
-        return Location(*_system_of(name, match), plain)
+        return Location(*_system_of(parts), plain)
     except (pa.ArrowException, NotImplementedError, ImportError) as error:
         # The library's message contains the URL with its keys, so remove it.
         why = re.sub(r"(in|parse) URI:? .*", r"\1 it", _first_line(error)) if name != plain else _first_line(error)

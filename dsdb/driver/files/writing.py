@@ -1,7 +1,8 @@
 """Writes results to files as csv, Parquet, Arrow or JSON lines, while the rows arrive.
 
 Invariants:
-- A file is complete or does not exist.  A local file is written under another name first; elsewhere an incomplete file is removed.
+- A file is complete or does not exist.  A local file is written under another name first, and an object is uploaded when it is
+  complete (`uploads`).  Elsewhere an incomplete file is removed.
 - Memory is bounded by a Parquet row group, whatever the size of the result.
 - NULL and the empty text differ: csv quotes the empty text, as PostgreSQL does.
 """
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.files.locations import Location, unreachable
 from dsdb.driver.files.options import FileOptions
+from dsdb.driver.files.uploads import uploaded
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import TypeName
 
@@ -46,6 +48,13 @@ class RowWriter(Protocol):
 @contextlib.contextmanager
 def created(file: Location) -> Iterator[Sink]:
     """Create a file that appears when the block ends, and not at all if the block fails.  Raises OperationalError."""
+    if file.is_object:
+        try:
+            with uploaded(file) as waiting:
+                yield waiting
+        except OSError as error:
+            raise unreachable(file.name, error) from None
+        return
     is_local = type(file.system).__name__ == "LocalFileSystem"
     part = Location(file.system, file.path + _PARTIAL, file.name) if is_local else file
     if is_local:

@@ -105,15 +105,15 @@ class FileSink:
             raise SinkError(str(error)) from error
 
     def _open(self) -> None:
-        from dsdb.driver.files.locations import inside, located
+        from dsdb.driver.files.folders import Folder
         from dsdb.driver.files.options import FileOptions
         from dsdb.driver.files.writing import created, writer_of
 
         self._number += 1
         name = f"{self._round.until:020}-{self._number:05}.{self._feed.format}"
-        where = located(inside(self._feed.place, name))
-        where.system.create_dir(where.path.rpartition("/")[0], recursive=True)
-        out = self._file.enter_context(created(where))
+        folder = Folder(self._feed.place)
+        folder.make()
+        out = self._file.enter_context(created(folder.file(name)))
         columns = self._round.columns
         schema = _with_labels(pa.RecordBatch.from_pylist([], schema=self._round.schema), columns).schema
         self._writer = writer_of(out, FileOptions(format=self._feed.format), columns, schema)

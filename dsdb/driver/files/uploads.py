@@ -1,0 +1,52 @@
+"""Writes a file to an object store only when it is complete.
+
+pyarrow cannot abort an upload: closing its stream, or only dropping it, makes the object appear with what was written so far.  So the
+bytes wait in a temporary file, and go to the stream in one call.  Nothing has to be deleted after a failure, which keys may not allow.
+"""
+
+import contextlib
+import mmap
+import tempfile
+from collections.abc import Iterator
+from typing import IO, Any
+
+from dsdb.driver.files.locations import Location, compressed
+
+SPOOLED_BYTES = 16 << 20
+"""Smaller files wait in memory."""
+
+
+@contextlib.contextmanager
+def uploaded(file: Location) -> Iterator[Any]:
+    """Yield a stream whose bytes become an object when the block ends, unless it fails.  Raises OSError."""
+    import pyarrow as pa
+
+    with tempfile.SpooledTemporaryFile(SPOOLED_BYTES) as spool:
+        with pa.output_stream(pa.PythonFile(_KeptOpen(spool), mode="w"), compression=compressed(file.name)[1]) as out:
+            yield out
+        if spool.tell() <= SPOOLED_BYTES:
+            spool.seek(0)
+            upload(file, spool.read())
+        else:
+            spool.flush()
+            upload(file, mmap.mmap(spool.fileno(), 0, access=mmap.ACCESS_READ))
+
+
+def upload(file: Location, data: Any) -> None:
+    """Create or replace an object with some bytes.  If a part of them fails, the library does not complete it.  Raises OSError."""
+    import pyarrow as pa
+
+    with file.system.open_output_stream(file.path, compression=None) as out:
+        out.write(pa.py_buffer(data))
+
+
+class _KeptOpen:
+    """A file that stays open when the stream which writes to it is closed."""
+
+    closed = False
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self.write, self.flush, self.tell = file.write, file.flush, file.tell
+
+    def close(self) -> None:
+        """Leave the file open."""
