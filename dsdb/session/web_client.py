@@ -3,7 +3,7 @@
     POST /console/log-in ─ password ─▶ token ─ a cookie, or Authorization: Bearer ─▶ POST /console/sql
 
 Invariants:
-- A token is valid for TOKEN_S at every node, until the password of its role changes.  No node stores it.
+- A token is valid for TOKEN_S at every node, until its role is dropped, or its password changes or expires.  No node stores it.
 """
 
 import hmac
@@ -12,6 +12,7 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 import msgspec
 
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove, RoleSource, proof_of
+from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import InvalidAuthorizationError
 
 APPLICATION = "dsdb console"
@@ -58,17 +59,26 @@ async def _user_of(source: RoleSource | None, token: str) -> str:
         user, expires_s = urlsafe_b64decode(name).decode(), int(expires)
     except ValueError:
         user, expires_s = "", 0
+    if source is not None:
+        await source.renew()
     if (
         source is None
         or expires_s <= source.now_us() // 1_000_000
         or not hmac.compare_digest((await _signature(source, user, expires_s)).encode(), signature.encode())
     ):
         raise InvalidAuthorizationError("the log-in has expired", hint="Log in again.")
+    role = _role(source, user)
+    if role is not None and role.valid_until is not None and source.now_us() >= role.valid_until:
+        raise InvalidAuthorizationError(f'the password of role "{user}" has expired', hint="An administrator can set a new one.")
     return user
 
 
-async def _signature(source: RoleSource, user: str, expires_s: int) -> str:
+def _role(source: RoleSource, user: str) -> RoleDescriptor | None:
     catalog = source.roles()
-    role = None if catalog is None else catalog.role(user)
-    signed = f"token\0{user}\0{expires_s}\0{(role and role.password) or ''}"
+    return None if catalog is None else catalog.role(user)
+
+
+async def _signature(source: RoleSource, user: str, expires_s: int) -> str:
+    role = _role(source, user)
+    signed = f"token\0{user}\0{expires_s}\0{(role and role.password) or ''}\0{role and role.role_id}"
     return hmac.digest(await source.secret(), signed.encode(), "sha256").hex()

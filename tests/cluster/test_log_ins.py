@@ -237,6 +237,10 @@ def test_the_console_takes_passwords_and_tokens(node: Secure) -> None:
     assert who(Authorization="Basic " + b64encode(b"web:first password").decode()) == "web"
     for wrong in (token[:-1], token.replace(".", ".9", 1), b64encode(b"root").decode() + token[token.index(".") :], "x"):
         assert who(Authorization=f"Bearer {wrong}") == 401
+    node.run("ALTER ROLE web VALID UNTIL '2001-01-01'")
+    assert who(Authorization=f"Bearer {token}") == 401
+    node.run("ALTER ROLE web VALID UNTIL 'infinity'")
+    assert who(Authorization=f"Bearer {token}") == "web"
     node.run("ALTER ROLE web PASSWORD 'second password'")
     assert who(Authorization=f"Bearer {token}") == 401
     assert "Max-Age=0" in ask("log-in", {"user": "", "password": ""})[2]
