@@ -139,8 +139,8 @@ class Access:
         return table.forces_row_security or not self.owns(table.owner_id)
 
     def may_read(self, table: TableDescriptor, column_ids: Collection[int] = ()) -> bool:
-        """Tell whether the user may read some columns in all rows, or all columns without them, whatever the table's schema."""
-        if self.is_filtered(table):
+        """Tell whether the user may read some columns in all rows, or all columns without them."""
+        if self.is_filtered(table) or not self.schema_rights(table) & Right.USAGE:
             return False
         if self.rights(table) & Right.SELECT:
             return True

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.statistics.table import TableStatistics
@@ -25,13 +26,15 @@ async def statistics_rows(execution: Execution) -> list[Row]:
     Tables whose reads are audited are left out, because only SHOW STATISTICS is noted as a read of its table.
     """
     catalog = execution.catalog
-    databases = {database.database_id: database.name for database in catalog.databases()}
     access = execution.access
+    databases = {each.database_id: each.name for each in catalog.databases() if access.rights(each) & Right.CONNECT}
     rows: list[Row] = []
     for found in await execution.services.statistics.stored():
         table = catalog.table_by_id(found.table_id)
-        if table is not None and table.primary.index_id == found.index_id and "read" not in table.audited:
-            rows += [(databases.get(table.database_id), table.name, *row) for row in _rows(table, found, access)]
+        if table is None or table.database_id not in databases:
+            continue
+        if table.primary.index_id == found.index_id and "read" not in table.audited:
+            rows += [(databases[table.database_id], table.name, *row) for row in _rows(table, found, access)]
     return rows
 
 
