@@ -18,13 +18,14 @@ type in a message, a log or a row.  So a new request gets a method of its own (`
 
 The first release has version 1 of each.  Since version 2 of STORE and CLUSTER, tables have indexes and rows of several layouts.  Since
 version 2 of DUMP, a dump has all objects of a database.  Version 3 of STORE and CLUSTER adds fields to descriptors (`catalog_format`).
+Since version 2 of BACKUP, a backup has descriptors in place of SQL statements.
 """
 
 STORE = 3
 BLOCK = 1
 STORE_KEY = 1
 DUMP = 2
-BACKUP = 1
+BACKUP = 2
 CLUSTER = 3
 RPC = 1
 PROTOCOL = 1

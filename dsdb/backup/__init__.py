@@ -1,11 +1,14 @@
-"""BACKUP and RESTORE: a node writes tables to a directory or an object store, and reads them back.
+"""BACKUP and RESTORE: a node writes descriptors and rows to a directory or an object store, and reads them back.
 
-    folder         the directory of a backup, and its encryption
-    manifest       the contents of a backup, as its last file says
-    table_files    writes and reads one Parquet file with its checksum
-    writing        BACKUP
-    restoring      RESTORE
-    service        what statements call
+    service                               what statements call; `own_keys` says which URLs every user may give
+    folder, manifest, table_files         the directory of a backup, its last file, and its Parquet files
+    definitions                           the descriptors in a manifest
+    writing                               BACKUP
+    incremental, history                  BACKUP … INCREMENTAL; `sequence_values` has its part for sequences
+    chain                                 a full backup with its incremental ones, and what they have of a moment
+    restoring                             RESTORE: `placing` and `new_ids` for descriptors, `row_source` for rows
+    inspecting                            SHOW BACKUP, CHECK BACKUP
+    old_backups, old_statements           backups of version 1, which have SQL statements
 
 Not here: `dsdb dump`, by which a client writes a database to its own files.
 """

@@ -6,6 +6,7 @@
 
 Invariants:
 - Each incremental backup begins at the timestamp of the one before it.  A gap is an error.
+- The rows of a table at a moment are those of its latest copy until then, with the versions between the copy and the moment.
 - A moment is restored exactly, or refused with the nearest ones that can be.
 """
 
@@ -15,7 +16,8 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.backup.folder import BackupFolder
-from dsdb.backup.manifest import MANIFEST, Manifest, SavedTable, TableFile, read_manifest, sizes_differ, time_text
+from dsdb.backup.manifest import MANIFEST, Manifest, SavedTable, read_manifest, sizes_differ, time_text
+from dsdb.backup.sequence_values import next_values_at
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
 from dsdb.storage.timestamp import Timestamp, to_milliseconds
 
@@ -27,16 +29,29 @@ class Link(NamedTuple):
     saved: Manifest
 
 
+class Chain(NamedTuple):
+    """The complete backups of a directory, and the name of a last one that is not complete."""
+
+    links: list[Link]
+    unfinished: str | None
+
+
+class Files(NamedTuple):
+    """Files of a table in a directory."""
+
+    folder: BackupFolder
+    saved: SavedTable
+
+
 class Rows(NamedTuple):
     """Where the rows of a table are.
 
-    files: all rows at some time; changes: versions of rows since then, a list for each backup, the oldest first; both are in the order of
-    keys.  until: the last moment of changes that counts; row_count: how many rows they make, None if unknown.
+    copy: all rows at some time; changes: versions of rows since then, the oldest first; both are in the order of keys.  until: the last
+    moment of changes that counts; row_count: how many rows they make, None if unknown.
     """
 
-    table: SavedTable
-    files: list[tuple[BackupFolder, TableFile]]
-    changes: list[list[tuple[BackupFolder, TableFile]]]
+    copy: Files
+    changes: list[Files]
     until: Timestamp
     row_count: int | None
 
@@ -46,19 +61,21 @@ def folder_name(number: int) -> str:
     return f"{number:04}"
 
 
-def read_chain(folder: BackupFolder) -> list[Link]:
+def read_chain(folder: BackupFolder) -> Chain:
     """Read the manifests of a full backup and of the complete incremental ones.  Raises DatabaseError, SqlErrors."""
-    chain = [Link(folder, read_manifest(folder))]
-    inner = [name for name in folder.sizes() if name.isdecimal()]
+    links = [Link(folder, read_manifest(folder))]
+    inner = sorted([name for name in folder.sizes() if name.isdecimal()], key=int)
     for number, name in enumerate(inner, start=1):
         place = folder.inner(name)
-        if name == inner[-1] and not place.has(MANIFEST):
-            break  # it was interrupted, or is being written
-        saved = read_manifest(place)
-        if name != folder_name(number) or saved.since != chain[-1].saved.timestamp:
+        if name == inner[-1] and name == folder_name(number) and not place.has(MANIFEST):
+            return Chain(links, place.name)  # it was interrupted, is being written, or has lost its manifest
+        saved = read_manifest(place) if name == folder_name(number) else None
+        if saved is None or saved.since != links[-1].saved.timestamp:
             raise DataCorruptedError(f"{folder.name} lacks an incremental backup before {name}")
-        chain.append(Link(place, saved))
-    return chain
+        if links[-1].saved.cluster_id not in ("", saved.cluster_id):
+            raise DataCorruptedError(f"{place.name} was made by another cluster than the backup before it")
+        links.append(Link(place, saved))
+    return Chain(links, None)
 
 
 def check_complete(chain: Sequence[Link]) -> None:
@@ -73,46 +90,60 @@ def check_complete(chain: Sequence[Link]) -> None:
             )
 
 
-def at_moment(chain: Sequence[Link], moment: Timestamp | None) -> tuple[Manifest, list[Rows]]:
-    """Return the definitions for a moment (None: the latest), and where its rows are.  Raises InvalidParameterError."""
+def at_moment(chain: Sequence[Link], moment: Timestamp | None) -> Manifest:
+    """Return a manifest with the definitions and sequences of a moment; None: the latest.  Raises SqlErrors, DatabaseError."""
     if moment is None:
-        moment = chain[-1].saved.timestamp
+        return chain[-1].saved
     # Texts have milliseconds, and timestamps more digits.
-    moment = next((found for link in chain if to_milliseconds(found := link.saved.timestamp) == to_milliseconds(moment)), moment)
-    earlier = [place for place, link in enumerate(chain) if link.saved.timestamp <= moment]
-    if not earlier or moment > chain[-1].saved.timestamp:
+    exact = [link.saved for link in chain if to_milliseconds(link.saved.timestamp) == to_milliseconds(moment)]
+    if exact:
+        return exact[0]
+    place = next((place for place, link in enumerate(chain) if link.saved.timestamp > moment), 0)
+    if not place:
         first, last = chain[0].saved.time, chain[-1].saved.time
         raise InvalidParameterError(f"the backup has no rows of {time_text(moment)}: it goes from {first} to {last}")
-    place = earlier[-1]
-    saved = chain[place].saved
-    if moment > saved.timestamp and moment >= chain[place + 1].saved.inner_end:
-        following = chain[place + 1].saved
-        limit = following.inner_end if following.inner_end > saved.timestamp else saved.timestamp
+    earlier, following = chain[place - 1].saved, chain[place].saved
+    if moment >= following.inner_end:
+        limit = time_text(max(following.inner_end, earlier.timestamp))
+        why = "tables were altered, created, dropped or emptied" if following.definitions is None else "versions were no longer kept"
         raise InvalidParameterError(
-            f"{time_text(moment)} cannot be restored: since {time_text(limit)}, tables were altered, created, dropped or emptied",
-            hint=f"Choose a moment before that, or {following.time}.",
+            f"{time_text(moment)} cannot be restored: since {limit}, {why}", hint=f"Choose a moment before that, or {following.time}."
         )
-    rows = [_rows_of(chain, place, table, moment) for table in saved.tables]
-    if moment > saved.timestamp:
-        # Sequences continue behind all values in these rows.
-        later = {(each.schema, each.name): each for each in chain[place + 1].saved.positions}
-        statements = [later.get((each.schema, each.name), each) if each.kind == "position" else each for each in saved.statements]
-        saved = msgspec.structs.replace(saved, timestamp=moment, time=time_text(moment), statements=tuple(statements))
-    return saved, rows
+    saved = _of_statements(earlier, following) if following.definitions is None else _of_definitions(chain[place], moment)
+    return msgspec.structs.replace(saved, timestamp=moment, time=time_text(moment))
 
 
-def _rows_of(chain: Sequence[Link], place: int, table: SavedTable, moment: Timestamp) -> Rows:
-    """Go back to the last backup that has all rows of the table."""
-    first = place
-    while not _table(chain[first].saved.tables, table).is_full:
-        first -= 1
-    whole = _table(chain[first].saved.tables, table)
-    is_inner = moment > chain[place].saved.timestamp
-    links = chain[first + 1 : place + 1 + is_inner]
-    changes = [[(link.folder, file) for file in _table(link.saved.changes, table).files] for link in links]
-    files = [(chain[first].folder, file) for file in whole.files]
-    return Rows(table, files, [each for each in changes if each], moment, None if is_inner else table.rows)
+def _of_definitions(following: Link, moment: Timestamp) -> Manifest:
+    """Undo the changes of the definitions since a moment.  Raises InvalidParameterError."""
+    saved = following.saved
+    definitions = saved.definitions
+    for undo in saved.history:
+        if undo.timestamp > moment:
+            definitions = undo.applied(definitions)
+    if definitions is None:
+        raise InvalidParameterError(f'database "{saved.database}" did not exist at {time_text(moment)}')
+    next_values = next_values_at(following.folder, saved, moment)
+    return msgspec.structs.replace(saved, definitions=definitions, next_values=next_values)
 
 
-def _table(tables: Sequence[SavedTable], wanted: SavedTable) -> SavedTable:
-    return next(table for table in tables if table.table_id == wanted.table_id)
+def _of_statements(earlier: Manifest, following: Manifest) -> Manifest:
+    """Return the statements of the earlier of two backups of version 1, with sequences that continue behind all rows of the moment."""
+    later = {(each.schema, each.name): each for each in following.positions}
+    statements = [later.get((each.schema, each.name), each) if each.kind == "position" else each for each in earlier.statements]
+    return msgspec.structs.replace(earlier, statements=tuple(statements))
+
+
+def rows_at(chain: Sequence[Link], moment: Timestamp) -> dict[int, Rows]:
+    """Return where the rows of a moment are, by the id of their table.  Tables that were dropped before are among them."""
+    copies: dict[int, tuple[Timestamp, Files]] = {}
+    for folder, saved in chain:
+        for table in (*saved.copies, *saved.tables):
+            if table.is_full and (taken := table.timestamp or saved.timestamp) <= moment:
+                copies[table.table_id] = taken, Files(folder, table)
+    counts = {table.table_id: table.rows for _, saved in chain if saved.timestamp == moment for table in saved.tables}
+    found = {table_id: Rows(copy, [], moment, counts.get(table_id)) for table_id, (_, copy) in copies.items()}
+    for folder, saved in chain:
+        for table in saved.changes:
+            if table.files and table.table_id in copies and copies[table.table_id][0] <= (table.timestamp or saved.since) < moment:
+                found[table.table_id].changes.append(Files(folder, table))
+    return found

@@ -43,6 +43,11 @@ class BackupFolder(Folder):
         """Return a directory in this one, with the same key."""
         return BackupFolder(inside(self._name, name), self.key)
 
+    def tidy(self, name: str) -> None:
+        """Remove a file that is no longer needed, but not from an object store: its keys need not allow that."""
+        if not self.file(name).is_object:
+            self.remove(name)
+
     def write_secret(self, name: str, data: bytes, version: int) -> None:
         """Write a file, encrypted if there is a key.  version: of its format.  Raises DatabaseError."""
         if self.key is not None:

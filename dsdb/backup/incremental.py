@@ -1,11 +1,12 @@
 """BACKUP … INCREMENTAL: adds to a backup what has changed since the last one.
 
-    tables of the last backup    all versions of rows since then, also those of a table that was dropped or emptied meanwhile
-    new and altered tables       all rows
+    definitions, sequences    all their versions
+    each period of a table    all rows at its begin, unless it goes on from the last backup; then all versions of its rows (`history`)
 
 Invariants:
+- Only the cluster that made a backup adds to it.
 - Versions are read from the ranges themselves, however they were written: by statements, in blocks by COPY, or by a schema change.
-- A table whose shape has changed, or whose versions are no longer kept, is written in full.
+- A table whose versions are no longer kept is written in full, and the moments at which its rows are unknown are marked as lost.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -14,34 +15,33 @@ from contextlib import aclosing
 import msgspec
 import pyarrow as pa
 
-from dsdb.backup.chain import Link, check_complete, folder_name, read_chain
+from dsdb.backup.chain import check_complete, folder_name, read_chain
+from dsdb.backup.history import History, Period
 from dsdb.backup.jobs import running
-from dsdb.backup.manifest import Manifest, SavedTable, TableFile
+from dsdb.backup.manifest import IS_DELETED, KEY, UNFINISHED, WRITTEN_AT, Manifest, SavedTable, TableFile, write_manifest
+from dsdb.backup.sequence_values import write_next_values
 from dsdb.backup.table_files import TableFileWriter
 from dsdb.backup.threads import in_thread
-from dsdb.backup.writing import Backup, saved_positions, shape_of
+from dsdb.backup.writing import Backup, Piece, other_cluster, saved_columns
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import InvalidCatalogNameError, InvalidParameterError, UndefinedTableError
-from dsdb.sql.execute.show.create_database import CreateStatement, create_statements
 from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.ports import LeafStage, Transaction, VersionBatch
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA
 from dsdb.storage.encoding.row_codec import decode_batches, decode_datum
-from dsdb.storage.keys import prefix_span, system_key
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.storage.timestamp import before as before_
+from dsdb.storage.timestamp import Timestamp
 
-KEY, WRITTEN_AT, IS_DELETED = "_key", "_timestamp", "_deleted"
 CHANGE_COLUMNS = (ResultColumn(KEY, BYTEA), ResultColumn(WRITTEN_AT, BIGINT), ResultColumn(IS_DELETED, BOOL))
-"""Columns of a version, before those of its row."""
 FILE_ROWS = 1_000_000
 """Versions of a table after which the next file begins."""
+_GONE = "their versions were no longer kept"
+_replace = msgspec.structs.replace
 
 
 class IncrementalBackup(Backup):
@@ -49,93 +49,102 @@ class IncrementalBackup(Backup):
 
     async def run(self) -> Manifest:
         """Write the changes since the last backup in the directory.  Raises SqlErrors, PortError."""
-        chain = await in_thread(read_chain, self._folder)
+        chain = (await in_thread(read_chain, self._folder)).links
         await in_thread(check_complete, chain)
         last = chain[-1].saved
         if self._statement.database not in (None, last.database):
             raise InvalidCatalogNameError(f'{self._folder.name} is a backup of database "{last.database}"')
-        self._folder = self._folder.inner(folder_name(len(chain)))
         until = await self._execution.txn.read_timestamp()
+        if last.cluster_id not in ("", self._cluster_id) or last.timestamp > until:
+            raise other_cluster(self._folder)
         # The collector of old versions asks this transaction for its timestamp, which it has after a first look.
         self._execution.session.statement_txn = protecting = self._services.begin(read_ts=last.timestamp)
         await protecting.read_timestamp()
         txn = self._services.begin(read_ts=until)
         catalog = await load_catalog(txn)
-        self._statement = msgspec.structs.replace(self._statement, database=last.database, tables=_left_of(last, catalog))
+        self._statement = _replace(self._statement, database=last.database, tables=_left_of(last, catalog))
         planned = await self._plan(catalog, txn, until)
+        if not last.cluster_id:
+            await self._check_same_tables(last, protecting)
+        self._folder = self._folder.inner(folder_name(len(chain)))
+        planned = _replace(planned, since=last.timestamp)
         await in_thread(self._folder.make)
+        await in_thread(write_manifest, self._folder, UNFINISHED, planned)
         job = self._services.steering.begin_import(f"BACKUP of database {last.database} into {self._folder.name}", "backup")
         async with running(job):
-            planned = await self._with_changes(planned, chain[-1], job)
-            waiting = [(self._tables[table.table_id], file) for table in planned.tables for file in table.files]
-            await self._write_files(waiting, planned, txn, job)
+            planned = await self._with_changes(planned, last, protecting, job)
+            await self._write_files(self._missing(planned, txn), planned, job)
             return await self._finish(planned)
 
-    async def _with_changes(self, planned: Manifest, last: Link, job: ImportJob) -> Manifest:
-        """Write the versions since the last backup.  Return the manifest, in which tables that need all rows have files to write."""
-        since, until = last.saved.timestamp, planned.timestamp
-        changes: list[SavedTable] = []
+    async def _check_same_tables(self, last: Manifest, then: Transaction) -> None:
+        """Check that this cluster had the tables of a backup of version 1, which names no cluster.  Raises ObjectNotInStateError.
+
+        If that cannot be told, no harm is done: the new backup has all rows itself.
+        """
         try:
-            before = await load_catalog(self._services.begin(read_ts=since))
-            inner_end = await self._first_change(before, last.saved, since, until)
+            catalog = await load_catalog(then)
+            for saved in last.tables:
+                table = catalog.table_by_id(saved.table_id)
+                if table is None or table.name != saved.name or await self._count(table, last.timestamp) != saved.rows:
+                    raise other_cluster(self._folder)
         except InvalidParameterError:
-            before, inner_end = None, MIN_TIMESTAMP
-        for number, saved in enumerate(last.saved.tables, start=1):
-            table = None if before is None else before.table_by_id(saved.table_id)
-            try:
-                assert table is not None, "the last backup has it"
-                # Later versions of an altered table have other layouts, and are in its new copy.
-                is_same = self._has_shape(table.table_id, saved.shape)
-                files = await self._write_versions(number, table, since, until if is_same else before_(inner_end), job)
-            except (AssertionError, InvalidParameterError):
-                inner_end = MIN_TIMESTAMP
-                continue
-            changes.append(msgspec.structs.replace(saved, files=tuple(files), is_full=False, count=None))
-        known = {saved.table_id: saved.shape for saved in changes}
-        tables = []
-        for new in planned.tables:
-            if known.get(new.table_id) == new.shape:
-                count = await self._count(self._tables[new.table_id], until)
-                tables.append(msgspec.structs.replace(new, files=(), is_full=False, count=count))
-            else:
-                tables.append(new)
-        positions = await self._positions(planned.database, inner_end) if inner_end > since else ()
-        return msgspec.structs.replace(
-            planned, since=since, tables=tuple(tables), changes=tuple(changes), inner_end=inner_end, positions=tuple(positions)
+            return
+
+    async def _with_changes(self, planned: Manifest, last: Manifest, then: Transaction, job: ImportJob) -> Manifest:
+        """Write what happened since the last backup.  Return the manifest, in which tables that need all rows have files to write."""
+        since, until = last.timestamp, planned.timestamp
+        history = History(last.database, None if last.is_whole else {(each.schema, each.name) for each in last.tables}, since, until)
+        try:
+            await history.read(await load_catalog(then), self._services.begin())
+            sequence_files = await write_next_values(self._services, self._folder, history.sequence_ids, since, until)
+        except InvalidParameterError:
+            return planned
+        # Files of version 1 do not name the ids of their columns, so nothing builds on them.
+        known = set() if last.definitions is None else set(last.definitions.stored)
+        copies: list[SavedTable] = []
+        changes: list[SavedTable] = []
+        followed: set[int] = set()
+        for number, period in enumerate(history.periods, start=1):
+            is_known = period.begin == since and period.versions[0].table_id in known
+            copy, versions = await self._write_period(number, period, planned, job, is_known=is_known)
+            copies += [] if copy is None else [copy]
+            changes += [versions] if versions.files else []
+            if period.end == until and (copy is None or not copy.lost):
+                followed.add(versions.table_id)
+        tables = [await self._without_rows(each, until) if each.table_id in followed else each for each in planned.tables]
+        return _replace(
+            planned,
+            tables=tuple(tables),
+            copies=tuple(copies),
+            changes=tuple(changes),
+            history=tuple(reversed(history.undos)),
+            sequence_files=sequence_files,
+            inner_end=until,
         )
 
-    async def _positions(self, name: str, inner_end: Timestamp) -> list[CreateStatement]:
-        """Return the statements that set the sequences to their positions before a moment."""
-        txn = self._services.begin(read_ts=before_(inner_end))
-        catalog = await load_catalog(txn)
-        database = catalog.database(name)
-        made = [] if database is None else await create_statements(self._execution, catalog, database, txn)
-        return [each for each in made if each.kind == "position"]
+    async def _write_period(
+        self, number: int, period: Period, planned: Manifest, job: ImportJob, *, is_known: bool
+    ) -> tuple[SavedTable | None, SavedTable]:
+        """Write a period of a table.  Return its first rows, None if earlier backups have them (is_known), and its versions."""
+        first, table = period.versions[0], period.with_all_columns()
+        none = SavedTable(schema=period.schema, name=table.name, table_id=table.table_id, files=(), timestamp=period.begin)
+        if table.table_id not in self._tables and not all(self._execution.access.owns(each.owner_id) for each in period.versions):
+            return _replace(none, lost="the table belonged to another role"), none
+        try:
+            copy = None
+            if not is_known:
+                copy = _replace(await self._plan_table(f"copy-{number}", first, period.schema), timestamp=period.begin)
+                txn = self._services.begin(read_ts=period.begin)
+                await self._write_files([Piece(file, first, txn) for file in copy.files], planned, job)
+                copy = self._as_written(copy)
+            files = await self._write_versions(number, table, period.begin, period.end, job) if period.begin < period.end else []
+        except InvalidParameterError:
+            # The last backup has the rows of its own timestamp.
+            return _replace(none, lost=_GONE, timestamp=Timestamp(period.begin + (period.begin == planned.since))), none
+        return copy, _replace(none, files=tuple(files), stored=saved_columns(table), is_full=False)
 
-    def _has_shape(self, table_id: int, shape: str) -> bool:
-        """Tell whether a table still exists with the same shape."""
-        table = self._tables.get(table_id)
-        return table is not None and shape_of(table) == shape
-
-    async def _first_change(self, before: Catalog, last: Manifest, since: Timestamp, until: Timestamp) -> Timestamp:
-        """Return when the first table was created, dropped, emptied or altered after the last backup; `until` if none was."""
-        shapes = {table.table_id: table.shape for table in last.tables}
-        first = until
-        database = before.database(last.database)
-        changes = self._services.begin().changes(prefix_span(system_key("table")), since, until)
-        async with aclosing(changes) as pieces:  # type: ignore[type-var]
-            async for piece in pieces:
-                for key, ts, value in zip(*piece):
-                    table = None if value is None else msgspec.msgpack.decode(value, type=TableDescriptor)
-                    if table is None:
-                        is_changed = any(key == system_key("table", table_id) for table_id in shapes)
-                    elif table.table_id in shapes:
-                        is_changed = shape_of(table) != shapes[table.table_id]
-                    else:
-                        is_own = database is not None and table.database_id == database.database_id
-                        is_changed = last.is_whole and is_own and table.query is None
-                    first = min(first, ts) if is_changed else first
-        return first
+    async def _without_rows(self, table: SavedTable, until: Timestamp) -> SavedTable:
+        return _replace(table, files=(), stored=(), is_full=False, count=await self._count(self._tables[table.table_id], until))
 
     async def _write_versions(
         self, number: int, table: TableDescriptor, since: Timestamp, until: Timestamp, job: ImportJob
@@ -189,10 +198,9 @@ class _Versions:
     """Converts stored versions of a table's rows to columns."""
 
     def __init__(self, table: TableDescriptor) -> None:
-        places = saved_positions(table)
-        row_columns = [ResultColumn(table.columns[at].name, table.columns[at].type) for at in places]
+        row_columns = [ResultColumn(column.name, column.type) for column in saved_columns(table)]
         self.columns: Sequence[ResultColumn] = (*CHANGE_COLUMNS, *row_columns)
-        scan = rows_of(table).scan(places, [column.name for column in row_columns])
+        scan = rows_of(table).scan(range(len(row_columns)), [column.name for column in row_columns])
         self._wanted = scan.columns
         self._layouts = {layout.layout_id: layout for layout in scan.layouts}
         by_id = {column.column_id: column for column in scan.columns}

@@ -2,7 +2,7 @@
 
     DIR/1-0001.parquet …     rows of the first table, in key order
     DIR/schema.sql           all CREATE statements, for people; RESTORE does not read it, and encrypted backups lack it
-    DIR/unfinished.json      a Manifest in which files without a checksum are missing, until the backup is complete
+    DIR/unfinished.json      a Manifest in which files without a checksum are missing; it does not count beside backup.json
     DIR/backup.json          the Manifest, written last
     DIR/0001/…               the first incremental backup, with the same files (`chain`)
 
@@ -10,6 +10,8 @@ Invariants:
 - A directory without `backup.json` is no backup.
 - All rows, and the definitions, are those of one timestamp.
 - `backup.json` has a checksum of itself, and those of the files with rows.
+
+Version 1 has SQL statements in place of descriptors (`old_backups`).
 """
 
 import hashlib
@@ -19,10 +21,12 @@ from datetime import UTC, datetime
 
 import msgspec
 
+from dsdb.backup.definitions import Definitions, Undo
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.threads import UndefinedFileError
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError
 from dsdb.sql.execute.show.create_database import CreateStatement
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds
 
@@ -31,6 +35,8 @@ UNFINISHED = "unfinished.json"
 SCHEMA = "schema.sql"
 SCHEDULED = re.compile(r"\d{4}-\d\d-\d\d-\d{6}")
 """Names of directories in which schedules make backups."""
+KEY, WRITTEN_AT, IS_DELETED = CHANGE_NAMES = ("_key", "_timestamp", "_deleted")
+"""Columns of a version in a file, before those of its row."""
 OWN_NAME = "{database}"
 """Stands for the name of the database in `Manifest.rights`."""
 
@@ -49,26 +55,37 @@ class TableFile(msgspec.Struct, frozen=True, kw_only=True):
     sha256: str = ""
 
 
-class SavedTable(msgspec.Struct, frozen=True, kw_only=True):
-    """A table.  columns: those in its files that a table can be given; the others are generated, or ids of rows without a primary key."""
+class SavedColumn(msgspec.Struct, frozen=True, array_like=True):
+    """A column of a table's files.  name: in the files; type: when they were written, with the labels of that time."""
+
+    column_id: int
+    name: str
+    type: SqlType
+
+
+class SavedTable(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Files with all rows that a table had at some time, or with their versions from some time on."""
 
     schema: str
     name: str
-    columns: tuple[str, ...]
-    keys: tuple[str, ...]
-    """Columns of the primary key, or the one with the id of a row."""
-    files: tuple[TableFile, ...]
     table_id: int
-    shape: str = ""
-    """Checksum of all that the files depend on.  It differs after TRUNCATE and ALTER TABLE."""
+    files: tuple[TableFile, ...]
+    stored: tuple[SavedColumn, ...] = ()
+    """The columns of the files, also generated and hidden ones.  A column that they lack has its initial value."""
+    keys: tuple[str, ...] = ()
+    """Version 1: the columns of the primary key, or the one with the id of a row."""
     is_full: bool = True
-    """Whether the files have all rows.  Otherwise these are those of the backup before, with its changes since."""
+    """Whether the files have all rows."""
     count: int | None = None
     """Number of rows, if the files do not tell it."""
+    timestamp: Timestamp | None = None
+    """Of the rows, or after which the versions begin.  None: `Manifest.timestamp` for rows, `Manifest.since` for versions."""
+    lost: str = ""
+    """Why the rows from that time on are missing, until there is a later copy."""
 
     @property
     def path(self) -> str:
-        """Name with the schema, as in `CreateStatement.needs`."""
+        """Name with the schema."""
         return f"{self.schema}.{self.name}"
 
     @property
@@ -86,25 +103,43 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     time: str
     is_whole: bool
     """Whether it has the whole database, not only some tables."""
-    statements: tuple[CreateStatement, ...]
+    cluster_id: str = ""
+    """Of the cluster that made it; empty in version 1."""
+    definitions: Definitions | None = None
+    """None in version 1."""
+    next_values: dict[int, int] = {}
+    """Of the sequences, by id."""
     tables: tuple[SavedTable, ...]
+    """The tables at the timestamp.  One that is not full has the rows of its latest copy, with the changes since."""
+
+    # Of an incremental backup:
+    since: Timestamp = MIN_TIMESTAMP
+    """The timestamp of the one before."""
+    copies: tuple[SavedTable, ...] = ()
+    """All rows of tables when they were created, emptied or written anew."""
+    changes: tuple[SavedTable, ...] = ()
+    """All versions of rows."""
+    history: tuple[Undo, ...] = ()
+    """The changes of the definitions, the newest first."""
+    sequence_files: tuple[TableFile, ...] = ()
+    """All versions of the next values of sequences."""
+    inner_end: Timestamp = MIN_TIMESTAMP
+    """Moments after `since` and before this one can be restored."""
+
+    # Only in version 1:
+    statements: tuple[CreateStatement, ...] = ()
     rights: tuple[tuple[str | None, str], ...] = ()
     """Statements about the owner and rights of the database itself, which they call OWN_NAME, each with the role that it names."""
-    since: Timestamp = MIN_TIMESTAMP
-    """Of an incremental backup: the timestamp of the one before."""
-    changes: tuple[SavedTable, ...] = ()
-    """Of an incremental backup: the tables of the one before, with files of all versions of rows since."""
-    inner_end: Timestamp = MIN_TIMESTAMP
-    """Each moment after `since` and before this one can be restored.  From then on, tables have other columns, or versions were gone."""
     positions: tuple[CreateStatement, ...] = ()
     """The positions of sequences just before `inner_end`."""
+
     checksum: str = ""
     """SHA-256 of the file without this value."""
 
     @property
     def files(self) -> list[TableFile]:
-        """The files of all tables."""
-        return [file for table in (*self.tables, *self.changes) for file in table.files]
+        """All Parquet files."""
+        return [*[file for table in (*self.tables, *self.copies, *self.changes) for file in table.files], *self.sequence_files]
 
 
 def time_text(timestamp: Timestamp) -> str:
@@ -139,9 +174,12 @@ def read_manifest(folder: BackupFolder, name: str = MANIFEST) -> Manifest:
         )
     data = folder.read_secret(name)
     try:
-        version = msgspec.json.decode(data, type=_Version).version
+        head = msgspec.json.decode(data, type=_Versions)
+        version = head.version
         if not 1 <= version <= formats.BACKUP:
             raise FeatureNotSupportedError(f"{folder.name} is a backup of version {version}: versions up to {formats.BACKUP} can be read")
+        if head.definitions is not None and head.definitions.format > formats.CLUSTER:
+            raise FeatureNotSupportedError(f"{folder.name} was made by a newer version of dsdb, whose tables this one cannot describe")
         manifest = msgspec.json.decode(data, type=Manifest)
     except msgspec.DecodeError as error:
         raise DataCorruptedError(f"{name} in {folder.name} is damaged: {error}") from None
@@ -151,8 +189,13 @@ def read_manifest(folder: BackupFolder, name: str = MANIFEST) -> Manifest:
     return manifest
 
 
-class _Version(msgspec.Struct):
+class _Format(msgspec.Struct):
+    format: int
+
+
+class _Versions(msgspec.Struct):
     version: int
+    definitions: _Format | None = None
 
 
 def sizes_differ(sizes: Mapping[str, int | None], files: Sequence[TableFile]) -> list[str]:

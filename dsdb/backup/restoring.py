@@ -1,28 +1,34 @@
-"""RESTORE: makes the tables of a backup again, with all rows, or changes nothing.
+"""RESTORE: makes the objects of a backup again from their descriptors, with all rows, or changes nothing.
 
-    a database     CREATE DATABASE "d (restoring)" ─▶ tables ─▶ rows, in several transactions ─▶ constraints, views ─▶ renamed to d
-    some tables    one transaction in a database that exists: tables ─▶ rows ─▶ constraints
+    a database     CREATE DATABASE "d (restoring)" ─▶ all descriptors ─▶ rows, in several transactions ─▶ renamed to d
+    some tables    one transaction in a database that exists: descriptors ─▶ rows
 
 Invariants:
 - A database appears under its name only when it is complete.  What a failed run left is dropped, by it or by the next one.
 - Nothing is overwritten: a table, or a database with anything in it, is an error if it exists.
 - Each file is compared with its checksum, and the rows with their number, before they count.
+- Rows are stored as they were.  Only index entries are computed; no default, constraint or policy is evaluated.
 
-The statements run in a session of their own, with the rights of the user.
+Not here: new ids, roles and names (`placing`), and backups of version 1 (`old_backups`).
 """
 
 import contextlib
-from collections.abc import Sequence
-from contextlib import aclosing
+from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 
 import msgspec
+import pyarrow as pa
+import pyarrow.compute as pc
 import trio
 
-from dsdb.backup.chain import Rows, at_moment, read_chain
+from dsdb.backup.chain import Chain, Rows, at_moment, check_complete, read_chain, rows_at
+from dsdb.backup.definitions import Definitions
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.jobs import running
-from dsdb.backup.manifest import OWN_NAME, Manifest, SavedTable, TableFile, sizes_differ
+from dsdb.backup.manifest import Manifest, TableFile
+from dsdb.backup.old_backups import OldBackup
+from dsdb.backup.own_session import OwnSession
+from dsdb.backup.placing import Placing, warning
 from dsdb.backup.row_source import RowSource
 from dsdb.backup.threads import in_thread
 from dsdb.sql.catalog.catalog import Catalog
@@ -35,27 +41,39 @@ from dsdb.sql.errors import (
     DataCorruptedError,
     DuplicateDatabaseError,
     InvalidCatalogNameError,
+    InvalidParameterError,
+    SerializationError,
     SqlError,
-    UndefinedObjectError,
     UndefinedTableError,
 )
-from dsdb.sql.execute.client_inputs import NO_INPUTS, StatementInputs, inputs_of
-from dsdb.sql.execute.executor import StatementExecutor
+from dsdb.sql.execute.copy.ingest import open_ingest
+from dsdb.sql.execute.dml.target_table import Target, bind_index
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.services import Execution, names_of
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.show.create_database import CreateStatement, of_tables
+from dsdb.sql.execute.roles.ownership import check_changes
+from dsdb.sql.execute.services import Execution, current_database
+from dsdb.sql.execute.show.view_text import relation_name
+from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.execute.transactions.as_of import moment_of
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.transfer.backup_statements import RestoreStatement
 from dsdb.sql.plurals import counted
+from dsdb.sql.table.writer import TableWriter
 
 MARK = " (restoring)"
 """Ends the name of a database until it is complete."""
 COPY_BYTES = 256 << 20
 """Files of a table with so many bytes together are loaded in one transaction."""
-_BEFORE = ("schema", "type", "sequence", "table")
-_AFTER = ("position", "constraint", "view", "comment", "policy", "rights")
+_replace = msgspec.structs.replace
+
+
+class Contents(msgspec.Struct, kw_only=True):
+    """What is restored.  rows: by the id of their table; a materialized view without any is refreshed."""
+
+    definitions: Definitions
+    next_values: dict[int, int]
+    rows: dict[int, Rows]
+    tables: list[int]
+    """Ids of the tables and materialized views."""
 
 
 class Restore:
@@ -66,85 +84,94 @@ class Restore:
         self._execution = execution
         self._services = execution.services
         self._folder = folder
-        self._executor = StatementExecutor(execution.services)
+        self._new_ids: dict[int, int] = {}
         self.notices: list[Notice] = []
         self.database = ""
         """The database that has the restored tables."""
-        self.rows = 0
-        """Rows that were restored."""
+        self.tables = self.rows = self.bytes = 0
+        """What was restored, and the size of its files."""
 
     async def run(self) -> Manifest:
-        """Restore, and return the manifest of what was restored.  Raises SqlErrors."""
+        """Restore, and return the manifest of the moment.  Raises SqlErrors."""
+        statement = self._statement
         chain = await in_thread(read_chain, self._folder)
         now = await self._execution.txn.read_timestamp()
-        saved, rows = at_moment(chain, None if self._statement.as_of is None else moment_of(self._statement.as_of, now))
-        if self._statement.database not in (None, saved.database):
+        saved = await in_thread(at_moment, chain.links, None if statement.as_of is None else moment_of(statement.as_of, now))
+        if statement.database not in (None, saved.database):
             raise InvalidCatalogNameError(f'{self._folder.name} is a backup of database "{saved.database}"')
-        if self._statement.tables:
-            saved = self._only_tables(saved)
-            paths = {table.path for table in saved.tables}
-            rows = [each for each in rows if each.table.path in paths]
-        for link in chain:
-            missing = sizes_differ(await in_thread(link.folder.sizes), link.saved.files)
-            if missing:
-                raise DataCorruptedError(f"the backup in {link.folder.name} is damaged: {'; '.join(missing[:5])}")
-        saved = self._with_possible_rights(saved)
-        self.database = self._statement.target or (saved.database if saved.is_whole else self._execution.session.database)
+        await in_thread(check_complete, chain.links)
+        self.notices += unfinished_warning(chain) if statement.as_of is None else ()
+        is_whole = saved.is_whole and not statement.tables
+        self.database = statement.target or (saved.database if is_whole else self._execution.session.database)
+        self._check_target(is_whole=is_whole)
+        contents = await self._contents(saved, rows_at(chain.links, saved.timestamp), is_whole=is_whole)
         job = self._services.steering.begin_import(f"RESTORE of database {self.database} from {self._folder.name}", "restore")
-        job.total = sum(table.rows for table in saved.tables)
+        job.total = sum(rows.copy.saved.rows if rows.row_count is None else rows.row_count for rows in contents.rows.values())
         async with running(job):
-            if saved.is_whole:
-                await self._restore_database(saved, rows, job)
-            else:
-                await self._restore_tables(saved, rows, job)
+            await (self._restore_database if is_whole else self._restore_tables)(contents, job)
+        self.tables = len(contents.tables)
+        self.bytes = sum(file.bytes for rows in contents.rows.values() for each in (rows.copy, *rows.changes) for file in each.saved.files)
         return saved
 
-    def _only_tables(self, saved: Manifest) -> Manifest:
-        """Return the part of a manifest that the statement names."""
-        by_path = {table.path: table for table in saved.tables}
-        paths = [".".join(parts[-2:]) if len(parts) > 1 else f"{PUBLIC_SCHEMA}.{parts[0]}" for parts in self._statement.tables]
-        for path in paths:
-            if path not in by_path:
-                raise UndefinedTableError(f'there is no table "{path}" in the backup', hint="SHOW BACKUP lists them.")
-        tables = [table for path, table in by_path.items() if path in paths]
-        statements = tuple(of_tables(saved.statements, paths))
-        left = [
-            each.text
-            for each in saved.statements
-            if each.kind == "constraint" and each.needs[0].removeprefix("table ") in paths and each not in statements
-        ]
-        if left:
-            text = f"foreign keys to tables that are not restored were left out: {'; '.join(left)}"
-            self.notices.append(Notice(text, "01000", "WARNING"))
-        return msgspec.structs.replace(saved, is_whole=False, tables=tuple(tables), statements=statements)
+    def _check_target(self, *, is_whole: bool) -> None:
+        catalog = self._execution.catalog
+        existing = catalog.database(self.database)
+        if is_whole and existing is not None and not _is_empty(existing, catalog):
+            raise DuplicateDatabaseError(f'database "{self.database}" already exists', hint="RESTORE … INTO another_name keeps both.")
+        if not is_whole and existing is None:
+            hint = "Create it first, because only backups of a whole database do so."
+            raise InvalidCatalogNameError(f'database "{self.database}" does not exist', hint=hint)
+
+    async def _contents(self, saved: Manifest, rows: dict[int, Rows], *, is_whole: bool) -> Contents:
+        """Return the part of a backup that the statement names.  Raises UndefinedTableError, InvalidParameterError."""
+        named = [(parts[-2] if len(parts) > 1 else PUBLIC_SCHEMA, parts[-1]) for parts in self._statement.tables]
+        definitions, next_values = saved.definitions, saved.next_values
+        if definitions is None:
+            by_path = {(table.schema, table.name): table for table in saved.tables}
+            old = OldBackup(saved, self._execution, None if is_whole else [by_path[_found(path, by_path)] for path in named or by_path])
+            definitions, next_values, rows = await old.translated(rows, None if is_whole else self.database)
+            self.notices += old.notices
+        catalog = definitions.catalog()
+        stored = {(schema_name(catalog, each), each.name): each for each in definitions.tables if each.table_id in definitions.stored}
+        tables = [stored[_found(path, stored)] for path in dict.fromkeys(named or stored)]
+        kept: dict[int, Rows] = {}
+        for table in tables:
+            found = rows.get(table.table_id)
+            if found is not None and not found.copy.saved.lost:
+                kept[table.table_id] = found
+            elif not table.is_materialized:
+                raise InvalidParameterError(
+                    f'the backup lacks the rows that "{table.name}" had at {saved.time}: {found.copy.saved.lost if found else "no files"}',
+                    hint="Choose another moment, such as one that SHOW BACKUP lists, or other tables.",
+                )
+        return Contents(definitions=definitions, next_values=next_values, rows=kept, tables=[table.table_id for table in tables])
 
     # ---- A whole database ----
 
-    async def _restore_database(self, saved: Manifest, rows: Sequence[Rows], job: ImportJob) -> None:
+    async def _restore_database(self, contents: Contents, job: ImportJob) -> None:
         made = self.database + MARK
-        existing = self._execution.catalog.database(self.database)
-        if existing is not None and not _is_empty(existing, self._execution.catalog):
-            raise DuplicateDatabaseError(f'database "{self.database}" already exists', hint="RESTORE … INTO another_name keeps both.")
-        session = self._session(self._execution.session.database)
+        outer = OwnSession(self._execution, self._execution.session.database)
         drop = f"DROP DATABASE IF EXISTS {quoted_name(made)} CASCADE"
-        await self._run(session, drop)
+        await outer.run(drop)
         try:
-            await self._run(session, f"CREATE DATABASE {quoted_name(made)}")
-            inner = self._session(made)
-            await self._run_block(inner, saved.statements, _BEFORE)
-            for each in rows:
-                await self._load(inner, each, job)
-            await self._run_block(inner, saved.statements, _AFTER)
-            for _, text in saved.rights:
-                await self._run(session, text.replace(OWN_NAME, quoted_name(made), 1))
-            for statement in saved.statements:
-                if statement.kind == "validation":
-                    await self._run(inner, statement.text)
+            await outer.run(f"CREATE DATABASE {quoted_name(made)}")
+            session = OwnSession(self._execution, made)
+            async with session.transaction():
+                await session.step(partial(self._define, contents, None))
+                await session.run("COMMIT")
+            for table_id in contents.rows:
+                load = self._load_of(table_id, contents, job)
+                for files in load.groups:
+                    async with session.transaction():
+                        await session.step(partial(load.write, files), self._new_ids[table_id])
+                        await session.run("COMMIT")
+                self.rows += load.finish()
+            await self._refresh(session, contents)
             await job.begin_commit()
             await self._services.catalogs.change(partial(self._publish, made), committed=self._execution.session.note_commit)
         except BaseException:
             with trio.CancelScope(shield=True), contextlib.suppress(SqlError):
-                await self._run(session, drop)
+                await outer.run(drop)
             raise
 
     async def _publish(self, made: str, editor: CatalogEditor) -> None:
@@ -157,139 +184,133 @@ class Restore:
                 raise DuplicateDatabaseError(f'database "{self.database}" already exists')
             Access(editor.catalog, self._execution.session.current_user).check_owner(existing)
             editor.remove_database(existing)
-        editor.replace_database(database, msgspec.structs.replace(database, name=self.database))
+        editor.replace_database(database, _replace(database, name=self.database))
 
     # ---- Some tables ----
 
-    async def _restore_tables(self, saved: Manifest, rows: Sequence[Rows], job: ImportJob) -> None:
-        session = self._session(self.database)
-        saved = msgspec.structs.replace(saved, statements=self._without_existing(saved.statements))
-        try:
-            await self._run(session, "BEGIN")
-            await self._run_all(session, saved.statements, _BEFORE)
-            for each in rows:
-                await self._load(session, each, job)
-            await self._run_all(session, saved.statements, _AFTER)
+    async def _restore_tables(self, contents: Contents, job: ImportJob) -> None:
+        session = OwnSession(self._execution, self.database)
+        async with session.transaction():
+            await session.step(partial(self._define, contents, contents.tables))
+            for table_id in contents.rows:
+                load = self._load_of(table_id, contents, job)
+                for files in load.groups:
+                    await session.step(partial(load.write, files), self._new_ids[table_id])
+                self.rows += load.finish()
             await job.begin_commit()
-            await self._run(session, "COMMIT")
+            await session.run("COMMIT")
             self._execution.session.note_commit()
-        finally:
-            await self._executor.end(session)
-        for statement in saved.statements:
-            if statement.kind == "validation":
-                await self._run(session, statement.text)
+        await self._refresh(session, contents)
 
-    def _without_existing(self, statements: Sequence[CreateStatement]) -> tuple[CreateStatement, ...]:
-        """Leave out the schemas, types and sequences that the database has already.  Such sequences keep their positions, too."""
-        catalog = self._execution.catalog
-        database = catalog.database(self.database)
-        if database is None:
-            hint = "Create it first, because only backups of a whole database do so."
-            raise InvalidCatalogNameError(f'database "{self.database}" does not exist', hint=hint)
-        there = {f"schema {each.name}.{each.name}" for each in catalog.schemas(database.database_id)}
-        schemas = {0: PUBLIC_SCHEMA, **{each.schema_id: each.name for each in catalog.schemas(database.database_id)}}
-        there |= {f"type {schemas.get(each.schema_id, PUBLIC_SCHEMA)}.{each.name}" for each in database.types}
-        there |= {f"sequence {schema_name(catalog, each)}.{each.name}" for each in catalog.sequences(database.database_id)}
-        return tuple(
-            [each for each in statements if each.object not in there and not (each.kind == "position" and there.issuperset(each.needs))]
-        )
+    # ---- Steps of both ----
 
-    def _with_possible_rights(self, saved: Manifest) -> Manifest:
-        """Leave out what a superuser must do if the user is none, and the rights of roles that do not exist.
+    async def _define(self, contents: Contents, only: Sequence[int] | None, execution: Execution) -> None:
+        """Add the descriptors to the transaction's draft of the catalogue, and set the new sequences.  Raises SqlErrors."""
+        catalog, definitions = execution.catalog, contents.definitions
+        empty = set(contents.tables) - set(contents.rows)
+        tables = [_replace(each, is_populated=False) if each.table_id in empty else each for each in definitions.tables]
+        target = current_database(catalog, execution.session)
+        placing = Placing(_replace(definitions, tables=tuple(tables)), only, catalog, target, execution.access)
+        editor = CatalogEditor(catalog, execution.services.catalogs.take_id)
+        await placing.edit(editor)
+        # The check would also give the objects to the user, with the target's default privileges.
+        changes = dict(editor.changes)
+        check_changes(editor, execution.session)
+        editor.changes = changes
+        execution.note_edited(editor)
+        for number, value in contents.next_values.items():
+            sequence = execution.catalog.sequence_by_id(placing.ids.get(number, 0))
+            if sequence is not None and ("sequence", sequence.sequence_id) in changes:
+                assert execution.own_sequences is not None, "within a transaction"
+                execution.own_sequences.begin(sequence, value)
+        self._new_ids = placing.ids
+        self.notices += [notice for notice in placing.notices if notice not in self.notices]
 
-        Raises UndefinedObjectError for a missing role in a policy: without the policy, others could see more rows.
-        """
-        catalog = self._execution.catalog
-        for each in saved.statements:
-            for name in each.needs if each.kind == "policy" else ():
-                if name.startswith("role ") and catalog.role(name.removeprefix("role ")) is None:
-                    raise UndefinedObjectError(
-                        f"{name} does not exist, which a policy of {each.schema}.{each.name} names", hint="Create it first."
-                    )
-        if not Access(catalog, self._execution.session.current_user).role.is_superuser:
-            kept = [each for each in saved.statements if each.kind != "rights"]
-            return msgspec.structs.replace(saved, statements=tuple(kept), rights=())
-        named = {name.removeprefix("role ") for each in saved.statements for name in each.needs if name.startswith("role ")}
-        missing = {name for name in (*named, *[role for role, _ in saved.rights if role]) if catalog.role(name) is None}
-        if missing:
-            text = f"roles that do not exist here were given nothing: {', '.join(sorted(missing))}"
-            self.notices.append(Notice(text, "01000", "WARNING"))
-        statements = [each for each in saved.statements if missing.isdisjoint([name.removeprefix("role ") for name in each.needs])]
-        rights = [(role, text) for role, text in saved.rights if role not in missing]
-        return msgspec.structs.replace(saved, statements=tuple(statements), rights=tuple(rights))
+    def _load_of(self, table_id: int, contents: Contents, job: ImportJob) -> "_Load":
+        old = next(table for table in contents.definitions.tables if table.table_id == table_id)
+        return _Load(contents.rows[table_id], old, self._new_ids[table_id], contents.next_values, job)
 
-    # ---- Rows ----
+    async def _refresh(self, session: OwnSession, contents: Contents) -> None:
+        """Compute the materialized views whose rows the backup lacks, the oldest first.  One that fails stays empty."""
+        catalog = contents.definitions.catalog()
+        for view in contents.definitions.tables:
+            if view.table_id in contents.tables and view.table_id not in contents.rows and view.is_populated:
+                name = relation_name(view, catalog)
+                try:
+                    await session.run(f"REFRESH MATERIALIZED VIEW {name}")
+                    self.notices.append(warning(f"materialized view {name} was computed anew, because the backup lacks its rows"))
+                except SqlError as error:
+                    self.notices.append(warning(f"materialized view {name} is not populated: the backup lacks its rows, and {error}"))
 
-    async def _load(self, session: SessionState, rows: Rows, job: ImportJob) -> None:
-        """Load the rows of a table, in one transaction or several.  Raises SqlErrors, DataCorruptedError."""
-        saved = rows.table
-        name, count = f"{quoted_name(saved.schema)}.{quoted_name(saved.name)}", 0
-        if not saved.columns:
-            for _ in range(rows.row_count or 0):
-                await self._run(session, f"INSERT INTO {name} DEFAULT VALUES")
-            return
-        source = RowSource(rows, await self._made(session, saved), job.note)
-        await source.open()
-        columns = ", ".join(map(quoted_name, saved.columns))
-        for files in _groups(rows.files):
-            stream = source.stream(files)
-            loaded = await self._run(session, f"COPY {name} ({columns}) FROM STDIN", inputs_of((), stream))
-            count += loaded
-            self.rows += loaded
-            if loaded != stream.rows:
-                raise DataCorruptedError(f'loaded {loaded} of {counted(stream.rows, "row")} into "{saved.name}"')
-        if rows.row_count not in (None, count):
-            raise DataCorruptedError(f'the backup has {counted(count, "row")} of "{saved.name}", but the restore wrote {rows.row_count}')
 
-    async def _made(self, session: SessionState, saved: SavedTable) -> TableDescriptor:
-        """Return the descriptor of a restored table."""
-        catalogs = self._services.catalogs
-        catalog = None if session.transaction is None else session.transaction.shown_catalog
-        if catalog is None:
-            catalog = await catalogs.acquire()
-            catalogs.release(catalog)
-        return names_of(catalog, session).table((saved.schema, saved.name))
+class _Load:
+    """Writes the rows of one table, a group of files in each step."""
 
-    # ---- Statements ----
+    def __init__(self, rows: Rows, old: TableDescriptor, table_id: int, next_values: dict[int, int], job: ImportJob) -> None:
+        """old: the table in the backup; table_id: of the restored one; next_values: of the sequences, by their old ids."""
+        self._rows = rows
+        self._old = old
+        self._table_id = table_id
+        self._job = job
+        self._source: RowSource | None = None
+        self._begun: Sequence[TableFile] | None = None
+        self._count = 0
+        # Backups of version 1 have the ids of rows without a primary key, but not the value of their sequence.
+        identities = [(at, column.identity) for at, column in enumerate(old.columns) if column.hidden]
+        self._row_id_at = next((at for at, each in identities if each is not None and each.sequence_id not in next_values), None)
+        self._row_id_max = 0
+        self.groups = _groups(rows.copy.saved.files)
 
-    def _session(self, database: str) -> SessionState:
-        user = self._execution.session
-        session = SessionState(database=database, user=user.user)
-        if user.current_user != user.user:
-            session.change_setting("role", user.current_user, is_allowed=True)
-        return session
+    async def write(self, files: Sequence[TableFile], execution: Execution) -> None:
+        """Write the rows between the keys of some files.  Raises SqlErrors."""
+        if files is self._begun:
+            raise SerializationError(f'could not serialize access: "{self._old.name}" was changed while it was restored')
+        await execution.check_and_release_catalog()
+        self._begun = files
+        table = execution.catalog.table_by_id(self._table_id)
+        if table is None or [column.column_id for column in table.columns] != [column.column_id for column in self._old.columns]:
+            raise UndefinedTableError(f'table "{self._old.name}" was dropped or altered while it was restored')
+        self._source = self._source or RowSource(self._rows, self._old, table)
+        batches: Iterator[pa.RecordBatch] = self._source.batches(files)
+        async with open_ingest(index_writer(table, StatementBinder(execution.catalog, execution.session, (), 0)), execution) as ingest:
+            while (batch := await in_thread(next, batches, None)) is not None:
+                await ingest.write(batch)
+                self._job.note(batch.num_rows)
+                if self._row_id_at is not None:
+                    self._row_id_max = max(self._row_id_max, pc.max(batch.column(self._row_id_at)).as_py() or 0)
+            count = await ingest.finish()
+        self._count += count
+        execution.note_changed(table, count)
+        identity = None if self._row_id_at is None else table.columns[self._row_id_at].identity
+        if identity is not None and self._row_id_max and (sequence := execution.catalog.sequence_by_id(identity.sequence_id)):
+            await execution.set_sequence(sequence, self._row_id_max, is_called=True)
 
-    async def _run_block(self, session: SessionState, statements: Sequence[CreateStatement], kinds: Sequence[str]) -> None:
-        """Run the statements of some kinds in one transaction."""
-        try:
-            await self._run(session, "BEGIN")
-            await self._run_all(session, statements, kinds)
-            await self._run(session, "COMMIT")
-        finally:
-            await self._executor.end(session)
+    def finish(self) -> int:
+        """Return the number of rows.  Raises DataCorruptedError if the backup says another."""
+        if self._rows.row_count not in (None, self._count):
+            wanted = counted(self._rows.row_count or 0, "row")
+            raise DataCorruptedError(f'the backup should have {wanted} of "{self._old.name}", but its files have {self._count}')
+        return self._count
 
-    async def _run_all(self, session: SessionState, statements: Sequence[CreateStatement], kinds: Sequence[str]) -> None:
-        for statement in statements:
-            if statement.kind in kinds:
-                await self._run(session, statement.text)
 
-    async def _run(self, session: SessionState, text: str, inputs: StatementInputs = NO_INPUTS) -> int:
-        """Run a text, and return the number of rows that its last statement changed.  Raises SqlErrors."""
-        session.inputs = inputs
-        count = 0
-        try:
-            async with aclosing(self._executor.execute(session, text)) as results:  # type: ignore[type-var]
-                async for result in results:
-                    if result.batches is not None:
-                        async for _ in result.batches:
-                            pass
-                    count = result.row_count or 0
-        except SqlError:
-            session.fail_transaction()
-            raise
-        finally:
-            session.inputs = NO_INPUTS
-        return count
+def index_writer(table: TableDescriptor, binder: StatementBinder) -> TableWriter:
+    """Return a writer of a table's rows and index entries, which looks at no foreign key.  Raises SqlErrors."""
+    target = Target(table, binder.database.name)
+    return TableWriter(table, [bind_index(index, target, binder) for index in table.indexes])
+
+
+def unfinished_warning(chain: Chain) -> list[Notice]:
+    """Return a warning if the last incremental backup does not count."""
+    if chain.unfinished is None:
+        return []
+    return [warning(f"the incremental backup in {chain.unfinished} is not complete, so the backup ends at {chain.links[-1].saved.time}")]
+
+
+def _found(path: tuple[str, str], known: Collection[tuple[str, str]]) -> tuple[str, str]:
+    """Return a table's schema and name.  Raises UndefinedTableError unless they are known."""
+    if path not in known:
+        raise UndefinedTableError(f'there is no table "{".".join(path)}" in the backup', hint="SHOW BACKUP lists them.")
+    return path
 
 
 def _is_empty(database: DatabaseDescriptor, catalog: Catalog) -> bool:
@@ -297,11 +318,11 @@ def _is_empty(database: DatabaseDescriptor, catalog: Catalog) -> bool:
     return not (database.types or catalog.schemas(database.database_id) or catalog.relations(database.database_id))
 
 
-def _groups(files: Sequence[tuple[BackupFolder, TableFile]]) -> list[list[tuple[BackupFolder, TableFile]]]:
+def _groups(files: Sequence[TableFile]) -> list[list[TableFile]]:
     """Return files in groups of about COPY_BYTES."""
-    groups: list[list[tuple[BackupFolder, TableFile]]] = [[]]
+    groups: list[list[TableFile]] = [[]]
     for each in files:
-        if sum(file.bytes for _, file in groups[-1]) >= COPY_BYTES:
+        if sum(file.bytes for file in groups[-1]) >= COPY_BYTES:
             groups.append([])
         groups[-1].append(each)
     return groups

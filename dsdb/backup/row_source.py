@@ -1,167 +1,154 @@
-"""Streams the rows of a backed up table to COPY: those of its files, replaced by later versions from incremental backups.
+"""Reads the rows that a table had at a moment, with all its columns: those of a copy, replaced by later versions.
 
-    files, by key      k1 k2 k3 │ k4 k5 …      ─▶  drop rows whose key has later versions  ─▶  rows
+    copy, by key       k1 k2 k3 │ k4 k5 …      ─▶  drop rows whose key has later versions  ─▶  rows
     changes, by key    k2 k2 k9 …              ─▶  newest version of each key, unless it was deleted  ─┘
 
 Invariants:
-- Both are in the order of keys, so only the changes between the keys of one file are in memory.
-- Keys in files are those of the old table.  Those of rows are computed by the new one, which has an equal primary key.
+- Both are in the order of keys, so only the changed keys of one file of the copy are in memory.
+- A column is found in files by its id, and a label by the name that it had when the file was written.
+- No value is computed again, or checked against a constraint.
+
+All methods block, so call them in a worker thread.
 """
 
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
+import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.backup.chain import Rows
-from dsdb.backup.folder import BackupFolder
-from dsdb.backup.incremental import IS_DELETED, KEY, WRITTEN_AT
-from dsdb.backup.manifest import SavedTable, TableFile
-from dsdb.backup.table_files import read_rows, schema_of
-from dsdb.backup.threads import in_thread
+from dsdb.backup.chain import Files, Rows
+from dsdb.backup.manifest import IS_DELETED, KEY, WRITTEN_AT, SavedColumn, TableFile
+from dsdb.backup.table_files import read_rows
 from dsdb.driver.files.client_columns import given_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.execute.dml.whole_rows import ColumnConverter
 from dsdb.sql.rows.arrow_input import columns_of, convert_batch
-from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.encoding.row_arrow import arrow_type, datums_to_arrow, with_items
+from dsdb.storage.encoding.row_codec import decode_datum
 
 
 class RowSource:
     """The rows of one table."""
 
-    def __init__(self, rows: Rows, table: TableDescriptor, note: Callable[[int], None]) -> None:
-        """table: the new one; note: is told how many rows were read."""
-        self._rows = rows
-        self._table = table
-        self._note = note
-        self._names = rows.table.columns
-        self._changes = Changes(rows) if rows.changes else None
-        self.columns: Columns = ()
+    def __init__(self, rows: Rows, old: TableDescriptor, new: TableDescriptor) -> None:
+        """old: the table in the backup; new: the restored one, which has the same columns."""
+        self._copy = rows.copy
+        self._old = old
+        self._new = new
+        self._changes = [_Versions(files, rows.until) for files in rows.changes]
+        self._key_prefix = bytes.fromhex(rows.copy.saved.files[0].start)
 
-    async def open(self) -> None:
-        """Read the types of the columns.  Raises SqlErrors."""
-        folder, file = self._rows.files[0]
-        self.columns = given_columns(await in_thread(schema_of, folder, file), [_column(self._table, name) for name in self._names])
+    def batches(self, files: Sequence[TableFile]) -> Iterator[pa.RecordBatch]:
+        """Yield the rows between the keys of the next files of the copy.  Raises DatabaseError, SqlErrors."""
+        for file in files:
+            changed: list[pa.Array] = []
+            for keys, newest in self._changed_before(bytes.fromhex(file.end)):
+                changed += [keys] if file.rows else []
+                yield from (self._for_new(self._columns(versions.files, batch)) for versions, batch in newest)
+            replaced = pa.concat_arrays(changed) if changed else None
+            for batch in read_rows(self._copy.folder, file, None):
+                columns = self._columns(self._copy, batch)
+                whole = self._for_new(columns)
+                yield whole if replaced is None else whole.filter(pc.invert(pc.is_in(self._keys(columns), value_set=replaced)))
 
-    def stream(self, files: Sequence[tuple[BackupFolder, TableFile]]) -> "RowStream":
-        """Return the rows of the next files, for one COPY."""
-        return RowStream(self.columns, self._batches(files), self._note)
-
-    def _batches(self, files: Sequence[tuple[BackupFolder, TableFile]]) -> Iterator[pa.RecordBatch]:
-        """Yield the rows with the types of the files.  Raises DatabaseError, DataCorruptedError."""
-        if self._changes is None:
-            for folder, file in files:
-                yield from read_rows(folder, file, self._names)
-            return
-        key_of = KeyOf(self._rows.table, self._table, bytes.fromhex(self._rows.files[0][1].start))
-        for folder, file in files:
-            keys, changed = self._changes.before(bytes.fromhex(file.end))
-            for batch in read_rows(folder, file, None):
-                kept = batch.filter(pc.invert(pc.is_in(key_of.rows(batch), value_set=keys))) if len(keys) else batch
-                yield kept.select(list(self._names))
-            yield from (batch.select(list(self._names)) for batch in changed)
-
-
-class RowStream:
-    """Rows for one COPY (`dsdb.sql.execute.client_inputs.InputStream`)."""
-
-    def __init__(self, columns: Columns, rows: Iterator[pa.RecordBatch], note: Callable[[int], None]) -> None:
-        self.columns = columns
-        self.is_begun = False
-        self.rows = 0
-        """Rows that were given."""
-        self._batches = rows
-        self._note = note
-
-    async def batches(self) -> AsyncIterator[pa.RecordBatch]:
-        """Yield the rows.  Raises SqlErrors."""
-        self.is_begun = True
-        schema = arrow_schema([ResultColumn(name, sql_type) for name, sql_type in self.columns])
-        while (batch := await in_thread(next, self._batches, None)) is not None:
-            yield await in_thread(convert_batch, batch, self.columns, schema, first_row=self.rows + 1, what="the backup")
-            self.rows += batch.num_rows
-            self._note(batch.num_rows)
-
-
-class Changes:
-    """Reads the versions of a table's rows from incremental backups, in the order of their keys."""
-
-    def __init__(self, rows: Rows) -> None:
-        self._until = rows.until
-        self._backups = [_Ordered(files) for files in rows.changes]
-
-    def before(self, end: bytes) -> tuple[pa.Array, list[pa.RecordBatch]]:
-        """Return the keys below `end` that have versions and were not returned yet, and the newest row of each that is not deleted."""
-        newest: dict[bytes, tuple[int, int] | None] = {}
-        batches: list[pa.RecordBatch] = []
-        for backup in self._backups:
+    def _changed_before(self, end: bytes) -> Iterator[tuple[pa.Array, list[tuple["_Versions", pa.RecordBatch]]]]:
+        """Yield the keys below `end` that have versions, and the newest row of each that is not deleted, about a batch at a time."""
+        bound = b""
+        while self._changes and bound < end:
+            bound = min([end, *[last + b"\0" for versions in self._changes if (last := versions.last_key()) is not None]])
             seen: set[bytes] = set()
-            for batch in backup.before(end):
-                columns = [batch.column(name).to_pylist() for name in (KEY, WRITTEN_AT, IS_DELETED)]
-                for row, (key, written_at, is_deleted) in enumerate(zip(*columns)):
-                    # The versions of a key are in one backup from the newest to the oldest, and later backups come later.
-                    if written_at <= self._until and key not in seen:
-                        seen.add(key)
-                        newest[key] = None if is_deleted else (len(batches), row)
-                batches.append(batch)
-        rows: list[list[int]] = [[] for _ in batches]
-        for place in newest.values():
-            if place is not None:
-                rows[place[0]].append(place[1])
-        return pa.array(list(newest), pa.binary()), [batch.take(pa.array(found)) for batch, found in zip(batches, rows) if found]
+            newest = [(versions, batch) for versions in reversed(self._changes) for batch in versions.newest(bound, seen)]
+            if seen:
+                yield pa.array(sorted(seen), pa.binary()), newest
+
+    def _columns(self, files: Files, batch: pa.RecordBatch) -> list[pa.Array]:
+        """Return the columns of the old table, as they are stored."""
+        saved = {column.column_id: column for column in files.saved.stored}
+        columns = []
+        for column in self._old.columns:
+            layout = layout_column(column.column_id, column.type)
+            if column.column_id in saved:
+                columns.append(stored_values(batch, saved[column.column_id]).cast(arrow_type(layout)))
+            else:
+                initial = None if column.initial is None else decode_datum(layout, column.initial)
+                columns.append(datums_to_arrow(layout, [initial] * batch.num_rows))
+        return columns
+
+    def _keys(self, columns: Sequence[pa.Array]) -> pa.Array:
+        """Return the keys that rows had in the old table."""
+        rows = rows_of(self._old)
+        length = len(rows.prefix)
+        return pa.array([self._key_prefix + key[length:] for key in rows.keys_of([columns[at] for at in rows.key_positions])], pa.binary())
+
+    def _for_new(self, columns: Sequence[pa.Array]) -> pa.RecordBatch:
+        arrays = [_relabelled(array, old.type, new.type) for array, old, new in zip(columns, self._old.columns, self._new.columns)]
+        return pa.RecordBatch.from_arrays(arrays, names=[f"c{at}" for at in range(len(arrays))])
 
 
-class _Ordered:
-    """The versions in the files of one backup."""
+class _Versions:
+    """Reads the versions in the files of one incremental backup: by key, and those of a key from the newest to the oldest."""
 
-    def __init__(self, files: Sequence[tuple[BackupFolder, TableFile]]) -> None:
-        self._batches = (batch for folder, file in files for batch in read_rows(folder, file, None))
+    def __init__(self, files: Files, until: int) -> None:
+        self.files = files
+        self._until = until
+        self._batches = (batch for file in files.saved.files for batch in read_rows(files.folder, file, None) if batch.num_rows)
         self._rest: pa.RecordBatch | None = None
 
-    def before(self, end: bytes) -> Iterator[pa.RecordBatch]:
-        """Yield the next versions, up to the key `end`."""
-        while (batch := next(self._batches, None) if self._rest is None else self._rest) is not None:
+    def last_key(self) -> bytes | None:
+        """Return the last key of the next batch; None at the end."""
+        self._rest = next(self._batches, None) if self._rest is None else self._rest
+        return None if self._rest is None else bytes(self._rest.column(KEY)[-1].as_py())
+
+    def newest(self, end: bytes, seen: set[bytes]) -> Iterator[pa.RecordBatch]:
+        """Yield the newest row of each next key below `end`, unless it is deleted or among `seen`, to which the keys are added."""
+        while self.last_key() is not None and (batch := self._rest) is not None:
             count = pc.sum(pc.less(batch.column(KEY), pa.scalar(end, pa.binary()))).as_py() or 0
             self._rest = batch.slice(count) if count < batch.num_rows else None
-            if count:
-                yield batch.slice(0, count)
+            rows = []
+            columns = [batch.column(name).slice(0, count).to_pylist() for name in (KEY, WRITTEN_AT, IS_DELETED)]
+            for row, (key, written_at, is_deleted) in enumerate(zip(*columns)):
+                if written_at <= self._until and key not in seen:
+                    seen.add(key)
+                    rows += [] if is_deleted else [row]
+            if rows:
+                yield batch.take(pa.array(rows))
             if self._rest is not None:
                 return
 
 
-class KeyOf:
-    """Computes the keys that rows had in the old table."""
-
-    def __init__(self, saved: SavedTable, table: TableDescriptor, prefix: bytes) -> None:
-        """prefix: of all keys of the old table."""
-        self._rows = rows_of(table)
-        self._names = saved.keys
-        self._columns = self._rows.key_columns()
-        self._prefix = prefix
-
-    def rows(self, batch: pa.RecordBatch) -> pa.Array:
-        """Return the key of each row."""
-        given = given_columns(pa.schema([batch.schema.field(name) for name in self._names]), self._columns, self._names)
-        schema = arrow_schema([ResultColumn(name, sql_type) for name, sql_type in given])
-        plain = convert_batch(batch.select(list(self._names)), given, schema, first_row=1)
-        arrays = [
-            ColumnConverter(sql_type, column, is_exact=True).convert(array, 1)
-            for (_, sql_type), column, array in zip(given, self._columns, plain.columns)
-        ]
-        length = len(self._rows.prefix)
-        return pa.array([self._prefix + key[length:] for key in self._rows.keys_of(arrays)], pa.binary())
+def stored_values(batch: pa.RecordBatch, column: SavedColumn) -> pa.Array:
+    """Return a column of a file in the form in which tables store its type.  Raises SqlErrors."""
+    if column.name not in batch.schema.names:
+        raise DataCorruptedError(f'a file of the backup has no column "{column.name}"')
+    [(_, found)] = columns_of(pa.schema([batch.schema.field(column.name)]))
+    type_ = _with_all_labels(column.type)
+    given = given_type(found, type_)
+    schema = arrow_schema([ResultColumn(column.name, given)])
+    plain = convert_batch(batch.select([column.name]), ((column.name, given),), schema, first_row=1, what="the backup")
+    wanted = ColumnDescriptor(column_id=column.column_id, name=column.name, type=type_)
+    return ColumnConverter(given, wanted, is_exact=True).convert(plain.column(0), 1)
 
 
-def given_columns(schema: pa.Schema, columns: Sequence[ColumnDescriptor], names: Sequence[str] | None = None) -> Columns:
-    """Return the names and SQL types with which values of a file are given to columns.  names: in the file, if they differ."""
-    names = [column.name for column in columns] if names is None else names
-    found = dict(columns_of(pa.schema([schema.field(name) for name in names])))
-    return tuple([(name, given_type(found[name], column.type)) for name, column in zip(names, columns)])
+def _with_all_labels(type_: SqlType) -> SqlType:
+    """Return a type in which a label that was being added can be read."""
+    if type_.element is not None:
+        return msgspec.structs.replace(type_, element=_with_all_labels(type_.element))
+    return type_ if type_.labels is None else msgspec.structs.replace(type_, labels=msgspec.structs.replace(type_.labels, adding=None))
 
 
-def _column(table: TableDescriptor, name: str) -> ColumnDescriptor:
-    column = table.column(name)
-    assert column is not None, "the table was made with it"
-    return column
+def _relabelled(numbers: pa.Array, old: SqlType, new: SqlType) -> pa.Array:
+    """Return values of an enum with the numbers that their labels have in another.  Raises InvalidTextError if it lacks one."""
+    before, after = (old.element or old).labels, (new.element or new).labels
+    if before is None or after is None or before.values == after.values:
+        return numbers
+    if old.element is not None and new.element is not None:
+        return with_items(numbers, _relabelled(numbers.flatten(), old.element, new.element))
+    used = pc.unique(numbers).drop_null()
+    wanted = pa.array([after.number(before.label(number)) for number in used.to_pylist()], pa.int64())
+    return wanted.take(pc.index_in(numbers, value_set=used))

@@ -75,16 +75,3 @@ def read_rows(folder: BackupFolder, file: TableFile, columns: Sequence[str] | No
         yield batch
     if rows != file.rows:
         raise DataCorruptedError(f"{file.name} in {folder.name} has {counted(rows, 'row')}, not {file.rows}")
-
-
-def check_file(folder: BackupFolder, file: TableFile) -> None:
-    """Read a file in full.  Raises DatabaseError, DataCorruptedError."""
-    for _ in read_rows(folder, file, None):
-        pass
-
-
-def schema_of(folder: BackupFolder, file: TableFile) -> pa.Schema:
-    """Return the names and types of a file's columns.  Raises DatabaseError, OSError."""
-    where = folder.file(file.name)
-    with where.system.open_input_file(where.path) as opened:
-        return pq.read_schema(opened, decryption_properties=folder.parquet_decryption())

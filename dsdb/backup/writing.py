@@ -10,23 +10,25 @@ Invariants:
 - While it runs, its timestamp protects old versions of rows like that of an open transaction.  If they are gone, it fails.
 """
 
-import hashlib
 import os
 from collections.abc import Sequence
 from contextlib import aclosing
+from typing import NamedTuple
 
 import msgspec
 import pyarrow as pa
 import trio
 
+from dsdb.backup.definitions import definitions_of
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.jobs import running
 from dsdb.backup.manifest import (
+    CHANGE_NAMES,
     MANIFEST,
-    OWN_NAME,
     SCHEMA,
     UNFINISHED,
     Manifest,
+    SavedColumn,
     SavedTable,
     TableFile,
     read_manifest,
@@ -46,13 +48,16 @@ from dsdb.sql.errors import (
     CannotConnectNowError,
     DataCorruptedError,
     DuplicateObjectError,
+    FeatureNotSupportedError,
     InvalidCatalogNameError,
     InvalidParameterError,
+    ObjectNotInStateError,
     SqlError,
+    UndefinedObjectError,
+    WrongObjectTypeError,
 )
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.show.create_database import create_statements, of_tables
-from dsdb.sql.execute.show.rights_text import database_texts
 from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.parse.transfer.backup_statements import BackupStatement
 from dsdb.sql.ports import LeafStage, PortError, Transaction
@@ -77,16 +82,27 @@ NOTE_S = 5.0
 _TOO_OLD = "Raise the cluster setting version_age above the time that the backup takes, and repeat it."
 
 
+class Piece(NamedTuple):
+    """A file to write.  txn: reads at the time of its rows; table: as it was then."""
+
+    file: TableFile
+    table: TableDescriptor
+    txn: Transaction
+
+
 class Backup:
     """One run of BACKUP."""
 
-    def __init__(self, statement: BackupStatement, execution: Execution, folder: BackupFolder) -> None:
+    def __init__(self, statement: BackupStatement, execution: Execution, folder: BackupFolder, cluster_id: str) -> None:
+        self._cluster_id = cluster_id
         self._statement = statement
         self._execution = execution
         self._services = execution.services
         self._folder = folder
         self._tables: dict[int, TableDescriptor] = {}
         """The tables as they were at the timestamp, by id."""
+        self._schema = ""
+        """The text of `schema.sql`."""
         self._written: dict[str, TableFile] = {}
         self._noted_at = 0.0
 
@@ -97,6 +113,10 @@ class Backup:
             what = "holds a backup already" if MANIFEST in names else "is not empty"
             raise DuplicateObjectError(f"{self._folder.name} {what}", hint="Give another directory.")
         begun = await in_thread(read_manifest, self._folder, UNFINISHED) if names else None
+        if begun is not None and not begun.cluster_id:
+            begun = None  # version 1 has other files
+        elif begun is not None:
+            self._check_cluster(begun)
         wanted = None if self._statement.as_of is None else await past_timestamp(self._statement.as_of, self._services)
         now = await self._execution.txn.read_timestamp()
         is_recent = begun is not None and now - begun.timestamp < from_milliseconds(int(CONTINUED_S * 1000))
@@ -111,6 +131,11 @@ class Backup:
         except InvalidParameterError as error:
             error.hint = _TOO_OLD
             raise
+
+    def _check_cluster(self, saved: Manifest) -> None:
+        """Check that this cluster has made the backup that it adds to.  Raises ObjectNotInStateError."""
+        if saved.cluster_id != self._cluster_id:
+            raise other_cluster(self._folder)
 
     async def _run_at(self, timestamp: Timestamp, begun: Manifest | None) -> Manifest:
         txn = self._services.begin(read_ts=timestamp)
@@ -136,25 +161,39 @@ class Backup:
         tables = self._chosen(catalog, database)
         self._check_rights(catalog, database, tables)
         self._tables = {table.table_id: table for table in tables}
-        statements = await create_statements(execution, catalog, database, txn)
-        saved = [await self._plan_table(number, table, catalog) for number, table in enumerate(tables, start=1)]
-        if self._statement.tables:
-            statements = of_tables(statements, [table.path for table in saved])
+        is_whole = not self._statement.tables
+        definitions = definitions_of(catalog, database, None if is_whole else self._tables)
+        saved = [await self._plan_table(str(number), table, schema_name(catalog, table)) for number, table in enumerate(tables, start=1)]
+        if self._folder.key is None:
+            self._schema = await self._schema_text(catalog, database, txn, None if is_whole else [table.path for table in saved])
         return Manifest(
             database=name,
             timestamp=timestamp,
             time=time_text(timestamp),
-            is_whole=not self._statement.tables,
-            statements=tuple(statements),
+            is_whole=is_whole,
+            cluster_id=self._cluster_id,
+            definitions=definitions,
+            next_values={each.sequence_id: await self._services.sequences.peek(each, txn) for each in definitions.sequences},
             tables=tuple(saved),
-            rights=() if self._statement.tables else tuple(database_texts(OWN_NAME, database, catalog)),
         )
 
+    async def _schema_text(self, catalog: Catalog, database: DatabaseDescriptor, txn: Transaction, only: Sequence[str] | None) -> str:
+        """Return the statements for people.  A definition that cannot be shown must not prevent the backup."""
+        try:
+            statements = await create_statements(self._execution, catalog, database, txn)
+        except (UndefinedObjectError, FeatureNotSupportedError) as error:
+            return f"-- The definitions cannot be shown as SQL: {error}\n"
+        return "".join(f"{each.text};\n\n" for each in (statements if only is None else of_tables(statements, only)))
+
     def _chosen(self, catalog: Catalog, database: DatabaseDescriptor) -> list[TableDescriptor]:
+        """Return the tables and materialized views to back up.  Raises UndefinedTableError, WrongObjectTypeError."""
         if not self._statement.tables:
-            return [table for table in catalog.tables(database.database_id) if table.query is None]
+            return sorted(catalog.tables(database.database_id), key=lambda table: table.is_materialized)
         names = Names(catalog, database.database_id, database.name, self._execution.session.search_path)
         found = {(table := names.table(parts)).table_id: table for parts in self._statement.tables}
+        for table in found.values():
+            if table.is_view:
+                raise WrongObjectTypeError(f'"{table.name}" is not a table', hint="A backup of the whole database has its views.")
         return list(found.values())
 
     def _check_rights(self, past: Catalog, database: DatabaseDescriptor, tables: Sequence[TableDescriptor]) -> None:
@@ -171,8 +210,8 @@ class Backup:
             if (left := present.table_by_id(table.table_id)) is not None:
                 now.check_owner(left)
 
-    async def _plan_table(self, number: int, table: TableDescriptor, catalog: Catalog) -> SavedTable:
-        """Divide a table into files at the borders of its ranges."""
+    async def _plan_table(self, number: str, table: TableDescriptor, schema: str) -> SavedTable:
+        """Divide a table into files at the borders of its ranges.  number: begins their names."""
         span = rows_of(table).span
         starts, size = [span.start], 0
         for info in await self._services.cluster.ranges(span):
@@ -184,44 +223,38 @@ class Backup:
             TableFile(name=f"{number}-{part:04}.parquet", start=start.hex(), end=end.hex())
             for part, (start, end) in enumerate(zip(starts, [*starts[1:], span.end]), start=1)
         ]
-        return SavedTable(
-            schema=schema_name(catalog, table),
-            name=table.name,
-            columns=tuple([column.name for column in table.columns if not column.hidden and column.generated is None]),
-            keys=tuple([column.name for column in rows_of(table).key_columns()]),
-            files=tuple(files),
-            table_id=table.table_id,
-            shape=shape_of(table),
-        )
+        return SavedTable(schema=schema, name=table.name, table_id=table.table_id, files=tuple(files), stored=saved_columns(table))
 
     # ---- Writing ----
 
     async def _write(self, planned: Manifest, txn: Transaction) -> Manifest:
-        waiting = [(self._tables[table.table_id], file) for table in planned.tables for file in table.files]
         job = self._services.steering.begin_import(f"BACKUP of database {planned.database} into {self._folder.name}", "backup")
         known = [self._services.statistics.of(table) for table in self._tables.values()]
         job.total = sum(found.rows for found in known if found is not None)
         job.note(sum(file.rows for file in self._written.values()))
         async with running(job):
             try:
-                await self._write_files([each for each in waiting if each[1].name not in self._written], planned, txn, job)
+                await self._write_files(self._missing(planned, txn), planned, job)
             except BaseException:
                 with trio.CancelScope(shield=True):
                     await in_thread(write_manifest, self._folder, UNFINISHED, self._with_files(planned))
                 raise
             return await self._finish(planned)
 
-    async def _write_files(
-        self, waiting: Sequence[tuple[TableDescriptor, TableFile]], planned: Manifest, txn: Transaction, job: ImportJob
-    ) -> None:
+    def _missing(self, planned: Manifest, txn: Transaction) -> list[Piece]:
+        """Return the files of the tables at the timestamp that are not written yet."""
+        pieces = [Piece(file, self._tables[table.table_id], txn) for table in planned.tables for file in table.files]
+        return [piece for piece in pieces if piece.file.name not in self._written]
+
+    async def _write_files(self, waiting: Sequence[Piece], planned: Manifest, job: ImportJob) -> None:
         """Write files, some at a time.  Raises the first error."""
         slots = trio.Semaphore(FILES_AT_A_TIME)
         failures: list[SqlError] = []
         async with trio.open_nursery() as nursery:
 
-            async def write(table: TableDescriptor, file: TableFile) -> None:
+            async def write(piece: Piece) -> None:
                 try:
-                    self._written[file.name] = await self._with_retries(table, file, txn, job)
+                    self._written[piece.file.name] = await self._with_retries(piece, job)
                     if trio.current_time() - self._noted_at > NOTE_S:
                         self._noted_at = trio.current_time()
                         await in_thread(write_manifest, self._folder, UNFINISHED, self._with_files(planned))
@@ -232,30 +265,29 @@ class Backup:
                 finally:
                     slots.release()
 
-            for table, file in waiting:
+            for piece in waiting:
                 await slots.acquire()
-                nursery.start_soon(write, table, file)
+                nursery.start_soon(write, piece)
         if failures:
             raise failures[0]
 
-    async def _with_retries(self, table: TableDescriptor, file: TableFile, txn: Transaction, job: ImportJob) -> TableFile:
+    async def _with_retries(self, piece: Piece, job: ImportJob) -> TableFile:
         for left in reversed(range(TRIES)):
             try:
-                return await self._read_into(table, file, txn, job)
+                return await self._read_into(piece, job)
             except PortError as error:
                 # A node that died gives its ranges to others within seconds.
                 if not left:
-                    raise CannotConnectNowError(f'rows of "{table.name}" cannot be reached now: {error}') from error
+                    raise CannotConnectNowError(f'rows of "{piece.table.name}" cannot be reached now: {error}') from error
             await trio.sleep(PAUSE_S)
         raise AssertionError("the last attempt returns or raises")
 
-    async def _read_into(self, table: TableDescriptor, file: TableFile, txn: Transaction, job: ImportJob) -> TableFile:
+    async def _read_into(self, piece: Piece, job: ImportJob) -> TableFile:
         """Write the rows between two keys to a file.  Raises SqlErrors, PortError."""
-        places = saved_positions(table)
-        columns = [ResultColumn(table.columns[at].name, table.columns[at].type) for at in places]
-        scan = rows_of(table).scan(
-            places, [f"c{at}" for at in range(len(places))], spans=(Span(bytes.fromhex(file.start), bytes.fromhex(file.end)),)
-        )
+        file, table, txn = piece
+        columns = [ResultColumn(column.name, column.type) for column in saved_columns(table)]
+        places, span = range(len(columns)), Span(bytes.fromhex(file.start), bytes.fromhex(file.end))
+        scan = rows_of(table).scan(places, [f"c{at}" for at in places], spans=(span,))
         writer = await in_thread(TableFileWriter, self._folder, file, columns)
         gathered: list[pa.RecordBatch] = []
         rows = size = 0
@@ -283,32 +315,37 @@ class Backup:
         if missing:
             raise DataCorruptedError(f"the backup in {self._folder.name} is not complete: {'; '.join(missing[:5])}")
         if self._folder.key is None:
-            await in_thread(self._folder.write, SCHEMA, "".join(f"{each.text};\n\n" for each in whole.statements).encode())
+            await in_thread(self._folder.write, SCHEMA, self._schema.encode())
         await in_thread(write_manifest, self._folder, MANIFEST, whole)
-        await in_thread(self._folder.remove, UNFINISHED)
+        await in_thread(self._folder.tidy, UNFINISHED)
         return whole
 
     def _with_files(self, planned: Manifest) -> Manifest:
-        tables = [
-            msgspec.structs.replace(table, files=tuple([self._written.get(file.name, file) for file in table.files]))
-            for table in planned.tables
-        ]
-        return msgspec.structs.replace(planned, tables=tuple(tables))
+        return msgspec.structs.replace(planned, tables=tuple(map(self._as_written, planned.tables)))
+
+    def _as_written(self, table: SavedTable) -> SavedTable:
+        return msgspec.structs.replace(table, files=tuple([self._written.get(file.name, file) for file in table.files]))
 
 
-def shape_of(table: TableDescriptor) -> str:
-    """Return a checksum of what the rows in files depend on: the columns, the primary key, and the index that has the rows."""
-    parts = (table.rows_id, table.columns, table.next_column_id, table.primary)
-    return hashlib.sha256(msgspec.msgpack.encode(parts)).hexdigest()[:16]
+def saved_columns(table: TableDescriptor) -> tuple[SavedColumn, ...]:
+    """Return the columns of a table's files.  Of several with one name, as during ALTER TABLE, the later ones get their ids added."""
+    columns: dict[str, SavedColumn] = {}
+    for column in table.columns:
+        name = column.name
+        while name in columns or name in CHANGE_NAMES:
+            name += f" ({column.column_id})"
+        columns[name] = SavedColumn(column.column_id, name, column.type)
+    return tuple(columns.values())
 
 
-def saved_positions(table: TableDescriptor) -> list[int]:
-    """Return the positions of the columns that are in files: all that users see, and the ids of rows without a primary key."""
-    keys = {part.column_id for part in table.primary.columns}
-    return [at for at, column in enumerate(table.columns) if not column.hidden or column.column_id in keys]
+def other_cluster(folder: BackupFolder) -> ObjectNotInStateError:
+    """Return the error for adding to the backup of another cluster."""
+    return ObjectNotInStateError(
+        f"the backup in {folder.name} was made by another cluster", hint="Make a full backup into another directory."
+    )
 
 
 def _is_same(begun: Manifest, planned: Manifest) -> bool:
     """Tell whether an unfinished backup is of the same tables."""
-    ids = [[(table.table_id, table.shape) for table in each.tables] for each in (begun, planned)]
+    ids = [[table.table_id for table in each.tables] for each in (begun, planned)]
     return (begun.database, begun.is_whole, ids[0]) == (planned.database, planned.is_whole, ids[1])

@@ -7,7 +7,8 @@
 Invariants:
 - One read-only transaction reads all tables, so the dump has the whole of every other transaction, or nothing of it.
 - A directory without a manifest is not a dump, so an interrupted dump cannot be mistaken for a complete one.
-- Loading is one transaction: it stores all tables and rows, or none.  After it, foreign keys are validated, and materialized views filled.
+- Loading is one transaction: it stores all tables and rows, or none.  After it, constraints are validated, and materialized views filled.
+- What held only when it was written is a warning: a CHECK that reads the clock stays NOT VALID, a view that cannot be computed stays empty.
 - Releases that know only tables can load a dump that has only tables (`formats.DUMP` 1).
 - A loaded sequence continues after the last value that it gave.
 
@@ -17,11 +18,13 @@ Not dumped: roles, settings, splits and placement.
 import contextlib
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from dsdb.backup import old_statements
+from dsdb.backup.old_statements import OldTable
 from dsdb.cli.row_progress import counted
 from dsdb.driver.copying import copy_in, copy_out
 from dsdb.driver.errors import DatabaseError, DataError, OperationalError, ProgrammingError
@@ -30,6 +33,7 @@ from dsdb.driver.files.locations import Location
 from dsdb.driver.files.options import FileOptions, options_of
 from dsdb.driver.ingest import quoted
 from dsdb.sql import plurals
+from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.storage import formats
 
 if TYPE_CHECKING:
@@ -41,6 +45,10 @@ _PUBLIC = "public"
 _PLAIN = ("sequence", "position", "table")
 """Kinds of statements that dumps of version 1 have, for objects in schema `public`."""
 _NEXTVAL = re.compile(r"nextval\('(.*)'\)")
+_SCHEMA = re.compile(r"CREATE SCHEMA (.*)", re.DOTALL)
+_CHECK_VIOLATION = "23514"
+_OF_QUERIES = ("21", "22", "23", "42", "55")
+"""Classes of SQLSTATEs with which a query fails for its rows, its settings, or another view that is empty."""
 
 
 class DumpedCounter(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,7 +99,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     before: tuple[str, ...] = ()
     """Statements before the tables: schemas and sequences."""
     after: tuple[str, ...] = ()
-    """Statements after all rows: positions of sequences, constraints, views, comments."""
+    """Statements after all rows: defaults, owners and positions of sequences, constraints, views, comments."""
     last: tuple[str, ...] = ()
     """Statements after the commit."""
     rights: tuple[str, ...] = ()
@@ -118,6 +126,7 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
     tables: list[DumpedTable] = []
     try:
         connection.execute("BEGIN READ ONLY")
+        _use_settings(connection, _PUBLIC)
         connection.execute("SET LOCAL row_security = off")  # an error is better than a dump without the rows that policies hide
         statements = [Statement(*row) for row in connection.execute("SHOW CREATE DATABASE").fetchall()]
         for number, table in enumerate([each for each in statements if each.kind == "table"], start=1):
@@ -155,7 +164,7 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
                 version=formats.DUMP,
                 counters=(),
                 before=_texts(statements, "schema", "type", "sequence"),
-                after=_texts(statements, "position", "constraint", "view", "comment"),
+                after=_texts(statements, "position", "view", "default", "constraint", "comment"),
                 last=_texts(statements, "validation"),
                 rights=_texts(statements, "policy", "rights"),
             )
@@ -167,50 +176,90 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
         raise
 
 
-def load(connection: "Connection", directory: str, *, with_rights: bool = True) -> Iterator[tuple[str, int]]:
+def load(
+    connection: "Connection", directory: str, *, with_rights: bool = True, warn: Callable[[str], None] = lambda text: None
+) -> Iterator[tuple[str, int]]:
     """Load a dump; yield the name and number of rows of each table after the commit.  Raises DatabaseError, and loads nothing then.
 
-    with_rights: give the tables the policies, owners and rights of the dump, whose roles must exist.
+    with_rights: give the tables the policies, owners and rights of the dump, whose roles must exist; warn: is told what differs from the
+    dumped database.
 
-    An error about constraints that do not hold comes after the last table, when all is loaded.
+    An error about foreign keys that do not hold comes after the last table, when all is loaded.
     """
     folder = Folder(directory)
-    manifest = _read_manifest(folder)
+    stored = _read_manifest(folder)
+    manifest = _mended(stored, warn)
     options = options_of("dump", {"format": manifest.format})
-    loaded: list[tuple[str, int]] = []
+    schemas = [match[1] for text in manifest.before if (match := _SCHEMA.fullmatch(text))]
     with connection.transaction():
+        _use_settings(connection, ", ".join([_PUBLIC, *schemas]))
         for statement in manifest.before:
             connection.execute(statement)
-        made = {counter.name for counter in manifest.counters}
-        for counter in manifest.counters:
-            if counter.table is None:
-                connection.execute(counter.create)
         for table in manifest.tables:
-            for sequence in () if manifest.before or manifest.after else table.sequences:
-                if not sequence.is_own and sequence.name not in made:
-                    made.add(sequence.name)
-                    connection.execute(f"CREATE SEQUENCE {quoted(sequence.name)}")
             connection.execute(table.create)
             if table.file:
                 _load_rows(connection, table, folder.file(table.file), options)
             elif table.rows:
                 connection.cursor().executemany(f"INSERT INTO {table.sql_name} DEFAULT VALUES", [()] * table.rows)
-            if not manifest.counters and not manifest.after:
+            if not stored.counters and not stored.after:
                 _advance(connection, table)
-            loaded.append((table.name, table.rows))
-        for counter in manifest.counters:
-            connection.execute(_restart(counter))
         for statement in manifest.after:
             connection.execute(statement)
         for statement in manifest.rights if with_rights else ():
             _grant(connection, statement)
-    yield from loaded
+    yield from [(table.name, table.rows) for table in manifest.tables]
+    _finish(connection, manifest.last, warn)
+
+
+def _mended(manifest: Manifest, warn: Callable[[str], None]) -> Manifest:
+    """Return a manifest of any version with statements that run: `before`, those of the tables, `after`, `rights` and `last`."""
+    before = [*manifest.before, *[counter.create for counter in manifest.counters if counter.table is None]]
+    if not manifest.before and not manifest.after and not manifest.counters:
+        used = {sequence.name: None for table in manifest.tables for sequence in table.sequences if not sequence.is_own}
+        before += [f"CREATE SEQUENCE {quoted(name)}" for name in used]
+    owned = {
+        quoted_name(each.name): (each.create, f"ALTER SEQUENCE {quoted(each.name)} OWNED BY {quoted(each.table)}.{quoted(each.column)}")
+        for each in manifest.counters
+        if each.table is not None and each.column is not None
+    }
+    after = [*map(_restart, manifest.counters), *manifest.after]
+    mended = old_statements.mended_tables(
+        [OldTable(each.schema, each.name, each.create) for each in manifest.tables], before + after, owned
+    )
+    for text in mended.warnings:
+        warn(text)
+    tables, checks, last = [], [], list(manifest.last)
+    for table, text in zip(manifest.tables, mended.creates):
+        create, added, validated = old_statements.without_changing_checks(OldTable(table.schema, table.name, text))
+        tables.append(msgspec.structs.replace(table, create=create))
+        checks += added
+        last += validated
+    after = [*mended.after, *checks, *old_statements.with_index_schemas(after, mended.creates)]
+    return msgspec.structs.replace(manifest, before=(*before, *mended.before), tables=tuple(tables), after=tuple(after), last=tuple(last))
+
+
+def _use_settings(connection: "Connection", search_path: str) -> None:
+    """Let the statements of this transaction mean the same, whatever the role, the database or the connection have set."""
+    connection.execute(f"SET LOCAL search_path = {search_path}")
+    connection.execute("SET LOCAL TimeZone = 'UTC'")
+    # Released versions allowed indexes that depend on the time zone.  Their nodes do not know the setting.
+    if connection.execute("SELECT current_setting('check_immutability', true)").fetchall() != [(None,)]:
+        connection.execute("SET LOCAL check_immutability = off")
+
+
+def _finish(connection: "Connection", statements: Sequence[str], warn: Callable[[str], None]) -> None:
+    """Validate constraints and fill materialized views, each in its own transaction.  Raises the first DatabaseError after all."""
     failure: DatabaseError | None = None
-    for statement in manifest.last:
+    for statement in statements:
         try:
             connection.execute(statement)
         except DatabaseError as error:
-            failure = failure or error
+            if error.sqlstate == _CHECK_VIOLATION:
+                warn(f"the constraint stays NOT VALID: {error.message}")
+            elif statement.startswith("REFRESH") and (error.sqlstate or "").startswith(_OF_QUERIES):
+                warn(f"the view stays empty, because {statement} fails: {error.message}")
+            else:
+                failure = failure or error
     if failure is not None:
         failure.hint = f"The dump is loaded, but some constraints stay NOT VALID, or views empty.  {failure.hint or ''}".rstrip()
         raise failure
@@ -273,8 +322,7 @@ def _counters(connection: "Connection") -> list[DumpedCounter]:
 
 def _restart(counter: DumpedCounter) -> str:
     """Return the statement that sets a sequence to its position in the dump."""
-    name = quoted(counter.name).replace("'", "''")
-    return f"SELECT setval('{name}', {counter.last_value}, {'true' if counter.is_called else 'false'})"
+    return f"SELECT setval({quoted_text(quoted_name(counter.name))}, {counter.last_value}, {'true' if counter.is_called else 'false'})"
 
 
 def _stored_columns(connection: "Connection", table: Statement) -> list[str] | None:
@@ -289,7 +337,7 @@ def _stored_columns(connection: "Connection", table: Statement) -> list[str] | N
 
 
 def _sql_name(schema: str, name: str) -> str:
-    return quoted(name) if schema == _PUBLIC else f"{quoted(schema)}.{quoted(name)}"
+    return f"{quoted(schema)}.{quoted(name)}"
 
 
 def _texts(statements: Sequence[Statement], *kinds: str) -> tuple[str, ...]:

@@ -75,6 +75,10 @@ def _connected(url: str) -> "Iterator[Connection]":
         raise SystemExit(EXIT_NO_ANSWER if error.sqlstate is not None and error.sqlstate.startswith("08") else EXIT_REFUSED) from None
 
 
+def _warn(text: str) -> None:
+    click.echo(f"WARNING: {text}", err=True)
+
+
 def _given(file_format: str | None, no_header: bool, delimiter: str | None, null: str) -> dict[str, str]:
     given = {"header": "false" if no_header else "true"}
     if null:
@@ -148,7 +152,7 @@ def import_command(
         if directory is not None:
             from dsdb.cli.dump import load
 
-            for name, rows in load(connection, directory, with_rights=not no_privileges):
+            for name, rows in load(connection, directory, with_rights=not no_privileges, warn=_warn):
                 click.echo(f"{name}: {rows} rows")
             return
         assert table is not None

@@ -386,7 +386,7 @@ class NodeParts:
             latest_issued=lambda: self.oracle.latest,
             time_line=lambda: self.oracle.line,
             follower_read_ts=self.store.follower_read_ts,
-            backups=NodeBackups(),
+            backups=NodeBackups(self.identity.cluster_id),
             full_disks=partial(describe_full_disks, self.store, self.directory, self.peers),
             audit=self.audit,
         )

@@ -172,7 +172,7 @@ def _check_free(new: AnyDescriptor, catalog: Catalog, draft: CatalogDraft) -> No
         taken: AnyDescriptor | None = catalog.role(new.name)
     elif isinstance(new, DatabaseDescriptor):
         taken = next((found for found in catalog.databases() if found.name == new.name), None)
-    elif catalog.descriptor("database", new.database_id) is None:
+    elif catalog.descriptor("database", new.database_id) is None and ("database", new.database_id) not in draft.changes:
         raise SerializationError("could not serialize access: the database was dropped by another transaction", hint=_AGAIN)
     elif isinstance(new, SchemaDescriptor):
         taken = catalog.schema(new.database_id, new.name)

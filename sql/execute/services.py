@@ -30,7 +30,7 @@ from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.sequences.value_blocks import OwnSequences, SequenceCache
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.transfer.backup_statements import BackupCommand
+from dsdb.sql.parse.transfer.backup_statements import BackupRequest
 from dsdb.sql.ports import DeadlineExceededError, RowWait, SingleRequests, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.statistics.source import StatisticsSource
@@ -120,10 +120,10 @@ class TransactionStart(Protocol):
 class BackupService(Protocol):
     """Writes and reads backups (implemented by `dsdb.backup`)."""
 
-    async def run(self, statement: BackupCommand, execution: "Execution") -> Result:
+    async def run(self, statement: BackupRequest, execution: "Execution") -> Result:
         """Run a statement about a backup.  Raises SqlErrors, PortError."""
 
-    async def check_place(self, statement: BackupCommand, execution: "Execution") -> None:
+    async def check_place(self, statement: BackupRequest, execution: "Execution") -> None:
         """Check that the user may use a path or URL, and that the key can be read.
 
         Raises InsufficientPrivilegeError, InvalidParameterError.

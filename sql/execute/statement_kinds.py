@@ -8,11 +8,14 @@ from dsdb.sql.parse.cluster_statements import AlterNodeStatement, CancelJobState
 from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.feed_statements import AlterFeedStatement, CreateFeedStatement, DropFeedStatement
 from dsdb.sql.parse.object_statements import (
+    AlterTypeStatement,
     CreateDatabaseStatement,
     CreateSchemaStatement,
+    CreateTypeStatement,
     DropDatabaseStatement,
     DropSchemaStatement,
     DropStatement,
+    DropTypeStatement,
     RenameDatabaseStatement,
     RenameSchemaStatement,
     TruncateStatement,
@@ -32,7 +35,7 @@ from dsdb.sql.parse.roles.role_statements import AlterRoleStatement, CreateRoleS
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.temporary_words import temporary_of
-from dsdb.sql.parse.transfer.backup_statements import BackupStatement, RestoreStatement
+from dsdb.sql.parse.transfer.backup_statements import BackupStatement, RestoreStatement, RestoreStep
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ChangeScheduleStatement, CreateScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
@@ -50,6 +53,9 @@ _OWN_CHANGES: dict[type, str] = {
     CreateSchemaStatement: "CREATE SCHEMA",
     DropSchemaStatement: "DROP SCHEMA",
     RenameSchemaStatement: "ALTER SCHEMA",
+    CreateTypeStatement: "CREATE TYPE",
+    AlterTypeStatement: "ALTER TYPE",
+    DropTypeStatement: "DROP TYPE",
     CreateRoleStatement: "CREATE ROLE",
     AlterRoleStatement: "ALTER ROLE",
     DropRoleStatement: "DROP ROLE",
@@ -76,6 +82,7 @@ _OWN_CHANGES: dict[type, str] = {
     DropFeedStatement: "DROP CHANGEFEED",
     BackupStatement: "BACKUP",
     RestoreStatement: "RESTORE",
+    RestoreStep: "a step of a restore",
     CreateScheduleStatement: "CREATE SCHEDULE",
 }
 _SETTING_CALLS = frozenset({"nextval", "setval"})

@@ -7,11 +7,13 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from click.testing import CliRunner, Result
-from object_store import SECRET, ObjectStore
+from object_store import LIMITED_KEY, SECRET, ObjectStore
 
 import dsdb
 from dsdb.cli.main import main
 from dsdb.driver.connection import Connection
+from dsdb.driver.files import uploads
+from dsdb.driver.files.folders import Folder
 from dsdb.driver.files.locations import files_of, inside, located, public_name, unreachable
 from dsdb.driver.files.row_files import format_of
 
@@ -88,6 +90,30 @@ def test_nodes_keep_backups_in_object_stores(store: ObjectStore, node: tuple[Con
     assert SECRET not in str(shown)
     assert any(name.startswith("kept/20") and name.endswith("/backup.json") for name in store.buckets["rows"])
     connection.execute("DROP SCHEDULE kept")
+
+
+def test_keys_that_are_limited_to_a_prefix_and_may_not_delete_are_enough(store: ObjectStore, node: tuple[Connection, str]) -> None:
+    connection, url = node
+    place = store.url("rows/own/backup", key=LIMITED_KEY).replace(SECRET, "with/slash+plus")
+    connection.execute(f"BACKUP INTO '{place}'; BACKUP INTO '{place}' INCREMENTAL; CHECK BACKUP '{place}'")
+    assert connection.execute(f"RESTORE FROM '{place}' INTO limited").fetchall()[0][1] == "s3://rows/own/backup"
+    assert "slash" not in str(connection.execute("SHOW JOBS").fetchall())
+    assert run("dump", store.url("rows/own/dump", key=LIMITED_KEY), "--url", url).exit_code == 0
+    assert store.denied == []
+
+
+def test_a_failed_upload_leaves_the_object_as_it_was(store: ObjectStore, target: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(uploads, "SPOOLED_BYTES", 100)
+    url = store.url("rows/own/kept.csv", key=LIMITED_KEY)
+    target.execute(f"COPY source TO '{url}'")
+    whole = store.buckets["rows"]["own/kept.csv"]
+    assert whole.endswith(b"1000,w1000\n")
+    with pytest.raises(dsdb.DataError, match="division by zero"):
+        target.execute(f"COPY (SELECT 1 / (n - 300000) FROM generate_series(1, 300000) s (n)) TO '{url}'")
+    monkeypatch.setattr(store, "failing_part", 2)
+    with pytest.raises(dsdb.OperationalError, match="access is denied"):
+        Folder(store.url("rows/own", key=LIMITED_KEY)).write("kept.csv", bytes(21 << 20))
+    assert (store.buckets["rows"]["own/kept.csv"], store.denied) == (whole, [])
 
 
 def test_queries_read_from_object_stores(store: ObjectStore, target: Connection, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -33,6 +33,8 @@ _ID = re.compile(
     rf"""'(?P<oid>\d+)'::reg(?:class|type|namespace)\b|\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA})\."(?P<type>\d+)"|'(?:[^']|'')*'|"(?:[^"]|"")*\""""
 )
 """An id, or a literal or quoted name, inside which nothing is an id."""
+_LABELS = re.compile(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\."(?P<type>\d+)")|'(?:[^']|'')*'|"(?:[^"]|"")*\"""")
+"""The number of a label or an array of them, or else a literal or quoted name."""
 _replace = msgspec.structs.replace
 
 
@@ -121,6 +123,18 @@ def with_new_ids(table: TableDescriptor, new_id: Callable[[int], int]) -> TableD
         return match[0].replace(number, str(new_id(old) if match["type"] else object_oid(new_id(old))), 1)
 
     return with_texts(table, lambda stored: _ID.sub(replaced, stored.text))
+
+
+def with_new_labels(table: TableDescriptor, new_number: Callable[[int, int], int]) -> TableDescriptor:
+    """Return a table whose texts have other numbers of labels.  new_number: takes the id of a type, and the number of its label."""
+
+    def replaced(match: re.Match[str]) -> str:
+        if not match["cast"]:
+            return match[0]
+        numbers = re.sub(r"-?\d+", lambda number: str(new_number(int(match["type"]), int(number[0]))), match["numbers"])
+        return f"'{numbers}'{match['cast']}"
+
+    return with_texts(table, lambda stored: _LABELS.sub(replaced, stored.text))
 
 
 def _id_of(match: re.Match[str]) -> int | None:

@@ -3,20 +3,21 @@
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.parse.transfer.backup_statements import BackupCommand
+from dsdb.sql.parse.transfer.backup_statements import BackupCommand, RestoreStep
 
 
 class BackupPlan:
-    """A planned statement about a backup.  It uses transactions of its own."""
-
-    is_writing = False
-    is_reading = False
+    """A planned statement about a backup, which uses transactions of its own; or a step of a restore within one of these."""
 
     def __init__(self, statement: BackupCommand) -> None:
         self._statement = statement
+        self.is_writing = self.is_reading = isinstance(statement, RestoreStep)
 
     async def run(self, execution: Execution) -> Result:
         """Run the statement, which may take hours, without holding up changes of the catalogue."""
+        if isinstance(self._statement, RestoreStep):
+            await self._statement.work(execution)
+            return Result("RESTORE")
         service = execution.services.backups
         if service is None:
             raise FeatureNotSupportedError("this node cannot make backups")

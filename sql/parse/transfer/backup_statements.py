@@ -8,6 +8,9 @@ SHOW BACKUP 'directory or URL'       CHECK BACKUP 'directory or URL'
 Each may end with WITH (key_file = 'path').  Keys themselves never stand in statements, which logs and statistics show.
 """
 
+from collections.abc import Awaitable, Callable
+from typing import Any
+
 import msgspec
 
 from dsdb.sql.parse.transaction_statements import parse_as_of
@@ -46,7 +49,14 @@ class InspectBackupStatement(msgspec.Struct, frozen=True, kw_only=True):
     key_file: str | None = None
 
 
-BackupCommand = BackupStatement | RestoreStatement | InspectBackupStatement
+class RestoreStep(msgspec.Struct, frozen=True, kw_only=True):
+    """A part of a restore, which runs as a statement of its transactions.  No text parses to it.  work: takes the `Execution`."""
+
+    work: Callable[[Any], Awaitable[None]]
+
+
+BackupRequest = BackupStatement | RestoreStatement | InspectBackupStatement
+BackupCommand = BackupRequest | RestoreStep
 BACKUP_VERBS = frozenset({"BACKUP", "CHECK", "RESTORE", "SHOW"})
 
 

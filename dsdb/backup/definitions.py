@@ -1,0 +1,144 @@
+"""The descriptors that a backup holds: those of a database, or of some tables with the objects that they name.
+
+Invariants:
+- Ids are those of the cluster that made the backup.  Roles are there by name only.
+- No schema change is under way in them: a table is as it was before the change, or as it will be if the change can no longer fail.
+
+Not here: giving them a place in another database (`placing`).
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import TypeAlias
+
+import msgspec
+
+from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, ids_in
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.transition import completed, decode_target, has_work
+from dsdb.storage import formats
+from dsdb.storage.timestamp import Timestamp
+
+Part: TypeAlias = SchemaDescriptor | TableDescriptor | SequenceDescriptor
+_replace = msgspec.structs.replace
+
+
+class Definitions(msgspec.Struct, frozen=True, kw_only=True):
+    """Descriptors at one moment."""
+
+    format: int = formats.CLUSTER
+    """Of the catalogue.  A node that does not know it would ignore fields."""
+    database: DatabaseDescriptor
+    schemas: tuple[SchemaDescriptor, ...]
+    tables: tuple[TableDescriptor, ...]
+    """Tables and views."""
+    sequences: tuple[SequenceDescriptor, ...]
+    roles: dict[int, str]
+    """Names of the roles that the descriptors mention."""
+    stored: tuple[int, ...]
+    """Ids of the tables and materialized views whose rows the backup has."""
+
+    @property
+    def parts(self) -> dict[int, Part]:
+        """The schemas, tables and sequences, by id."""
+        parts: Sequence[Part] = (*self.schemas, *self.tables, *self.sequences)
+        return {id_of(part): part for part in parts}
+
+    def with_parts(self, parts: Collection[Part]) -> "Definitions":
+        """Return definitions with other schemas, tables and sequences, in the order of their ids."""
+        ordered = sorted(parts, key=id_of)
+        return _replace(
+            self,
+            schemas=tuple([each for each in ordered if isinstance(each, SchemaDescriptor)]),
+            tables=tuple([each for each in ordered if isinstance(each, TableDescriptor)]),
+            sequences=tuple([each for each in ordered if isinstance(each, SequenceDescriptor)]),
+        )
+
+    def catalog(self) -> Catalog:
+        """Return a catalogue of them, to look up names."""
+        return Catalog(-1, [self.database], self.tables, self.sequences, schemas=self.schemas)
+
+
+class Undo(msgspec.Struct, frozen=True, kw_only=True):
+    """Leads from the definitions at a timestamp to those just before it."""
+
+    timestamp: Timestamp
+    added: tuple[int, ...]
+    """Ids of the parts that did not exist before."""
+    before: Definitions | None
+    """With only the parts that differed; None if the database did not exist."""
+
+    def applied(self, after: Definitions | None) -> Definitions | None:
+        """Return the earlier definitions."""
+        if self.before is None or after is None:
+            return self.before
+        kept = {number: part for number, part in after.parts.items() if number not in self.added}
+        return self.before.with_parts((kept | self.before.parts).values())
+
+
+def undo_of(timestamp: Timestamp, before: Definitions | None, after: Definitions | None) -> Undo:
+    """Return what leads from the definitions after a change to those before it."""
+    if before is None or after is None:
+        return Undo(timestamp=timestamp, added=(), before=before)
+    old, new = before.parts, after.parts
+    changed = [part for number, part in old.items() if new.get(number) != part]
+    return Undo(timestamp=timestamp, added=tuple([number for number in new if number not in old]), before=before.with_parts(changed))
+
+
+def id_of(part: Part) -> int:
+    """Return the id of a descriptor."""
+    if isinstance(part, TableDescriptor):
+        return part.table_id
+    return part.sequence_id if isinstance(part, SequenceDescriptor) else part.schema_id
+
+
+def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collection[int] | None = None) -> Definitions:
+    """Return the definitions of a database.  only: ids of some of its tables."""
+    database_id = database.database_id
+    tables = {each.table_id: _settled(each) for each in catalog.relations(database_id) if isinstance(each, TableDescriptor)}
+    sequences = [each for each in catalog.sequences(database_id) if not _is_of_unfinished_column(each, tables, catalog)]
+    # A label that is being added is in no row yet.
+    types = [_replace(each, values=tuple([pair for pair in each.values if pair[0] != each.adding]), adding=None) for each in database.types]
+    stored = [number for number, table in tables.items() if not table.is_view and (only is None or number in only)]
+    # DROP SCHEMA leaves its default privileges behind.
+    defaults = [each for each in database.default_grants if not each.schema_id or catalog.schema_by_id(each.schema_id) is not None]
+    database = _replace(database, types=tuple(types), default_grants=tuple(defaults))
+    made = Definitions(database=database, schemas=(), tables=(), sequences=(), roles={}, stored=tuple(sorted(stored))).with_parts(
+        [*catalog.schemas(database_id), *tables.values(), *sequences]
+    )
+    if only is not None:
+        needed = needed_by(made, only)
+        made = made.with_parts([part for number, part in made.parts.items() if number in needed])
+    roles = [catalog.role_by_id(number) for number in sorted(set(ids_in(made, ROLE_FIELDS)))]
+    return _replace(made, roles={role.role_id: role.name for role in roles if role is not None})
+
+
+def needed_by(definitions: Definitions, table_ids: Collection[int]) -> set[int]:
+    """Return the ids of some tables, of the objects that they name or own, and of the schemas of all these."""
+    needed = set(table_ids)
+    needed.update(ids_in(tuple([each for each in definitions.tables if each.table_id in table_ids]), OBJECT_FIELDS))
+    needed.update(each.sequence_id for each in definitions.sequences if each.owner_table_id in table_ids)
+    return needed | set(_schemas_of(definitions, needed))
+
+
+def _schemas_of(definitions: Definitions, ids: Collection[int]) -> Iterator[int]:
+    yield from (part.schema_id for number, part in definitions.parts.items() if number in ids)
+    yield from (labels.schema_id for labels in definitions.database.types if labels.type_id in ids)
+
+
+def _settled(table: TableDescriptor) -> TableDescriptor:
+    """Return a table without its unfinished change, and without what only its present rows and its statements need."""
+    for change in table.pending:
+        target = decode_target(change.target)
+        if change.first and (has_work(table, target) or target.rows_id != table.rows_id):
+            table = _replace(table, pending=(_replace(change, is_reverting=True),))
+    return _replace(completed(table), version=1, pending=(), layouts=(), referenced_by=())
+
+
+def _is_of_unfinished_column(sequence: SequenceDescriptor, settled: dict[int, TableDescriptor], catalog: Catalog) -> bool:
+    """Tell whether a sequence was made for a column that its table does not have yet, or has no longer."""
+    table = None if sequence.owner_table_id is None else catalog.table_by_id(sequence.owner_table_id)
+    if table is None or not table.pending:
+        return False
+    columns = {column.column_id for column in settled[table.table_id].columns}
+    return sequence.owner_column_id not in columns and sequence.sequence_id not in ids_in(tuple(settled.values()), OBJECT_FIELDS)

@@ -1,0 +1,145 @@
+"""SHOW BACKUP lists the tables of a backup and of its incremental ones.  CHECK BACKUP also does what a restore does, but writes nothing.
+
+each file            compared with its checksum; every value converted to the type of its column
+each backup          its descriptors get new ids in an empty catalogue of their own, and their keys and indexes are compiled
+"""
+
+import itertools
+from collections.abc import Mapping, Sequence
+
+import msgspec
+import trio
+
+from dsdb.backup.chain import Link, Rows, read_chain, rows_at
+from dsdb.backup.definitions import Definitions
+from dsdb.backup.folder import BackupFolder
+from dsdb.backup.manifest import SavedColumn, TableFile, sizes_differ
+from dsdb.backup.old_backups import OldBackup
+from dsdb.backup.placing import Placing, warning
+from dsdb.backup.restoring import index_writer, unfinished_warning
+from dsdb.backup.row_source import stored_values
+from dsdb.backup.table_files import read_rows
+from dsdb.backup.threads import in_thread
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, FIRST_DATABASE_ID, DatabaseDescriptor
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
+from dsdb.sql.errors import DataCorruptedError, InvalidDataError, SqlError
+from dsdb.sql.execute.result import Notice, Result
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import BIGINT, TEXT
+
+_COLUMNS = tuple(
+    ResultColumn(name, BIGINT if name in ("rows", "files", "bytes") else TEXT)
+    for name in ("database", "schema_name", "table_name", "rows", "files", "bytes", "system_time", "problem")
+)
+_OF_THE_BACKUP = ("0A", "22", "2B", "3F", "42", "XX")
+"""Classes of SQLSTATEs that say that definitions are wrong, and not that the cluster is busy."""
+
+
+async def inspect(folder: BackupFolder, execution: Execution, *, is_check: bool) -> Result:
+    """List the tables, each with its first problem.  Raises SqlErrors; is_check: DataCorruptedError if there is any problem."""
+    chain = await in_thread(read_chain, folder)
+    rows: list[Row] = []
+    for link in chain.links:
+        rows += await _listed(link, is_check=is_check)
+    problems = [str(row[-1]) for row in rows if row[-1] is not None]
+    notices = unfinished_warning(chain)
+    for link in chain.links if is_check else ():
+        try:
+            notices += await _check_definitions(link, rows_at(chain.links, link.saved.timestamp), execution)
+        except SqlError as error:
+            if not error.sqlstate.startswith(_OF_THE_BACKUP):
+                raise
+            problems.append(f"the tables of {link.saved.time} cannot be made: {error}")
+    if is_check and problems:
+        raise DataCorruptedError(
+            f"the backup in {folder.name} is damaged: {problems[0]}", detail="\n".join(problems[1:]) or None, hint="Make a new full backup."
+        )
+    once = tuple([notice for at, notice in enumerate(notices) if notice not in notices[:at]])
+    return Result("CHECK BACKUP" if is_check else "SHOW", columns=_COLUMNS, rows=rows, row_count=len(rows), notices=once)
+
+
+async def _listed(link: Link, *, is_check: bool) -> list[Row]:
+    """Return a row for each table of a backup, and one for other files with a problem: only earlier moments need them."""
+    saved, sizes = link.saved, await in_thread(link.folder.sizes)
+    by_table: dict[int, list[tuple[TableFile, Sequence[SavedColumn]]]] = {0: [(file, ()) for file in saved.sequence_files]}
+    for each in (*saved.tables, *saved.copies, *saved.changes):
+        by_table.setdefault(each.table_id, []).extend((file, each.stored) for file in each.files)
+    rows: list[Row] = []
+    for table in saved.tables:
+        files = by_table.pop(table.table_id)
+        problem = await _problem(link.folder, sizes, files, reads_files=is_check)
+        size = sum(file.bytes for file, _ in files)
+        rows.append((saved.database, table.schema, table.name, table.rows, len(files), size, saved.time, problem))
+    for files in by_table.values():
+        problem = await _problem(link.folder, sizes, files, reads_files=is_check)
+        rows += [] if problem is None else [(saved.database, None, None, None, len(files), None, saved.time, problem)]
+    return rows
+
+
+async def _problem(
+    folder: BackupFolder, sizes: Mapping[str, int | None], files: Sequence[tuple[TableFile, Sequence[SavedColumn]]], *, reads_files: bool
+) -> str | None:
+    missing = sizes_differ(sizes, [file for file, _ in files])
+    if missing or not reads_files:
+        return "; ".join(missing) or None
+    for file, columns in files:
+        try:
+            await in_thread(_read_values, folder, file, columns)
+        except DataCorruptedError as error:
+            return error.message
+        except InvalidDataError as error:
+            return f"{file.name}: {error}"
+    return None
+
+
+def _read_values(folder: BackupFolder, file: TableFile, columns: Sequence[SavedColumn]) -> None:
+    for batch in read_rows(folder, file, None):
+        for column in columns:
+            stored_values(batch, column)
+
+
+async def _check_definitions(link: Link, rows: dict[int, Rows], execution: Execution) -> list[Notice]:
+    """Make the objects of a backup in a catalogue that nobody else sees.  Return what a restore would warn of.  Raises SqlErrors."""
+    definitions, notices = link.saved.definitions, list[Notice]()
+    if definitions is None:
+        old = OldBackup(link.saved, execution, None, is_check=True)
+        definitions, _, _ = await old.translated(rows, None)
+        notices += old.notices
+    elif not rows.keys() >= set(definitions.stored):
+        raise DataCorruptedError("the backup lacks the rows of one of them")
+    missing = sorted(name for name in definitions.roles.values() if execution.catalog.role(name) is None)
+    if missing:
+        notices.append(warning(f"create these roles before a restore, which do not exist here: {', '.join(missing)}"))
+    catalog = await _made(definitions, is_whole=link.saved.is_whole)
+    binder = StatementBinder(catalog, SessionState(), (), 0)
+    for table in catalog.tables(FIRST_DATABASE_ID):
+        index_writer(table, binder)
+        await trio.lowlevel.checkpoint()
+    return notices
+
+
+async def _made(definitions: Definitions, *, is_whole: bool) -> Catalog:
+    """Return a catalogue with the definitions in its only database.  Raises SqlErrors."""
+    ids = itertools.count(FIRST_DATABASE_ID + 1)
+
+    async def new_id() -> int:
+        return next(ids)
+
+    database = DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name=DEFAULT_DATABASE)
+    roles = [RoleDescriptor(role_id=next(ids), name=name) for name in definitions.roles.values()]
+    catalog = Catalog(-1, [database], (), (), roles=roles)
+    editor = CatalogEditor(catalog, new_id)
+    if not is_whole:
+        # The tables that they read are in another database, which only a restore names.
+        own = [each for each in definitions.tables if each.table_id in definitions.stored]
+        tables = [msgspec.structs.replace(each, policies=(), references=()) for each in own]
+        definitions = definitions.with_parts([*definitions.schemas, *tables, *definitions.sequences])
+    await Placing(definitions, None if is_whole else definitions.stored, catalog, database, Access(catalog, ROOT.name, ROOT)).edit(editor)
+    return catalog.changed(editor.changes)

@@ -1,0 +1,239 @@
+"""Gives the definitions of a backup their place in a database: new ids, the roles of this cluster, and free names.
+
+    a whole database    everything is created
+    some tables         they and their own sequences are created; schemas, types and other sequences unless the database has their names;
+                        tables that their policies or queries read must be there
+
+Invariants:
+- Roles are found by name.  A missing one gets nothing, but is an error in a policy: without the policy, others could see more rows.
+- A user who is no superuser owns all that is restored, and needs the rights to create it.
+- Nothing that exists is changed, except that the database gets types.
+"""
+
+from collections.abc import Collection, Sequence
+from itertools import count
+
+import msgspec
+
+from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
+from dsdb.backup.new_ids import ROLE_FIELDS, NewIds, ids_in
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.catalog.stored.texts import with_new_labels
+from dsdb.sql.errors import DuplicateTableError, UndefinedColumnError, UndefinedObjectError, UndefinedTableError
+from dsdb.sql.execute.result import Notice
+from dsdb.sql.types.enum_labels import EnumLabels
+
+_replace = msgspec.structs.replace
+
+
+def warning(text: str) -> Notice:
+    """Return a notice that clients show."""
+    return Notice(text, "01000", "WARNING")
+
+
+class Placing:
+    """Places the definitions of one restore."""
+
+    def __init__(
+        self, definitions: Definitions, only: Collection[int] | None, catalog: Catalog, target: DatabaseDescriptor, access: Access
+    ) -> None:
+        """only: ids of the tables to restore, None for the whole database; target: a database of the catalogue, empty for a whole one."""
+        self._definitions = definitions
+        self._old = definitions.catalog()
+        self._only = only
+        self._catalog = catalog
+        self._target = target
+        self._access = access
+        self.ids = {definitions.database.database_id: target.database_id}
+        """New ids by old ones."""
+        self._types: dict[int, EnumLabels] = {}
+        """The types in the target, by old id."""
+        self._existing: dict[int, TableDescriptor] = {}
+        """Tables of the target that stand for those which restored ones read, by old id."""
+        self.notices: list[Notice] = []
+
+    async def edit(self, editor: CatalogEditor) -> None:
+        """Add all new descriptors to an editor.  Raises SqlErrors."""
+        definitions = self._definitions if self._only is None else self._without_outer_keys(self._only)
+        needed = None if self._only is None else needed_by(definitions, self._only)
+        parts = await self._numbered([part for number, part in definitions.parts.items() if needed is None or number in needed], editor)
+        types = await self._new_types([each for each in definitions.database.types if needed is None or each.type_id in needed], editor)
+        database = definitions.database if self._only is None else None
+        new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
+        made = [self._owned(new_ids.renumbered(self._with_labels(part))) for part in parts]
+        for part in self._with_free_names(_with_children(made)):
+            if isinstance(part, SchemaDescriptor):
+                editor.add_schema(part)
+            elif isinstance(part, TableDescriptor):
+                editor.add_table(part)
+            else:
+                editor.add_sequence(part)
+        if database is not None:
+            editor.replace_database(self._target, self._database(new_ids.renumbered(database)))
+        elif types:
+            editor.replace_database(self._target, _replace(self._target, types=(*self._target.types, *types)))
+
+    def _without_outer_keys(self, only: Collection[int]) -> Definitions:
+        """Leave out the foreign keys to tables that are not restored, and the ownership of sequences by such tables."""
+        parts: list[Part] = []
+        left: list[str] = []
+        for part in self._definitions.parts.values():
+            if isinstance(part, TableDescriptor) and part.table_id in only:
+                left += [f"{key.name} of {self._path(part)}" for key in part.foreign_keys if key.parent_id not in only]
+                parts.append(_replace(part, foreign_keys=tuple([key for key in part.foreign_keys if key.parent_id in only])))
+            elif isinstance(part, SequenceDescriptor) and part.owner_table_id not in only:
+                parts.append(_replace(part, owner_table_id=None, owner_column_id=None))
+            else:
+                parts.append(part)
+        if left:
+            self.notices.append(warning(f"foreign keys to tables that are not restored were left out: {', '.join(left)}"))
+        return self._definitions.with_parts(parts)
+
+    # ---- Ids ----
+
+    async def _numbered(self, parts: Sequence[Part], editor: CatalogEditor) -> list[Part]:
+        """Find or take an id for each part, for schemas first.  Return the parts to create."""
+        new: list[Part] = []
+        for part in parts:
+            found = None if self._only is None else self._found(part, self._only)
+            self.ids[id_of(part)] = await editor.new_id() if found is None else id_of(found)
+            new += [part] if found is None else []
+        return new
+
+    def _found(self, part: Part, only: Collection[int]) -> Part | None:
+        """Return the object of the target that stands for a part; None to create it.  Raises UndefinedTableError."""
+        if isinstance(part, SchemaDescriptor):
+            return self._catalog.schema(self._target.database_id, part.name)
+        place = self.ids.get(part.schema_id, self._target.database_id)
+        if isinstance(part, SequenceDescriptor):
+            sequence = None if part.owner_table_id is not None else self._catalog.sequence(place, part.name)
+            if sequence is not None:
+                self._access.check(sequence, Right.USAGE | Right.UPDATE)
+            return sequence
+        if part.table_id in only:
+            return None
+        table = self._catalog.table(place, part.name)
+        if table is None:
+            message = f'relation "{self._path(part)}" does not exist, which a policy or the query of a restored table reads'
+            raise UndefinedTableError(message, hint="Restore it, too, or create it first.")
+        self._existing[part.table_id] = table
+        return table
+
+    async def _new_types(self, types: Sequence[EnumLabels], editor: CatalogEditor) -> list[EnumLabels]:
+        """Find or create each type.  Return the new ones."""
+        there = {(labels.schema_id, labels.name): labels for labels in self._target.types}
+        new: list[EnumLabels] = []
+        for labels in types:
+            schema_id = self.ids.get(labels.schema_id, 0)
+            found = there.get((schema_id, labels.name))
+            if found is None:
+                found = _replace(labels, type_id=await editor.new_id(), schema_id=schema_id)
+                new.append(found)
+            self._types[labels.type_id], self.ids[labels.type_id] = found, found.type_id
+        return new
+
+    def _with_labels(self, part: Part) -> Part:
+        """Give the labels in a table's expressions the numbers that they have in the target's types.  Raises InvalidTextError."""
+        old = {labels.type_id: labels for labels in self._definitions.database.types}
+        if not isinstance(part, TableDescriptor):
+            return part
+        return with_new_labels(part, lambda type_id, number: self._types[type_id].number(old[type_id].label(number)))
+
+    def _replaced(self, value: msgspec.Struct) -> msgspec.Struct | None:
+        """Return the target's form of a type, or of a reference to one of its own tables.  Raises UndefinedColumnError."""
+        if isinstance(value, EnumLabels):
+            return self._types.get(value.type_id)
+        if not isinstance(value, ViewReference) or value.table_id not in self._existing:
+            return None
+        old, table = self._old.table_by_id(value.table_id), self._existing[value.table_id]
+        assert old is not None, "it was looked for by its name"
+        columns = []
+        for column_id, used in value.columns:
+            name = old.column_by_id(column_id).name
+            column = table.column(name)
+            if column is None:
+                raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist, which a restored table reads')
+            columns.append((column.column_id, used))
+        return _replace(value, table_id=table.table_id, columns=tuple(columns))
+
+    # ---- Roles ----
+
+    def _roles(self, parts: Sequence[Part], database: DatabaseDescriptor | None) -> dict[int, int]:
+        """Return the ids of roles in this cluster, by their old ones.  Raises UndefinedObjectError."""
+        names = self._definitions.roles
+        roles = {number: role.role_id for number, name in names.items() if (role := self._catalog.role(name)) is not None}
+        for table in parts:
+            for number in ids_in(table.policies, ROLE_FIELDS) if isinstance(table, TableDescriptor) else ():
+                if number not in roles:
+                    assert isinstance(table, TableDescriptor), "it has policies"
+                    message = f"role {names.get(number, number)} does not exist, which a policy of {self._path(table)} names"
+                    raise UndefinedObjectError(message, hint="Create it first.")
+        missing = sorted({names[number] for number in ids_in((*parts, database), ROLE_FIELDS) if number in names and number not in roles})
+        if missing:
+            self.notices.append(warning(f"roles that do not exist here were given nothing: {', '.join(missing)}"))
+        return roles
+
+    def _owned(self, part: Part) -> Part:
+        role = self._access.role
+        return part if role.is_superuser else _replace(part, owner_id=role.role_id)
+
+    def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
+        database, role = _replace(database, name=self._target.name), self._access.role
+        if role.is_superuser:
+            return database
+        own = tuple([each for each in database.default_grants if self._access.owns(each.creator_id)])
+        return _replace(database, owner_id=role.role_id, default_grants=own)
+
+    # ---- Names ----
+
+    def _with_free_names(self, parts: Sequence[Part]) -> Sequence[Part]:
+        """Give other names to indexes and own sequences whose names are taken, as by a renamed table.  Raises DuplicateTableError."""
+        if self._only is None:
+            return parts
+        taken = {(part.schema_id, part.name) for part in parts if not isinstance(part, SchemaDescriptor)}
+        taken |= {(part.schema_id, each.name) for part in parts if isinstance(part, TableDescriptor) for each in part.indexes}
+
+        def is_there(schema_id: int, name: str) -> bool:
+            return self._catalog.is_relation(schema_id or self._target.database_id, name)
+
+        def free(schema_id: int, name: str) -> str:
+            if not is_there(schema_id, name):
+                return name
+            others = (f"{name}{number}" for number in count(1))
+            found = next(other for other in others if not is_there(schema_id, other) and (schema_id, other) not in taken)
+            taken.add((schema_id, found))
+            self.notices.append(Notice(f'relation "{name}" already exists, so the restored one is called "{found}"'))
+            return found
+
+        named: list[Part] = []
+        for part in parts:
+            if isinstance(part, TableDescriptor):
+                if is_there(part.schema_id, part.name):
+                    raise DuplicateTableError(f'relation "{part.name}" already exists')
+                primary, *indexes = [_replace(each, name=free(part.schema_id, each.name)) for each in (part.primary, *part.indexes)]
+                named.append(_replace(part, primary=primary, indexes=tuple(indexes)))
+            else:
+                named.append(part if isinstance(part, SchemaDescriptor) else _replace(part, name=free(part.schema_id, part.name)))
+        return named
+
+    def _path(self, table: TableDescriptor) -> str:
+        return f"{schema_name(self._old, table)}.{table.name}"
+
+
+def _with_children(parts: Sequence[Part]) -> list[Part]:
+    """Let each table list those whose foreign keys refer to it."""
+    children: dict[int, list[int]] = {}
+    for part in parts:
+        if isinstance(part, TableDescriptor):
+            for parent_id in sorted({key.parent_id for key in part.foreign_keys} - {part.table_id}):
+                children.setdefault(parent_id, []).append(part.table_id)
+    return [
+        _replace(part, referenced_by=tuple(children.get(part.table_id, ()))) if isinstance(part, TableDescriptor) else part
+        for part in parts
+    ]

@@ -1,0 +1,192 @@
+"""A restore makes everything as it was at its moment, from descriptors, and checks no row again."""
+
+import hashlib
+import json
+import re
+import typing
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+from faulty_schemas import SCHEMA
+
+import dsdb
+from dsdb.backup.definitions import Definitions
+from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS
+from dsdb.driver.connection import Connection
+
+SHOWN = (
+    "SHOW CONSTRAINTS",
+    "SHOW INDEXES",
+    "SELECT table_name, column_name, is_nullable, column_default, is_identity FROM information_schema.columns "
+    "WHERE table_schema IN ('public', 'app') ORDER BY 1, 2",
+    "SHOW CONSISTENCY FROM INDEXES",
+)
+
+
+@pytest.fixture(scope="module")
+def node() -> Iterator[Connection]:
+    with dsdb.connect(autocommit=True) as opened:
+        yield opened
+
+
+def rows(connection: Connection, text: str) -> list[tuple[object, ...]]:
+    return connection.execute(text).fetchall()
+
+
+def entered(node: Connection, database: str, *, is_new: bool = False) -> Connection:
+    if is_new:
+        node.execute(f"CREATE DATABASE {database}")
+    connection = node.clone(database)
+    connection.autocommit = True
+    return connection
+
+
+def state(connection: Connection) -> dict[str, object]:
+    """Return all statements that make the database, except positions of sequences, and the rows of all tables and views."""
+    made = [row for row in rows(connection, "SHOW CREATE DATABASE") if row[0] != "position"]
+    names = {f'"{schema}"."{name}"' for kind, schema, name, _ in made if kind in ("table", "view")}
+    return {"made": made, **{name: sorted(rows(connection, f"TABLE {name}"), key=repr) for name in sorted(names)}}
+
+
+def test_schemas_that_sql_cannot_make_again_are_restored_as_they_are(node: Connection, tmp_path: Path) -> None:
+    with entered(node, "faulty", is_new=True) as source:
+        source.execute(SCHEMA)
+        source.execute("ALTER DEFAULT PRIVILEGES IN SCHEMA app GRANT SELECT ON TABLES TO clerk")
+        source.notices.clear()
+        source.execute(f"BACKUP INTO '{tmp_path}/b'; CHECK BACKUP '{tmp_path}/b'; RESTORE FROM '{tmp_path}/b' INTO again")
+        assert source.notices == []
+        with entered(node, "again") as copy:
+            assert state(copy) == state(source)
+            assert rows(copy, "TABLE shares ORDER BY 1") == [(2,), (5,)]
+            assert [rows(copy, text) for text in SHOWN] == [rows(source, text) for text in SHOWN]
+            node.execute("CREATE DATABASE some")
+            node.execute(f"RESTORE TABLE app.tickets, borrowers FROM '{tmp_path}/b' INTO some")
+            later = "SELECT nextval('idle'), nextval('numbers'), has_table_privilege('clerk', 'app.later', 'SELECT')"
+            for each in (copy, source):
+                each.execute("CREATE TABLE app.later (); INSERT INTO borrowers DEFAULT VALUES; INSERT INTO owners (id) VALUES (3)")
+                assert rows(each, later) == [(3, 140, True)]
+            assert state(copy) == state(source)
+            with pytest.raises(dsdb.IntegrityError, match="tasks_owner_fkey"):
+                copy.execute("DELETE FROM owners")
+
+
+CHANGES = (
+    "REVOKE SELECT ON t FROM ann; DROP POLICY p ON t; DROP INDEX by_a; DROP VIEW v; COMMENT ON COLUMN t.a IS 'new'",
+    "ALTER TYPE mood RENAME VALUE 'ok' TO 'fine'; ALTER TYPE mood ADD VALUE 'ok' BEFORE 'sad'; INSERT INTO t VALUES (3, 3, 'ok')",
+    "ALTER TABLE t ADD b INT DEFAULT 7; ALTER TABLE t ADD c SERIAL; ALTER TABLE t RENAME a TO z; REFRESH MATERIALIZED VIEW m",
+    "CREATE TABLE u (n BIGINT DEFAULT nextval('s')); INSERT INTO u VALUES (DEFAULT), (DEFAULT); DROP MATERIALIZED VIEW m",
+    "ALTER TABLE t ALTER z TYPE DECIMAL(9, 2) USING z * 1.5; DELETE FROM t WHERE id = 1; ALTER TABLE t DROP b",
+    "TRUNCATE u; INSERT INTO u DEFAULT VALUES; ALTER TABLE t ALTER id TYPE BIGINT; ALTER TABLE t RENAME TO w",
+)
+
+
+def test_each_moment_between_increments_has_its_own_definitions_and_rows(node: Connection, tmp_path: Path) -> None:
+    with entered(node, "changing", is_new=True) as source:
+        source.execute("""
+            CREATE ROLE ann; CREATE TYPE mood AS ENUM ('sad', 'ok'); CREATE SEQUENCE s;
+            CREATE TABLE t (id INT PRIMARY KEY, a INT, feels mood); INSERT INTO t VALUES (1, 1, 'ok'), (2, 2, 'sad');
+            CREATE INDEX by_a ON t (a); CREATE VIEW v AS SELECT a FROM t; CREATE MATERIALIZED VIEW m AS SELECT count(*) FROM t;
+            GRANT SELECT ON t TO ann; CREATE POLICY p ON t TO ann USING (a > 1)""")
+        source.execute(f"BACKUP INTO '{tmp_path}/b'")
+        moments = []
+        for number, change in enumerate(CHANGES):
+            source.execute(change)
+            [[value]] = rows(source, "SELECT nextval('s')")
+            moments.append((rows(source, "SELECT system_timestamp()")[0][0], value, state(source)))
+            if number == 1:
+                source.execute(f"DELETE FROM t WHERE id = 2; BACKUP INTO '{tmp_path}/b' INCREMENTAL")
+        source.execute(f"DROP TABLE u; SELECT setval('s', 100); BACKUP INTO '{tmp_path}/b' INCREMENTAL; CHECK BACKUP '{tmp_path}/b'")
+    for number, (moment, value, wanted) in enumerate(moments):
+        node.execute(f"RESTORE FROM '{tmp_path}/b' AS OF SYSTEM TIME {moment} INTO moment{number}")
+        with entered(node, f"moment{number}") as copy:
+            assert state(copy) == wanted, CHANGES[number]
+            assert rows(copy, "SELECT nextval('s') - 1") == [(value,)]
+
+
+def test_a_table_joins_the_types_tables_and_names_of_another_database(node: Connection, tmp_path: Path) -> None:
+    with entered(node, "first", is_new=True) as source, entered(node, "second", is_new=True) as target:
+        source.execute("""
+            CREATE TYPE size AS ENUM ('s', 'l'); CREATE TABLE members (a INT, name TEXT);
+            CREATE TABLE t (id SERIAL PRIMARY KEY, one size DEFAULT 'l'::size, many size[]);
+            INSERT INTO t (one, many) VALUES ('s', '{l,NULL,s}'); CREATE POLICY p ON t USING (id IN (SELECT a FROM members))""")
+        source.execute(f"BACKUP TABLE t INTO '{tmp_path}/b'; CHECK BACKUP '{tmp_path}/b'")
+        target.execute(
+            "CREATE TYPE size AS ENUM ('xs', 's', 'm', 'l'); CREATE TABLE t (id SERIAL PRIMARY KEY); ALTER TABLE t RENAME TO old"
+        )
+        with pytest.raises(dsdb.ProgrammingError, match=r'relation "public\.members" does not exist'):
+            target.execute(f"RESTORE FROM '{tmp_path}/b'")
+        target.execute(f"CREATE TABLE members (name TEXT, a INT); RESTORE FROM '{tmp_path}/b'; INSERT INTO t DEFAULT VALUES")
+        assert rows(target, "SELECT id, one::text, many::text FROM t ORDER BY id") == [(1, "s", "{l,NULL,s}"), (2, "l", None)]
+        assert sorted(re.findall(r'called "(\w+)"', " ".join(target.notices))) == ["t_id_seq1", "t_pkey1"]
+        target.execute("INSERT INTO members VALUES ('x', 2); CREATE ROLE bob; GRANT SELECT ON t, members TO bob")
+        target.execute("ALTER TABLE t ENABLE ROW LEVEL SECURITY; SET ROLE bob")
+        assert rows(target, "SELECT id FROM t") == [(2,)]
+
+
+def test_an_increment_of_another_cluster_is_refused_and_an_unfinished_one_is_named(node: Connection, tmp_path: Path) -> None:
+    with dsdb.connect(autocommit=True) as other:
+        for each in (node, other):
+            each.execute("CREATE TABLE twin (id INT PRIMARY KEY); INSERT INTO twin VALUES (1)")
+        node.execute(f"BACKUP INTO '{tmp_path}/b'")
+        with pytest.raises(dsdb.DatabaseError, match="was made by another cluster") as refused:
+            other.execute(f"BACKUP INTO '{tmp_path}/b' INCREMENTAL")
+        assert (refused.value.sqlstate, (tmp_path / "b/0001").exists()) == ("55000", False)
+    node.execute(f"INSERT INTO twin VALUES (2); BACKUP INTO '{tmp_path}/b' INCREMENTAL; DROP TABLE twin")
+    (tmp_path / "b/0001/backup.json").unlink()
+    for text in ("SHOW BACKUP '{}'", "CHECK BACKUP '{}'", "RESTORE TABLE twin FROM '{}'"):
+        node.notices.clear()
+        node.execute(text.format(tmp_path / "b"))
+        assert [(each.severity, "b/0001 is not complete" in each) for each in node.notices] == [("WARNING", True)]
+    assert rows(node, "TABLE twin") == [(1,)]
+
+
+def test_a_check_finds_definitions_that_cannot_be_made(node: Connection, tmp_path: Path) -> None:
+    node.execute(f"CREATE TABLE lone (id SERIAL); BACKUP TABLE lone INTO '{tmp_path}/b'; DROP TABLE lone")
+    saved = json.loads((tmp_path / "b/backup.json").read_text())
+    saved["definitions"]["sequences"], saved["checksum"] = [], ""
+    saved["checksum"] = hashlib.sha256(json.dumps(saved).encode()).hexdigest()
+    (tmp_path / "b/backup.json").write_text(json.dumps(saved))
+    for text in ("CHECK BACKUP '{}'", "RESTORE FROM '{}'"):
+        with pytest.raises(dsdb.DatabaseError, match="name an object that they lack: sequence_id"):
+            node.execute(text.format(tmp_path / "b"))
+
+
+WITHOUT_IDS = {
+    "Definitions": "format roles stored",
+    "TableDescriptor": "version layout_id next_column_id next_index_id estimated_rows",
+    "ColumnDescriptor": "column_id initial statistics_target",
+    "SqlType": "precision scale length",
+    "EnumLabels": "values adding",
+    "IndexDescriptor": "index_id stored buckets rows_id hashed",
+    "IndexColumn": "column_id",
+    "IndexExpression": "column_id",
+    "CheckDescriptor": "not_null",
+    "ForeignKeyDescriptor": "columns parent_columns delete_columns",
+    "PolicyDescriptor": "columns",
+    "ViewReference": "columns",
+    "Grant": "rights grantable column_id",
+    "SequenceDescriptor": "increment start minimum maximum cache owner_column_id generation",
+}
+"""Fields with numbers or bytes that mean the same in every cluster."""
+LEFT_OUT = {"TableDescriptor": "pending layouts"}
+
+
+def test_every_field_that_may_hold_an_id_is_renumbered_or_known_to_hold_none() -> None:
+    """Add a new field to `dsdb.backup.new_ids` if it holds ids of objects or roles, and else to WITHOUT_IDS."""
+    unknown: list[str] = []
+    structs: list[type[msgspec.Struct]] = [Definitions]
+    for struct in structs:
+        for field in msgspec.structs.fields(struct):
+            kinds = [] if field.name in LEFT_OUT.get(struct.__name__, "").split() else [field.type]
+            for kind in kinds:
+                kinds += typing.get_args(kind)
+                if isinstance(kind, type) and issubclass(kind, msgspec.Struct) and kind not in structs:
+                    structs.append(kind)
+            is_known = field.name in (*OBJECT_FIELDS, *ROLE_FIELDS, *WITHOUT_IDS.get(struct.__name__, "").split())
+            is_walked = not {dict, list, set, frozenset} & set(map(typing.get_origin, kinds))
+            if not is_known and (int in kinds or bytes in kinds or not is_walked):
+                unknown.append(f"{struct.__name__}.{field.name}")
+    assert len(structs) > len(WITHOUT_IDS)
+    assert unknown == []
