@@ -39,6 +39,18 @@ TABLES = (
     "ALTER TABLE entries SPLIT AT VALUES ('new', 0), ('released', 0)",
 )
 
+SHARED_SCHEMA = (
+    "CREATE SCHEMA {0}",
+    "CREATE TYPE {0}.state AS ENUM ('open', 'paid')",
+    "CREATE SEQUENCE {0}.numbers",
+    "CREATE TABLE {0}.orders (id SERIAL PRIMARY KEY, n INT DEFAULT nextval('{0}.numbers'), s {0}.state DEFAULT 'open',"
+    " at TIMESTAMPTZ DEFAULT now() CHECK (at > '2020-01-01'), word TEXT, loud TEXT GENERATED ALWAYS AS (upper(word)) STORED)",
+    "CREATE INDEX ON {0}.orders (lower(word)) WHERE s = 'open'",
+    "CREATE VIEW {0}.unpaid AS SELECT loud FROM {0}.orders WHERE s = 'open'",
+    "ALTER TABLE {0}.orders ALTER n TYPE BIGINT",
+)
+"""Objects that one version creates and the other one uses.  The first release has none of these kinds."""
+
 
 class Upgrade:
     """The cluster, and the steps taken."""
@@ -53,9 +65,9 @@ class Upgrade:
             self.nodes.append(node.start())
         self.url = f"dsdb://{','.join(node.address for node in self.nodes)}"
 
-    def run(self, text: str) -> list[tuple[Any, ...]]:
-        """Run a statement on any node."""
-        with dsdb.connect(self.url, autocommit=True) as connection:
+    def run(self, text: str, node: NodeProcess | None = None) -> list[tuple[Any, ...]]:
+        """Run a statement on a node, by default on any."""
+        with dsdb.connect(self.url if node is None else f"dsdb://{node.address}", autocommit=True) as connection:
             cursor = connection.execute(text)
             return cursor.fetchall() if cursor.description else []
 
@@ -87,10 +99,21 @@ class Upgrade:
         self.run(f"ALTER CLUSTER CONFIGURE PLACEMENT (lease_preference = 'zone=z{node.node_id}')")
         time.sleep(2 * LOAD_S)
 
-    def take_steps(self) -> None:
-        """Replace all nodes."""
+    def share_schema(self, schema: str, creator: NodeProcess, user: NodeProcess) -> None:
+        """Create objects through one node, and use them through another.  Raises AssertionError."""
+        self.note(f"node {creator.node_id} creates schema {schema}, and node {user.node_id} uses it")
+        for text in SHARED_SCHEMA:
+            self.run(text.format(schema), creator)
+        self.run(f"INSERT INTO {schema}.orders (word) VALUES ('a')", user)
+        assert self.run(f"SELECT * FROM {schema}.unpaid", user) == [("A",)]
+
+    def take_steps(self, *, has_schemas: bool) -> None:
+        """Replace all nodes.  has_schemas: whether the released version knows the objects of SHARED_SCHEMA."""
         first, second, third = self.nodes
         self.restart(first, LAUNCHER)
+        if has_schemas:
+            self.share_schema("by_new", first, second)
+            self.share_schema("by_released", second, first)
         self.move_leases(first)
         self.move_leases(second)
         self.restart(first, self.released)
@@ -99,6 +122,10 @@ class Upgrade:
         self.wait_ready()
         self.note("all nodes are new")
         self.run("CREATE INDEX ON entries (at)")
+        for schema in ("by_new", "by_released") if has_schemas else ():
+            self.run(f"ALTER TYPE {schema}.state RENAME VALUE 'open' TO 'due'")
+            self.run(f"INSERT INTO {schema}.orders (word) VALUES ('b')")
+            assert self.run(f"SELECT * FROM {schema}.unpaid ORDER BY 1") == [("A",), ("B",)]
 
 
 class Report(msgspec.Struct):
@@ -165,7 +192,7 @@ def main(release: str, python: str | None) -> None:
             upgrade.run(text)
         upgrade.note("all nodes are released ones")
         with clients(upgrade.url, {"released": interpreter, "new": (sys.executable,)}) as reports:
-            upgrade.take_steps()
+            upgrade.take_steps(has_schemas=release != RELEASES[0])
         is_well = judge(upgrade, reports)
     finally:
         for node in upgrade.nodes:
