@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _url_option = click.option("--url", default=DEFAULT_URL, show_default=True, help="URL of a cluster, or directory of an embedded node.")
 _FORMATS = ("csv", "parquet", "arrow", "jsonl")
 _FORMAT_HELP = "Default: by the file's name."
-_format_option = click.option("--format", "file_format", type=click.Choice(_FORMATS), help=_FORMAT_HELP)
+_format_option = click.option("--format", "file_format", type=click.Choice((*_FORMATS, "xlsx")), help=_FORMAT_HELP)
 _csv_options = (
     click.option("--no-header", is_flag=True, help="csv: there is no header; the first line is a row."),
     click.option("--delimiter", help="csv: separates fields. Default: detected to read; to write, a comma, or a tab for .tsv."),
@@ -37,6 +37,7 @@ _READING = {
     "decimal": "Decimal sign: '.' reads 1,234.5, and ',' reads 1.234,5.",
     "date_format": "Order in dates such as 5/12/2023: DD/MM/YYYY or MM/DD/YYYY.",
     "skip": "Number of lines above the header.",
+    "sheet": "xlsx: the title of the sheet, if several have values.",
 }
 """Options for reading only, by their names in COPY."""
 
@@ -105,10 +106,13 @@ def _with_csv_options(command: click.decorators.FC) -> click.decorators.FC:
 @click.command("import")
 @click.argument("table", required=False)
 @click.argument("files", nargs=-1)
-@click.option("--format", "file_format", type=click.Choice((*_FORMATS, "text")), help=f"{_FORMAT_HELP} text: PostgreSQL's.")
+@click.option(
+    "--format", "file_format", type=click.Choice((*_FORMATS, "xlsx", "text")), help="Default: by content or name. text: PostgreSQL's."
+)
 @_with_csv_options
 @_with_reading_options
 @click.option("--columns", help="Columns of the table in the order of the files: a,b,c. Default: those that the files name, else all.")
+@click.option("--ignore-extra", flag_value="true", default=None, help="Leave out columns and JSON keys that the table lacks.")
 @click.option("--create", is_flag=True, help="Create the table. Column types come from the files, or are guessed.")
 @click.option("--primary-key", help="With --create: the columns of the primary key, a,b.")
 @click.option("--reject-file", help="Write bad rows of csv and jsonl here (file, line, column, reason, text), and import the others.")
@@ -138,7 +142,8 @@ def import_command(
 ) -> None:
     """Put rows of files into TABLE, or SCHEMA.TABLE: all of them, or none.
 
-    FILES are paths, directories, patterns ('part-*.parquet') or URLs (s3://, gs://, hdfs://): csv, Parquet, Arrow, JSON lines.
+    FILES are paths, directories, patterns ('part-*.parquet') or URLs (s3://, gs://, hdfs://): csv, Parquet, Arrow, JSON lines, xlsx.
+    They may be compressed or in zip archives.
     """
     if (directory is None) == (table is None) or (table is not None and not files):
         raise click.UsageError("give a TABLE and FILES, or --dump DIRECTORY")
@@ -168,16 +173,16 @@ def import_command(
 
 def _create(connection: "Connection", table: str, files: tuple[str, ...], given: dict[str, str], primary_key: str | None) -> None:
     from dsdb.cli.row_progress import counted
-    from dsdb.driver.files.locations import files_of
-    from dsdb.driver.files.options import TEXT_FORMATS, options_of
+    from dsdb.driver.files.containers import files_in
+    from dsdb.driver.files.options import TEXT_FORMATS, reading_options
     from dsdb.driver.files.row_files import reader_of
     from dsdb.driver.files.text_rows import GuessedSource
     from dsdb.driver.ingest import ingest
 
-    found = [location for name in files for location in files_of(name)]
+    found = [location for name in files for location in files_in(name)]
     key = tuple(primary_key.split(",")) if primary_key else ()
     with counted(f"Importing {table}") as progress:
-        options = options_of(found[0].name, given)
+        options = reading_options(found[0], given)
         reader = GuessedSource(found, options) if options.format in TEXT_FORMATS else reader_of(found, options)
         *place, name = _name_parts(table)
         rows = ingest(
@@ -205,13 +210,13 @@ def _append(
     from dsdb.cli.operator_session import EXIT_INTERRUPTED
     from dsdb.cli.row_progress import counted
     from dsdb.driver.copying import copy_in
-    from dsdb.driver.files.locations import files_of
-    from dsdb.driver.files.options import options_of
+    from dsdb.driver.files.containers import files_in
+    from dsdb.driver.files.options import reading_options
 
-    found = [location for name in files for location in files_of(name)]
+    found = [location for name in files for location in files_in(name)]
     names = tuple(columns.split(",")) if columns else ()
     with counted(f"Importing {table}") as progress:
-        options = options_of(found[0].name, given)
+        options = reading_options(found[0], given)
         try:
             rows, rejected = copy_in(connection, _sql_name(table), names, found, options, rejecting, progress, is_resumable=is_resumable)
         except KeyboardInterrupt:
@@ -232,9 +237,10 @@ def _append(
 def export_command(
     names: tuple[str, ...], file_format: str | None, no_header: bool, delimiter: str | None, null: str, query: str | None, url: str
 ) -> None:
-    """Write TABLE, SCHEMA.TABLE, or the result of --query, to FILE: csv, Parquet, Arrow, JSON lines. FILE appears when it is complete.
+    """Write TABLE, SCHEMA.TABLE, or the result of --query, to FILE: csv, Parquet, Arrow, JSON lines, or xlsx for spreadsheets.
 
-    FILE is a path or a URL (s3://, gs://, hdfs://). Rows are written as they come, in bounded memory.
+    FILE is a path or a URL (s3://, gs://, hdfs://). Rows are written as they come, in bounded memory. FILE appears when it
+    is complete. csv has the exact values, so a spreadsheet may take a text in it for a formula.
     """
     if len(names) != (1 if query is not None else 2):
         raise click.UsageError("give TABLE and FILE, or FILE and --query")

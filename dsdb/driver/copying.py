@@ -20,14 +20,16 @@ import msgspec
 
 from dsdb.driver.errors import DataError, IntegrityError, NotSupportedError, OperationalError, ProgrammingError
 from dsdb.driver.files.client_columns import for_clients, given_type
-from dsdb.driver.files.locations import Location, files_of, located
-from dsdb.driver.files.options import TEXT_FORMATS, FileOptions, is_true, options_of
+from dsdb.driver.files.containers import content_of, files_in, format_in, unpacked
+from dsdb.driver.files.locations import Location, located, unreachable
+from dsdb.driver.files.options import TEXT_FORMATS, FileOptions, is_true, options_of, reading_options
 from dsdb.driver.files.pipes import sink_of, spool
 from dsdb.driver.files.row_files import reader_of
 from dsdb.driver.files.stdin_format import stdin_options
 from dsdb.driver.files.text_files import TextFile
 from dsdb.driver.files.text_pieces import BLOCK_BYTES
-from dsdb.driver.files.text_rows import Rejects, TextSource, WantedColumn, check_names, keys_in
+from dsdb.driver.files.text_rows import Rejects, TextSource, check_names, keys_in, known_names
+from dsdb.driver.files.text_values import WantedColumn
 from dsdb.driver.files.writing import Sink, created, writer_of
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.ingest import copy_text, quoted
@@ -163,7 +165,7 @@ def _option_value(name: str, tokens: list[re.Match[str]], text: str) -> str:
     """Take the value of an option; "true" for a switch without one.  Raises ProgrammingError."""
     if tokens and (tokens[0]["word"] or "").lower() in ("as", "="):
         tokens.pop(0)
-    is_switch = name in ("header", "resumable", "freeze")
+    is_switch = name in ("header", "resumable", "freeze", "ignore_extra")
     if tokens and not tokens[0]["comma"] and (not is_switch or _token_value(tokens[0], text).lower() in _TRUTH_WORDS):
         return _token_value(tokens.pop(0), text)
     if not is_switch:
@@ -195,7 +197,7 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
     plain = {"header": "false", **given}
     if not copy.is_from:
         options = options_of(name, plain if copy.file is not None else {"format": "csv", **plain})
-        for_reading = sorted(given.keys() & {"encoding", "escape", "decimal", "date_format", "skip"})
+        for_reading = sorted(given.keys() & {"encoding", "escape", "decimal", "date_format", "skip", "ignore_extra"})
         if for_reading:
             raise ProgrammingError(f"{for_reading[0].upper()} is an option of COPY … FROM", sqlstate="42601")
         select = _selection(connection, copy)
@@ -203,17 +205,19 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         return copy_out(connection, select, place, None if place is not None else sink_of(pipe, options.format), options, progress)
     rejecting = Rejecting(file=reject_file, rows_max=int(rejects_max))
     if copy.file is not None:
-        options = options_of(name, plain)
-        files = files_of(copy.file)
+        files = files_in(copy.file)
+        options = reading_options(files[0], plain)
         return copy_in(connection, copy.table, copy.columns, files, options, rejecting, progress, is_resumable=is_resumable)[0]
     assert pipe is not None
     with _spooled(pipe) as (file, is_text):
         if is_text:
             # Python has decoded the text already.
             plain.pop("encoding", None)
-        if "format" not in given:
-            plain = {"format": "csv", **plain} if given.keys() & _CSV_ALONE else {**_detected_options(connection, sql, copy, file), **plain}
-        return copy_in(connection, copy.table, copy.columns, [file], options_of(name, plain), rejecting, progress)[0]
+        files = unpacked([file])
+        if "format" not in given and format_in(files[0]) is None:
+            found = {"format": "csv"} if given.keys() & _CSV_ALONE else _detected_options(connection, sql, copy, files[0])
+            plain = {**found, **plain}
+        return copy_in(connection, copy.table, copy.columns, files, reading_options(files[0], plain), rejecting, progress)[0]
 
 
 def _selection(connection: CopyConnection, copy: CopyText) -> str:
@@ -249,7 +253,7 @@ def _copy_as_postgres(
             out = sink_of(pipe, "csv") if copy.file is None else stack.enter_context(created(located(copy.file)))
             return write_rows(out, form, result.shape.columns, _batches(result))
         if copy.file is not None:
-            files = files_of(copy.file)
+            files = files_in(copy.file)
         else:
             assert pipe is not None, "the caller has checked it"
             file, is_text = stack.enter_context(_spooled(pipe))
@@ -262,8 +266,10 @@ def _detected_options(connection: CopyConnection, sql: str, copy: CopyText, file
     """Detect the format of STDIN by its first rows.  Raises ProgrammingError."""
     known = _columns_of(connection, copy.table)
     types = {column.name: column.type for column in known}
-    with file.open() as data:
-        sample = data.read(BLOCK_BYTES)
+    try:
+        sample = content_of(file).read(BLOCK_BYTES)
+    except OSError as error:
+        raise unreachable(file.name, error) from None
     names = copy.columns or _without_generated(connection, copy.table) or types
     has_header = is_true("HEADER", copy.options.get("header", "false"))
     return stdin_options(sql, sample, [types.get(name, TEXT) for name in names], has_header=has_header)
@@ -309,7 +315,7 @@ def copy_in(
         return resumable.end(), 0
     with committing(connection) if is_resumable else contextlib.nullcontext():
         known = _columns_of(connection, table)
-        if not columns and options.format in ("csv", "text") and not options.header:
+        if not columns and options.format in ("csv", "text", "xlsx") and not options.header:
             columns = _without_generated(connection, table)
     rejects = None if rejecting.file is None else Rejects(located(rejecting.file), rows_max=rejecting.rows_max)
     # Text files cannot skip rows without reading them.
@@ -372,14 +378,14 @@ def _text_source(
     where = files[0].name
     if options.format == "jsonl":
         # A row with other keys is a bad row.
-        folded = {column.name.lower() for column in known}
-        found: Sequence[str] = columns or [key for key in keys_in(files, options) if key.lower() in folded]
-        keys = tuple(found)
+        keys = keys_in(files, options)
+        found: Sequence[str] = columns or known_names(keys, known)
     elif columns:
         found = columns
     elif options.header:
         first = TextFile(files[0], options, known=[column.name for column in known])
         found, where = first.names, f"{files[0].name}, line {first.header_line},"
+        found = (options.ignores_extra and known_names(found, known)) or found
     else:
         found = names = [column.name for column in known]
     wanted = check_names(found or [column.name for column in known], known, where, table)
@@ -404,9 +410,9 @@ class TypedSource(TableSource):
     ) -> None:
         """Open the files.  skipped: number of rows to leave out at the beginning."""
         folders = () if columns else [column.name for column in known]
-        super().__init__(
-            reader_of(files, options, skipped=skipped, folders=folders), what=files[0].name if len(files) == 1 else "the files"
-        )
+        only = [name.lower() for name in folders] if options.ignores_extra and not columns else None
+        reader = reader_of(files, options, columns=only, skipped=skipped, folders=folders)
+        super().__init__(reader, what=files[0].name if len(files) == 1 else "the files")
         names = [name for name, _ in self.columns]
         wanted = check_names(columns or names, known, self.what, table)
         if len(wanted) != len(names):

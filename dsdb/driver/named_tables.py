@@ -14,8 +14,9 @@ from collections.abc import Callable, Iterable, Sequence
 from types import FrameType
 from typing import Any
 
-from dsdb.driver.files.locations import files_of, public_name
-from dsdb.driver.files.options import TEXT_FORMATS, options_of
+from dsdb.driver.files.containers import files_in
+from dsdb.driver.files.locations import public_name
+from dsdb.driver.files.options import TEXT_FORMATS, reading_options
 from dsdb.driver.files.predicate_pushdown import conditions_on, has_renamed, tables_in
 from dsdb.driver.files.row_files import reader_of
 from dsdb.driver.files.text_rows import inferred_source
@@ -27,7 +28,8 @@ from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, wr
 # These patterns search masked texts.
 _OPTION = re.compile(rf"\s*,\s*(\w+)\s*(?:=>|:=|=)\s*(?:({MASKED_STRING})|(\w+))")
 _FILE_CALL = re.compile(
-    rf"\bread_(?P<format>parquet|csv|json|arrow)\s*\(\s*(?P<name>{MASKED_STRING})(?P<options>(?:{_OPTION.pattern})*)\s*\)", re.IGNORECASE
+    rf"\bread_(?P<format>parquet|csv|json|arrow|xlsx)\s*\(\s*(?P<name>{MASKED_STRING})(?P<options>(?:{_OPTION.pattern})*)\s*\)",
+    re.IGNORECASE,
 )
 _AFTER_FROM = re.compile(rf"(?:\b(?:from|join|using)|,)\s*({MASKED_NAME})", re.IGNORECASE)
 _NAME = re.compile(MASKED_NAME)
@@ -68,8 +70,8 @@ def with_files(sql: str, parameters: Sequence[Any] = ()) -> tuple[str, list[Give
         aliases = {"delim": "delimiter", "sep": "delimiter", "nullstr": "null", "dateformat": "date_format", "decimal_separator": "decimal"}
         options = {aliases.get(name, name): value for name, value in options.items()}
         path = value_of(written(sql, match, "name"))
-        known = options_of(path, {**options, "format": match["format"].lower()})
-        files = files_of(path)
+        files = files_in(path)
+        known = reading_options(files[0], {**options, "format": match["format"].lower()})
         if known.format in TEXT_FORMATS:
             given.append(Given(inferred_source(files, known, names), name=call))
             continue

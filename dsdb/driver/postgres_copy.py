@@ -9,6 +9,7 @@ import pyarrow as pa
 
 from dsdb.driver.errors import NotSupportedError
 from dsdb.driver.files.batch_pieces import cut
+from dsdb.driver.files.containers import text_of
 from dsdb.driver.files.locations import Location
 from dsdb.driver.files.writing import Sink
 from dsdb.driver.tables import driver_error
@@ -59,7 +60,7 @@ class PostgresRows:
     def _batches(self) -> Iterator[pa.RecordBatch | None]:
         for file in self._files:
             reader = RowReader(self._form, self._names)
-            with file.open() as stream:
+            with text_of(file) as stream:
                 while data := stream.read(PART_BYTES):
                     if reader.add(data):
                         yield reader.next_part()

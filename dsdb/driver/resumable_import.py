@@ -200,7 +200,8 @@ def _read_ahead(parts: Iterator[Part]) -> Generator[Part]:
 
 def _label_of(files: Sequence[Location], options: FileOptions, columns: Sequence[str]) -> str:
     """Return a label of the rows.  It is the same for the same unchanged files, read with the same options."""
-    found: list[object] = [str(options), list(columns)]
+    # Earlier versions lacked the last two options.  Their interrupted imports must be found too.
+    found: list[object] = [str(options).replace(", sheet=None, ignores_extra=False", ""), list(columns)]
     for file in files:
         try:
             info = file.system.get_file_info(file.path)

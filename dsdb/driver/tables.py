@@ -1,7 +1,7 @@
 """Tables of a Python program that are sent to a node: Arrow tables and readers, data frames and data sets.
 
     objects with __arrow_c_stream__ or __arrow_c_array__      pyarrow, Polars, DuckDB, …
-    pandas.DataFrame                                          without its index
+    pandas.DataFrame                                          without its index; dicts become JSONB
     pyarrow.dataset.Dataset, Scanner                          read while it is sent
     pyarrow.RecordBatchReader                                 read while it is sent, only once
 
@@ -145,7 +145,7 @@ def _opened(value: Any, pa: Any) -> "tuple[pa.Table | None, Any]":
         if isinstance(value, pa.RecordBatchReader):
             return None, value
         if module == "pandas":
-            return pa.Table.from_pandas(value, preserve_index=False), None
+            return _pandas_table(value), None
         if module == "polars" and type(value).__name__ == "LazyFrame":
             raise ProgrammingError("a LazyFrame has no rows yet", hint="Call .collect() on it.")
         if _is_dataset(value):
@@ -163,6 +163,35 @@ def _opened(value: Any, pa: Any) -> "tuple[pa.Table | None, Any]":
     raise ProgrammingError(
         f"a value of type {kind} is no table", hint="Give an Arrow table or reader, a data frame of pandas or Polars, or a data set."
     )
+
+
+def _pandas_table(frame: Any) -> "pa.Table":
+    """Convert a data frame.  Columns with dicts become JSON texts, because a struct would give all dicts the same keys and types."""
+    import pandas as pd
+    import pyarrow as pa
+
+    from dsdb.sql.rows.nested_values import JSON_TEXTS, json_text
+
+    places = [place for place, kind in enumerate(frame.dtypes) if kind == "object" and _has_dicts(frame.iloc[:, place])]
+    if places:
+        frame = frame.copy(deep=False)
+    for place in places:
+        column = frame.iloc[:, place]
+        texts = [None if is_null else json_text(value) for value, is_null in zip(column, column.isna())]
+        frame.isetitem(place, pd.Series(texts, index=frame.index, dtype=object))
+    table = pa.Table.from_pandas(frame, preserve_index=False)
+    for place in places:
+        table = table.set_column(place, table.field(place).with_metadata(JSON_TEXTS), table.column(place))
+    return table
+
+
+def _has_dicts(column: Any) -> bool:
+    import pandas as pd
+
+    def has_dict(value: object) -> bool:
+        return isinstance(value, dict) or (isinstance(value, list | tuple) and any(map(has_dict, value)))
+
+    return pd.api.types.infer_dtype(column) in ("mixed", "mixed-integer") and any(map(has_dict, column))
 
 
 def driver_error(error: "SqlError") -> DatabaseError:

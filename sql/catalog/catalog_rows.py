@@ -34,6 +34,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.nul_characters import decode_without_nul
 from dsdb.sql.ports import Transaction
 from dsdb.storage import formats
 from dsdb.storage.errors import CorruptionError
@@ -133,7 +134,7 @@ async def _load(txn: Transaction, kind: str) -> list[Any]:
 
 def _decoded(decode: Callable[[bytes], Any], stored: bytes, what: str) -> Any:
     try:
-        return decode(stored)
+        return decode_without_nul(decode, stored)
     except msgspec.DecodeError as error:
         raise CorruptionError(f"a stored {what} of the catalogue does not decode: {error}") from error
 

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import NumericOutOfRangeError, ProgramLimitError, StatementTooComplexError
+from dsdb.sql.errors import CharacterError, NumericOutOfRangeError, ProgramLimitError, StatementTooComplexError
 from dsdb.sql.limits import (
     CHAIN_MAX,
     CONNECTOR_MAX,
@@ -97,10 +97,12 @@ _OPERATORS = frozenset(
 
 
 def check_text(sql: str) -> None:
-    """Check the length of a text in bytes.
+    """Check the length of a text in bytes, and that it has no NUL, which no name or text can hold.
 
-    Raises: ProgramLimitError.
+    Raises: ProgramLimitError, CharacterError.
     """
+    if "\0" in sql:
+        raise CharacterError('invalid byte sequence for encoding "UTF8": 0x00', position=sql.index("\0") + 1)
     if len(sql) > TEXT_BYTES_MAX or (len(sql) * 4 > TEXT_BYTES_MAX and len(sql.encode("utf-8", "surrogatepass")) > TEXT_BYTES_MAX):
         raise ProgramLimitError(f"statement text is longer than {TEXT_BYTES_MAX} bytes", hint="send the rows in several statements")
 

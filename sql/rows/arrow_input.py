@@ -13,6 +13,7 @@
     duration, month_day_nano_interval                  INTERVAL
     dictionary                                         the type of its values
     list large_list fixed_size_list                    an array of the type of its values
+    struct, map, lists of these or of lists            JSONB
     null                                               UNKNOWN, decided by the context
 
 Invariants:
@@ -30,6 +31,7 @@ import pyarrow.compute as pc
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidDataError
 from dsdb.sql.limits import COLUMNS_MAX
 from dsdb.sql.rows.client_tables import Columns
+from dsdb.sql.rows.nested_values import JSON_TEXTS, jsonb_of
 from dsdb.sql.types.array_format import text_of_items
 from dsdb.sql.types.sql_type import (
     BIGINT,
@@ -39,6 +41,7 @@ from dsdb.sql.types.sql_type import (
     DOUBLE,
     INT,
     INTERVAL,
+    JSONB,
     REAL,
     SMALLINT,
     TEXT,
@@ -89,7 +92,11 @@ def type_of_arrow(arrow_type: pa.DataType) -> SqlType | None:
         return TIMESTAMP if arrow_type.tz is None else TIMESTAMPTZ
     if _is_list(arrow_type):
         element = type_of_arrow(arrow_type.value_type)
-        return None if element is None or element.is_array else array_of(TEXT if element == UNKNOWN else element)
+        if element is None or element.is_array or element == JSONB:
+            return None if element is None else JSONB
+        return array_of(TEXT if element == UNKNOWN else element)
+    if pa.types.is_struct(arrow_type) or pa.types.is_map(arrow_type):
+        return JSONB
     return next((sql_type for matches, sql_type in _PLAIN if matches(arrow_type)), None)
 
 
@@ -107,7 +114,7 @@ def columns_of(schema: pa.Schema, *, what: str = "the table") -> Columns:
     if not 1 <= len(schema) <= COLUMNS_MAX:
         raise FeatureNotSupportedError(f"{what} has {len(schema)} columns: 1 to {COLUMNS_MAX} are possible")
     for field in schema:
-        sql_type = type_of_arrow(field.type)
+        sql_type = JSONB if field.metadata == JSON_TEXTS else type_of_arrow(field.type)
         if sql_type is None:
             raise FeatureNotSupportedError(
                 f'column "{field.name}" of {what} has the Arrow type {field.type}, which has no SQL type', hint=_hint(field.type)
@@ -148,7 +155,7 @@ def convert_batch(batch: pa.RecordBatch, columns: Columns, schema: pa.Schema, *,
 
 
 def _converted(array: pa.Array, *, wanted: pa.DataType, sql_type: SqlType) -> pa.Array:
-    return checked(_plain(array, wanted), sql_type)
+    return jsonb_of(array) if sql_type == JSONB else checked(_plain(array, wanted), sql_type)
 
 
 def _first_line(error: Exception) -> str:

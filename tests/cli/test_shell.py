@@ -83,6 +83,9 @@ def test_every_format_prints_all_types() -> None:
     assert table[1][:4] == ["1", 'a "b" | c', "1.50", "t"]
     assert table[2] == [""] * 9
     assert '| 1 | a "b" \\| c | 1.50 | t |' in text_of(result_formats.write_markdown, MIXED)
+    cells = ["<b>&amp; a & b", "[x](y) *z* `c`", "_a_ snake_case", "one\r\ntwo"]
+    escaped = r"| \<b\>\&amp; a & b | \[x\](y) \*z\* \`c\` | \_a\_ snake_case | one<br>two |"
+    assert result_formats._markdown_row(cells) == escaped + "\n"
     assert text_of(result_formats.write_json, Rows([("n", BIGINT)], [])) == "[]\n"
     nested = Rows([("a", array_of(TEXT)), ("j", JSON)], [(["x", None], '{"k":\n1.50}')])
     assert text_of(result_formats.write_json, nested) == '[\n{"a": ["x", null], "j": {"k": 1.50}}\n]\n'

@@ -1,7 +1,9 @@
 """Files as spreadsheets and other programs save them are read as intended, or refused with the line and the option to set."""
 
+import csv
 import datetime
 from collections.abc import Iterator
+from decimal import Decimal
 from pathlib import Path
 
 import polars
@@ -132,28 +134,47 @@ def test_a_bad_line_of_postgres_text_is_rejected(connection: Connection, orders:
         (("1", "1.5"), "double precision"),
         (("1.0", "2.25", "1e-05"), "double precision"),
         (("1.50", "2.25"), "numeric"),
-        (("1.50", "1.5"), "text"),
-        (("1e5",), "text"),
-        (("-0",), "text"),
+        (("1.50", "1.5", "3"), "numeric"),
+        (("0.12345678901234567890", "1"), "numeric"),
+        (("1e5", "2.50", "-1.5E-3", "nan"), "double precision"),
+        (("1.000000000000000056e-01",), "double precision"),
+        ((".5", "+1.25"), "double precision"),
+        (("2310009E13",), "text"),
+        (("1e400",), "text"),
+        (("1e5", "12345678901234567891"), "text"),
+        (("-0", "+3", "  12"), "bigint"),
         (("1", '""'), "text"),
-        (("true", "false"), "boolean"),
-        (("2024-01-31",), "date"),
+        (("true", "FALSE"), "boolean"),
+        (("t", "f"), "boolean"),
+        (("Yes", "no"), "boolean"),
+        (("NO",), "text"),
+        (("T", "F"), "text"),
+        (("2024-01-31", "2024/02/29"), "date"),
         (("2024-02-30",), "text"),
         (("31/01/2024",), "text"),
-        (("2024-01-31 10:00:00",), "timestamp without time zone"),
+        (("2024-01-31 10:00:00", "2024-01-31T10:00:00.1230000", "2024-01-31"), "timestamp without time zone"),
+        (("2024-01-31 10:00:00.123456789",), "text"),
         (("2024-01-31T10:00:00Z",), "timestamp with time zone"),
-        (("2024-01-31T10:00:00+02:00",), "text"),
+        (("2024-01-31T10:00:00+02:00", "2024-01-31 10:00-0530", "2024-01-31 10:00:00 UTC"), "timestamp with time zone"),
+        (("2024-01-31T10:00:00+02:00", "2024-01-31T10:00:00"), "text"),
+        (("10:15", "23:59:59.5"), "time without time zone"),
+        (("45:10",), "text"),
+        (('"{""a"": 1.50}"', "[1]"), "jsonb"),
+        (("[draft]",), "text"),
     ],
 )
-def test_a_type_is_inferred_only_if_all_values_can_be_printed_back(
+def test_a_type_is_inferred_if_all_values_survive(
     connection: Connection, tmp_path: Path, small_pieces: None, values: tuple[str, ...], type_name: str
 ) -> None:
     # The first pieces of the file have no values, so the type depends on all of it.
     (tmp_path / "x.csv").write_text("id,v\n" + "".join(f"{n},\n" for n in range(500)) + "".join(f"0,{value}\n" for value in values))
     found = connection.execute(f"SELECT pg_typeof(v), v::text FROM read_csv('{tmp_path}/x.csv') WHERE v IS NOT NULL").fetchall()
     assert {row[0] for row in found} == {type_name}
-    if not type_name.startswith(("timestamp", "double")):
-        assert [row[1] for row in found] == [value.strip('"') for value in values if value]
+    texts = [row[0] for row in csv.reader(filter(None, values))]
+    if type_name == "numeric":
+        assert [Decimal(row[1]) for row in found] == list(map(Decimal, texts))
+    else:
+        assert [row[1:] for row in found] == [connection.execute(f"SELECT '{text}'::{type_name}::text").fetchone() for text in texts]
 
 
 @pytest.mark.parametrize(

@@ -8,6 +8,7 @@ import csv
 import io
 import itertools
 import json
+import re
 import shutil
 from collections.abc import Iterable, Iterator, Sequence
 from typing import IO, TYPE_CHECKING, Any, Protocol
@@ -32,6 +33,9 @@ READABLE_CHARS = 10
 """A cell is readable if its lines are at least this long.  Rows with too many columns for that are written one column a line."""
 FOLDED_ROWS_MAX = 100
 """Larger tables are not folded to the width of the terminal, which takes a millisecond a row."""
+_MARKUP = re.compile(r"[\\|<>*`~\[\]$]|&(?=#?\w+;)|(?<![^\W_])_|_(?![^\W_])")
+"""Characters that Markdown could take for markup or HTML.  An underscore within a word is none."""
+_LINE_END = re.compile(r"\r\n?|\n")
 
 
 class Chunks(Protocol):
@@ -256,7 +260,7 @@ def _texts(row: tuple[Any, ...], columns: Sequence[Column], *, null: str) -> lis
 
 
 def _markdown_row(cells: Sequence[str]) -> str:
-    escaped = [cell.replace("\\", "\\\\").replace("|", "\\|").replace("\n", "<br>") for cell in cells]
+    escaped = [_LINE_END.sub("<br>", _MARKUP.sub(r"\\\g<0>", cell)) for cell in cells]
     return "| " + " | ".join(escaped) + " |\n"
 
 

@@ -130,4 +130,9 @@ def plain(data: bytes, form: CsvForm) -> bytes:
 
 def width_of(data: bytes, begin: int, end: int, form: CsvForm) -> int:
     """Return the number of fields of a record; 0 for a line that is empty or has only spaces."""
-    return len(fields(data, begin, end, form)) if data[begin:end].strip() else 0
+    return len(fields(data, begin, end, form)) if not is_blank(data[begin:end], form) else 0
+
+
+def is_blank(line: bytes, form: CsvForm) -> bool:
+    """Return whether a line is empty or has only spaces.  A tab that separates fields is no space."""
+    return not line.strip() and (form.delimiter not in line or form.delimiter == b" ")

@@ -67,7 +67,8 @@ def layout_of(name: str, data: bytes, options: FileOptions, known: Sequence[str]
         rows = first_rows(data, begin, form)
         if not rows:
             return _without_rows(name, data, begin, form, 0)
-    _check_header(name, rows, known)
+    if not (options.ignores_extra and {one.lower() for one in known} & {one.lower() for one in rows[0].names}):
+        _check_header(name, rows, known)
     return CsvLayout(form=form, names=tuple(rows[0].names), width=len(rows[0].fields), begin=rows[0].end, line=rows[0].line)
 
 
@@ -78,10 +79,12 @@ def _without_rows(name: str, data: bytes, begin: int, form: CsvForm, width: int)
         # In a file with one column, an empty line is a row with NULL.
         return CsvLayout(form=form, names=(), width=width, begin=begin if width == 1 else len(data))
     try:
-        next(records(rest, form))
+        for begin_at, end in records(rest, form):
+            if rest[begin_at:end].strip():
+                break
     except QuoteError as error:
         if not width or error.end is not None:
-            place = len(fields(rest, 0, error.offset, form))
+            place = len(fields(rest, rest.rfind(b"\n", 0, error.offset) + 1, error.offset, form))
             raise quote_fault(name, str(place), error, rest, data.count(b"\n", 0, begin) + 1) from None
     return CsvLayout(form=form, names=(), width=width, begin=begin)
 

@@ -10,11 +10,14 @@ Invariants:
 
 import codecs
 import re
+from typing import Protocol
 
 from dsdb.driver.errors import DataError, ProgrammingError
-from dsdb.driver.files.locations import Location, unreachable
+from dsdb.driver.files.locations import unreachable
 
 UTF8 = "utf-8"
+_FIRST_ROWS_BYTES_MAX = 64 << 20
+"""Most bytes that are searched for the first row."""
 _MARKS = (
     (codecs.BOM_UTF8, UTF8),
     # UTF-32 comes first, because its mark begins with that of UTF-16.
@@ -40,14 +43,21 @@ def encoding_of(name: str) -> str:
     return found
 
 
+class Readable(Protocol):
+    """A source of bytes."""
+
+    def read(self, size: int, /) -> bytes:
+        """Return about so many bytes; none at the end."""
+
+
 class Utf8Stream:
     """Reads a text file as UTF-8.  encoding: the encoding of the file.  has_mark: whether a byte-order mark determined it."""
 
-    def __init__(self, file: Location, encoding: str | None, *, block_bytes: int) -> None:
-        """Open a file.  encoding: from `encoding_of`, None if it was not given.  Raises OperationalError, DataError."""
-        self._file = file
+    def __init__(self, name: str, source: Readable, encoding: str | None, *, block_bytes: int) -> None:
+        """Begin to read a file.  encoding: from `encoding_of`, None if it was not given.  Raises OperationalError, DataError."""
+        self._name = name
         self._block_bytes = block_bytes
-        self._source = file.open()
+        self._source = source
         data = self._read()
         mark, marked = next(((mark, found) for mark, found in _MARKS if data.startswith(mark)), (b"", None))
         self.has_mark = marked is not None
@@ -68,6 +78,20 @@ class Utf8Stream:
             self._next = self._with_lf(self._decoded(data))
         return self._next
 
+    @property
+    def has_more(self) -> bool:
+        """Whether `peek_rows` has given up before the end of the file."""
+        return not self._is_at_end and len(self._next) >= _FIRST_ROWS_BYTES_MAX
+
+    def peek_rows(self, skipped: int) -> bytes:
+        """Do the same as `peek`, but with at least one whole line that is not blank behind `skipped` lines, if the file has one."""
+        data = self.peek()
+        while not self._is_at_end and len(data) < _FIRST_ROWS_BYTES_MAX and not _has_row(data, skipped):
+            more = self._read()
+            self._is_at_end = not more
+            data = self._next = data + self._with_lf(self._decoded(more))
+        return data
+
     def read(self) -> bytes:
         """Return the next bytes, or b"" at the end of the file.  Raises DataError, OperationalError."""
         found, self._next = self.peek(), b""
@@ -77,7 +101,7 @@ class Utf8Stream:
         try:
             found: bytes = self._source.read(self._block_bytes)
         except OSError as error:
-            raise unreachable(self._file.name, error) from None
+            raise unreachable(self._name, error) from None
         return found
 
     def _with_lf(self, data: bytes) -> bytes:
@@ -90,6 +114,11 @@ class Utf8Stream:
             found = self._decoder.decode(data, final=not data).encode(UTF8, "surrogateescape")
         except UnicodeError as error:
             what = f"the text is not {self.encoding} as of line {self._lines + 1}"
-            raise DataError(f"{self._file.name}: {what}: {error}", sqlstate="22021", hint="Give its ENCODING.") from None
+            raise DataError(f"{self._name}: {what}: {error}", sqlstate="22021", hint="Give its ENCODING.") from None
         self._lines += found.count(b"\n")
         return found
+
+
+def _has_row(data: bytes, skipped: int) -> bool:
+    lines = data.split(b"\n", skipped)
+    return len(lines) > skipped and b"\n" in lines[-1].lstrip()

@@ -20,6 +20,10 @@ _decode = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _decode_text = msgspec.json.Decoder(str).decode
 _scan = json.JSONDecoder(strict=False).raw_decode
 _CONSTANT = re.compile(rb'"[^"\\]*+(?:\\.[^"\\]*+)*"|-?Infinity|NaN', re.DOTALL)
+_INVALID = (msgspec.MsgspecError, UnicodeError, RecursionError)
+_SURROGATE = re.compile("[\\ud800-\\udfff]")
+_OBJECT_LINE = re.compile(rb"^\{.*\}\r?$", re.MULTILINE)
+_EXTRA_HINT = "Add the column, or leave such keys out: IGNORE_EXTRA (dsdb import --ignore-extra)."
 _BETWEEN = re.compile(r"[\s,\[\]]*")
 
 
@@ -49,7 +53,7 @@ class JsonPieces:
             for begin, end in objects:
                 try:
                     row = _decode(data[begin:end])
-                except msgspec.MsgspecError:
+                except _INVALID:
                     row, _ = _unusual(data[begin:end])
                 if row.keys() != last:
                     last = frozenset(row)
@@ -77,8 +81,10 @@ def _is_by_line(data: bytes) -> bool:
         return True
     try:
         return isinstance(json.loads(first), dict)
-    except ValueError:
-        return first.endswith(b"}") and not first.startswith(b"[")
+    except (ValueError, RecursionError):
+        # The first line may be a damaged object.  In a file with indentation no other line begins with a brace and ends with one.
+        is_cut = first.startswith(b'{"') and not first.endswith((b"[", b"{")) and _OBJECT_LINE.search(data) is not None
+        return not first.startswith(b"[") and (first.endswith(b"}") or is_cut)
 
 
 def _lines(data: bytes, is_whole: bool) -> tuple[list[_Object], int]:
@@ -104,7 +110,7 @@ def _values(data: bytes, is_whole: bool) -> tuple[list[_Object], int]:
             return found, begin if is_whole else at
         try:
             _, end = _scan(text, begin)
-        except ValueError:
+        except (ValueError, RecursionError):
             if is_whole:
                 found.append(_Object(begin, len(text)))
                 return found, len(text)
@@ -128,13 +134,13 @@ def _piece(data: bytes, line: int, objects: Sequence[_Object], names: Sequence[s
     for number, (begin, end) in enumerate(objects):
         try:
             row = _decode(data[begin:end])
-        except msgspec.MsgspecError:
+        except _INVALID:
             row, fault = _unusual(data[begin:end])
             if fault is not None:
                 faults[number] = fault
         if allowed is not None and not allowed.issuperset(row):
             other = min(row.keys() - allowed)
-            faults[number] = Fault(other, f"there is no such column: {_short(bytes(row[other]))}", "Take the key out, or add the column.")
+            faults[number] = Fault(other, f"there is no such column: {_short(bytes(row[other]))}", _EXTRA_HINT)
         rows.append(row)
     found = list(dict.fromkeys(name for row in rows for name in row)) if names is None else names
     columns: dict[str, pa.Array] = {}
@@ -176,13 +182,19 @@ def _unusual(data: bytes) -> tuple[dict[str, msgspec.Raw], Fault | None]:
     """Decode an object with NaN or Infinity, or return the fault of an invalid one."""
     try:
         return _decode(_quoted_constants(data)), None
-    except msgspec.MsgspecError:
+    except _INVALID:
         pass
     try:
         found = json.loads(data)
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         return {}, Fault(None, f"no JSON: {error}: {_short(data)}")
-    return {}, Fault(None, f"no JSON object: {_short(data)}" if not isinstance(found, dict) else f"no JSON: {_short(data)}")
+    if not isinstance(found, dict):
+        return {}, Fault(None, f"no JSON object: {_short(data)}")
+    for name, value in found.items():
+        if (half := _SURROGATE.search(json.dumps([name, value], ensure_ascii=False))) is not None:
+            column = name.encode(errors="backslashreplace").decode()
+            return {}, Fault(column, f"\\u{ord(half[0]):04x} is half of a character, such as an emoji that was cut: {_short(data)}")
+    return {}, Fault(None, f"no JSON: {_short(data)}")
 
 
 def _short(data: bytes) -> str:

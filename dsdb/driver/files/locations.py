@@ -11,6 +11,7 @@ Invariants:
 """
 
 import fnmatch
+import glob
 import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, unquote
@@ -31,6 +32,7 @@ _URL = re.compile(
 """No bucket has a colon in its name.  So a secret may have slashes, as those of Amazon often do."""
 _CODECS = {".gz": "gzip", ".bz2": "bz2", ".zst": "zstd"}
 _NO_ESCAPE = re.compile(r"%(?![0-9a-f]{2})", re.IGNORECASE)
+_WILDCARD = re.compile(r"[*?\[]")
 _STORES = frozenset({"s3", "gs", "gcs"})
 _HIVE_NULL = "__HIVE_DEFAULT_PARTITION__"
 _GS_PATIENCE = "retry_limit_seconds=30"
@@ -62,13 +64,15 @@ class UrlParts(NamedTuple):
 class Location(msgspec.Struct, frozen=True):
     """A file: its file system, its path there, and its name in messages.
 
-    folders: columns from the names of folders (`year=2024`) below the given directory or pattern.
+    folders: columns from the names of folders (`year=2024`) below the given directory or pattern.  member: its name within the zip archive
+    at `path`, if it lies in one.
     """
 
     system: Any
     path: str
     name: str
     folders: tuple[tuple[str, str | None], ...] = ()
+    member: str | None = None
 
     @property
     def is_object(self) -> bool:
@@ -182,26 +186,38 @@ def files_of(name: str) -> list[Location]:
 
     where = located(name)
     try:
-        if any(sign in where.path for sign in "*?["):
-            parent = re.split(r"[*?\[]", where.path)[0].rpartition("/")[0]
-            infos = where.system.get_file_info(fs.FileSelector(parent or ".", recursive=True))
-            paths = [info.path for info in infos if info.type is fs.FileType.File and _fits(info.path, where.path)]
+        kind = where.system.get_file_info(where.path).type
+        # A file or directory that exists is no pattern, whatever its name has.
+        is_pattern = kind is fs.FileType.NotFound and _WILDCARD.search(where.path) is not None
+        above = _fixed_folder(where) if is_pattern else where.path
+        if not is_pattern and kind is not fs.FileType.Directory:
+            return [where]
+        listed = where.system.get_file_info(fs.FileSelector(above or ".", recursive=True))
+        infos = [info for info in listed if info.type is fs.FileType.File]
+        if is_pattern:
+            paths = [info.path for info in infos if _fits(info.path, glob.escape(above) + where.path[len(above) :])]
         else:
-            info = where.system.get_file_info(where.path)
-            if info.type is not fs.FileType.Directory:
-                return [where]
-            infos = where.system.get_file_info(fs.FileSelector(where.path, recursive=True))
-            paths = [found.path for found in infos if found.type is fs.FileType.File and not found.base_name.startswith((".", "_"))]
+            paths = [info.path for info in infos if not info.base_name.startswith((".", "_"))]
     except OSError as error:
         raise unreachable(where.name, error) from None
     if not paths:
         raise OperationalError(f"{where.name}: there are no files", sqlstate="58P01")
     prefix = where.name[: len(where.name) - len(where.path)] if where.name.endswith(where.path) else ""
-    above = re.split(r"[*?\[]", where.path)[0].rpartition("/")[0] if any(sign in where.path for sign in "*?[") else where.path
-    return [Location(where.system, path, prefix + path, _folders(path, above)) for path in sorted(paths)]
+    return [Location(where.system, path, prefix + path, folders_of(path, above)) for path in sorted(paths)]
 
 
-def _folders(path: str, above: str) -> tuple[tuple[str, str | None], ...]:
+def _fixed_folder(pattern: Location) -> str:
+    """Return the folder in which the wildcards of a pattern begin.  A folder that exists has none.  Raises OSError."""
+    from pyarrow import fs
+
+    parts = pattern.path.split("/")
+    for end, part in enumerate(parts, start=1):
+        if _WILDCARD.search(part) and pattern.system.get_file_info("/".join(parts[:end])).type is not fs.FileType.Directory:
+            break
+    return "/".join(parts[: end - 1])
+
+
+def folders_of(path: str, above: str) -> tuple[tuple[str, str | None], ...]:
     """Return the columns from folder names such as year=2024, which Hive and Spark write."""
     below = path.removeprefix("./").removeprefix(above.removeprefix("./")).split("/")[:-1]
     pairs = [part.partition("=") for part in below]

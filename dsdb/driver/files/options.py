@@ -7,13 +7,15 @@ from typing import TypeVar
 import msgspec
 
 from dsdb.driver.errors import ProgrammingError
+from dsdb.driver.files.containers import format_in
 from dsdb.driver.files.encodings import encoding_of
-from dsdb.driver.files.locations import compressed, public_name
+from dsdb.driver.files.locations import Location, compressed, public_name
 
 T = TypeVar("T")
 
-FORMATS = ("csv", "parquet", "arrow", "jsonl", "text")
-TEXT_FORMATS = ("csv", "jsonl", "text")
+FORMATS = ("csv", "parquet", "arrow", "jsonl", "text", "xlsx")
+TEXT_FORMATS = ("csv", "jsonl", "text", "xlsx")
+"""Formats whose values are read as texts."""
 _SUFFIXES = {
     ".csv": "csv",
     ".tsv": "csv",
@@ -26,8 +28,12 @@ _SUFFIXES = {
     ".jsonl": "jsonl",
     ".ndjson": "jsonl",
     ".json": "jsonl",
+    ".xlsx": "xlsx",
 }
-_HINTS = "There are FORMAT, HEADER, DELIMITER, NULL, QUOTE, ESCAPE, ENCODING, DECIMAL, DATE_FORMAT and SKIP."
+_HINTS = "There are FORMAT, HEADER, DELIMITER, NULL, QUOTE, ESCAPE, ENCODING, DECIMAL, DATE_FORMAT, SKIP, SHEET and IGNORE_EXTRA."
+_NOT_FOR_SHEETS = frozenset({"delimiter", "quote", "escape", "encoding", "decimal"})
+_PACKED = re.compile(r"\.(?:xz|lz4|gzip|zstd)$", re.IGNORECASE)
+"""Extensions of compressions that are only read."""
 
 
 class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,7 +43,8 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
     finds_delimiter: no delimiter was given, so the reader detects it.
     encoding: Python's name of it; None for UTF-8, or the encoding of a byte-order mark.
     decimal: the decimal separator, None if it was not given.  date_order: "DMY", "MDY" or "YMD", for ambiguous dates.
-    skip: number of lines before the header.
+    skip: number of lines before the header.  sheet: the title of a workbook's sheet.
+    ignores_extra: leave out columns and keys that the table lacks.
     """
 
     format: str
@@ -51,6 +58,13 @@ class FileOptions(msgspec.Struct, frozen=True, kw_only=True):
     decimal: str | None = None
     date_order: str | None = None
     skip: int = 0
+    sheet: str | None = None
+    ignores_extra: bool = False
+
+    @property
+    def is_csv(self) -> bool:
+        """Whether the rows are read as csv, as those of a sheet are."""
+        return self.format in ("csv", "xlsx")
 
 
 def format_of(name: str) -> str | None:
@@ -69,8 +83,11 @@ def options_of(name: str, given: dict[str, str]) -> FileOptions:
         raise ProgrammingError(
             f"the format of {name} is {'not known' if found is None else found}", hint=f"Give FORMAT: {', '.join(FORMATS)}."
         )
+    misplaced = known.keys() & (_NOT_FOR_SHEETS if found == "xlsx" else {"sheet"})
+    if misplaced:
+        raise ProgrammingError(f"{min(misplaced).upper()} is no option for {found}")
     is_text = found == "text"
-    delimiter = known.get("delimiter", "\t" if is_text or ".tsv" in name.lower() else ",")
+    delimiter = known.get("delimiter", "\t" if is_text or (found != "xlsx" and ".tsv" in name.lower()) else ",")
     delimiter = {"\\t": "\t", "tab": "\t"}.get(delimiter, delimiter)
     quote = "" if is_text else known.pop("quote", '"')
     escape = "" if is_text else known.pop("escape", "")
@@ -79,7 +96,7 @@ def options_of(name: str, given: dict[str, str]) -> FileOptions:
         format=found,
         header=is_true("HEADER", known.pop("header", "true")),
         delimiter=delimiter,
-        finds_delimiter=not is_text and "delimiter" not in known,
+        finds_delimiter=found not in ("text", "xlsx") and "delimiter" not in known,
         null=known.pop("null", "\\N" if is_text else ""),
         quote=quote,
         escape="" if escape == quote else escape,
@@ -87,11 +104,24 @@ def options_of(name: str, given: dict[str, str]) -> FileOptions:
         decimal=_taken(known, "decimal", _decimal_of),
         date_order=_taken(known, "date_format", date_order_of),
         skip=_taken(known, "skip", _count_of) or 0,
+        sheet=known.pop("sheet", None),
+        ignores_extra=is_true("IGNORE_EXTRA", known.pop("ignore_extra", "false")),
     )
     known.pop("delimiter", None)
     if known:
         raise ProgrammingError(f"there is no option {min(known).upper()}", hint=_HINTS)
     return options
+
+
+def reading_options(file: Location, given: dict[str, str]) -> FileOptions:
+    """Return the options for reading a file.  Its content, and then its name, determine those not given.  Raises DatabaseError."""
+    found, wanted = format_in(file), given.get("format", "").lower()
+    if found in FORMATS and (not wanted or (wanted, found) == ("csv", "xlsx")):
+        given = {**given, "format": found}
+    elif found is None and not wanted and format_of(file.name) == "xlsx":
+        # Some programs give csv files this name, so that Excel opens them.
+        given = {**given, "format": "csv"}
+    return options_of(_PACKED.sub("", file.name), given)
 
 
 def _taken(known: dict[str, str], name: str, read: Callable[[str], T]) -> T | None:

@@ -43,8 +43,12 @@ class PgTextPieces:
             size = len(buffer.data) if buffer.is_whole else _whole_lines(buffer.data)
             line = buffer.line
             if end is not None and end.start() <= size:
-                if end.start():
-                    yield self._piece(buffer.take(end.start()), line, wanted)
+                piece = self._piece(buffer.take(end.start()), line, wanted)
+                if not buffer.is_whole:
+                    buffer.fill()
+                if buffer.data[len(b"\\.") :].strip():
+                    piece.warning = f"line {buffer.line}: \\. ends the rows, so the lines below it are left out"
+                yield piece
                 return
             if size:
                 yield self._piece(buffer.take(size), line, wanted)

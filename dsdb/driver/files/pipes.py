@@ -56,6 +56,6 @@ def sink_of(pipe: Any, format_name: str) -> Sink:
     if not isinstance(pipe, io.TextIOBase) and not hasattr(pipe, "encoding"):
         sink: Sink = pipe
         return sink
-    if format_name == "arrow":
-        raise ProgrammingError("Arrow is no text", hint="Open the file in binary mode.")
+    if format_name in ("arrow", "xlsx"):
+        raise ProgrammingError(f"{'Arrow' if format_name == 'arrow' else format_name} is no text", hint="Open the file in binary mode.")
     return TextSink(pipe)

@@ -1,19 +1,21 @@
 """Reads files of rows on the client as one Arrow table.  A node never opens them.
 
-    csv, text, jsonl   texts, with inferred types (`text_rows`)
+    csv, text, jsonl,  texts, with inferred types (`text_rows`)
+    xlsx
     parquet            several files are one data set, which is read while it is sent
     arrow              IPC files and streams
 
 Invariants:
 - Files are read in pieces from beginning to end, in the order of their names.
 
-Not here: finding files (`locations`), options (`options`).
+Not here: finding files (`locations`), compressions and archives (`containers`), options (`options`).
 """
 
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from dsdb.driver.errors import DataError
+from dsdb.driver.files.containers import content_of, seekable
 from dsdb.driver.files.locations import Location, known_fault
 from dsdb.driver.files.options import FORMATS, TEXT_FORMATS, FileOptions, format_of, options_of
 from dsdb.driver.files.predicate_pushdown import Condition, filter_of
@@ -71,7 +73,12 @@ def _folder_columns(files: Sequence[Location], columns: Sequence[str] | None, kn
     for name, texts in values.items():
         found = ColumnType()
         found.add(pa.array(texts, pa.binary()))
-        fields.append(pa.field(name, arrow_type(layout_column(0, found.type()))))
+        kind = arrow_type(layout_column(0, found.type()))
+        try:
+            pa.array(texts, pa.binary()).cast(pa.string()).cast(kind)
+        except pa.ArrowException:
+            kind = pa.string()
+        fields.append(pa.field(name, kind))
     return pa.schema(fields)
 
 
@@ -155,7 +162,8 @@ def _parquet(
     import pyarrow.parquet as pq
 
     # Spark writes 96-bit timestamps.  Read them as microseconds, because many overflow as nanoseconds, the default.
-    parquet = pq.ParquetFile(file.system.open_input_file(file.path), coerce_int96_timestamp_unit="us")
+    source = seekable(file)
+    parquet = pq.ParquetFile(source, coerce_int96_timestamp_unit="us")
     whole = parquet.schema_arrow
     wanted = _wanted(whole, columns)
     chosen = filter_of(conditions, pa.schema([whole.field(name) for name in wanted]) if columns is not None else whole)
@@ -167,12 +175,12 @@ def _parquet(
     if chosen is not None:
         from pyarrow import dataset
 
-        fragment = dataset.ParquetFileFormat().make_fragment(file.path, file.system)
+        fragment = dataset.ParquetFileFormat().make_fragment(source)
         groups = [group.id for group in fragment.subset(chosen).row_groups if group.id >= first]
     batches = parquet.iter_batches(row_groups=groups, columns=None if wanted == whole.names else wanted)
     columns_96 = [found.path for found in map(parquet.schema.column, range(len(parquet.schema))) if found.physical_type == "INT96"]
     if stamps := [name for name in wanted if name in columns_96]:
-        exact = pq.ParquetFile(file.system.open_input_file(file.path))
+        exact = pq.ParquetFile(seekable(file))
         batches = _without_nanoseconds(batches, exact.iter_batches(row_groups=groups, columns=stamps), stamps)
     schema = pa.schema([whole.field(name) for name in wanted]) if wanted != whole.names else whole
     rows = batches if chosen is None else (batch.filter(chosen) for batch in batches)
@@ -198,8 +206,7 @@ def _without_nanoseconds(
 def _reader(file: Location) -> "pa.RecordBatchReader":
     import pyarrow as pa
 
-    source = file.system.open_input_file(file.path)
-    if source.read(6) == b"ARROW1":
-        whole = pa.ipc.open_file(source)
+    if content_of(file).read(6) == b"ARROW1":
+        whole = pa.ipc.open_file(seekable(file))
         return pa.RecordBatchReader.from_batches(whole.schema, (whole.get_batch(at) for at in range(whole.num_record_batches)))
-    return pa.ipc.open_stream(file.open())
+    return pa.ipc.open_stream(content_of(file))

@@ -1,13 +1,16 @@
-"""Warnings about rows of csv files that may not be data: totals, footers, rows of units.
+"""Warnings about text files: rows that may not be data, such as totals, and columns that stay TEXT although they look like another type.
 
 Invariants:
 - A warning never changes or drops a row, because such rows may also be real data.
 """
 
 import re
+from bisect import bisect_left
 from typing import TYPE_CHECKING
 
 from dsdb.driver.files.text_pieces import Piece, Record
+from dsdb.driver.files.type_inference import time_type
+from dsdb.sql.types.sql_type import TEXT, SqlType
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -16,9 +19,26 @@ _TOTAL = re.compile(
     r"(?:grand |sub-?)?totals?|sum|average|summe|gesamt(?:summe)?|insgesamt|somme|suma|totale|totaal|итого|всего|合计|总计|合計|總計|합계",
     re.IGNORECASE,
 )
-_NUMBER = r"^\s*(?:0|[+-]?[1-9]\d*|[+-]?(?:0|[1-9]\d*)\.\d+)\s*$"
-_NUMBERS_MIN = 3
-"""A column with a single text and at least this many numbers is taken for a column of numbers."""
+_NUMBER = r"[+-]?(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?"
+_LOCAL_NUMBER = "[+-]?\\d[\\d.,'\u2019\u00a0\u202f]*"
+_AMOUNT = r"[+-]?(?:[$€£¥] ?[+-]?\d[\d.,]*|\d[\d.,]* ?[$€£¥%])"
+_ISO_TIME = r"\d{4}-\d\d-\d\d(?:[T ]\d.*)?"
+_LOCAL_DATE = r"(?:\d{1,2}[./-]\d{1,2}[./-](?:\d\d){1,2}|\d{4}[./-]\d{1,2}[./-]\d{1,2})(?:[T ]\d.*)?"
+_DOCUMENT = r"(?s:\{.*\}|\[.*\])"
+_REASONS = (
+    (_NUMBER, r"[+-]?0\d.*", "has a leading zero"),
+    (_NUMBER, r"\+\d+", "may be a telephone number"),
+    (_NUMBER, r"[+-]?\d{19,}|[^eE]{39,}", "has too many digits"),
+    (_NUMBER, r".*[eE].*", "may be a code, or does not fit DOUBLE PRECISION"),
+    (_ISO_TIME, r".*\.\d{6}\d*[1-9].*", "is finer than microseconds"),
+    (_LOCAL_DATE, r"\d{1,2}[./-].*|\d{4}[./].*", "is read as a date only with DATE_FORMAT (--date-format)"),
+    (_LOCAL_NUMBER, r"[+-]?\d{1,3}(?:\D\d{3})+(?:[.,]\d+)?|[+-]?\d+,\d+", "is read as a number only with DECIMAL (--decimal)"),
+    (f"{_AMOUNT}|{_NUMBER}", _AMOUNT, "has a unit"),
+)
+"""Why a column is text: the form of all its values, the form of a value that shows the reason, and the reason.  The first counts."""
+_KINDS = ((_NUMBER, "number"), (_ISO_TIME, "date or time"), (_DOCUMENT, "JSON object or array"), ("(?i:true|false)", "truth value"))
+_ALIKE_MIN = 3
+"""A column with at least this many values of a kind is taken for one of that kind, if they are most or the others are all the same."""
 
 
 def last_row_doubt(piece: Piece) -> str | None:
@@ -29,7 +49,7 @@ def last_row_doubt(piece: Piece) -> str | None:
     values = [column[piece.rows - 1].as_py() for column in columns]
     texts = [value.decode(errors="replace").strip() for value in values if value is not None]
     record = _record(piece, piece.rows - 1) if not texts else None
-    if record is not None and not record.text.strip(" ,;|\t"):
+    if record is not None and not record.text.strip(' ,;|\t"'):
         what = "a row without values"
     elif texts and _TOTAL.fullmatch(texts[0].rstrip(":")) is not None:
         what = f'a row of totals, by its "{texts[0]}",'
@@ -38,21 +58,51 @@ def last_row_doubt(piece: Piece) -> str | None:
     return f"line {(record or _record(piece, piece.rows - 1)).line}: {what} is taken as one of the table"
 
 
-def text_doubt(array: "pa.Array", piece: Piece, name: str) -> str | None:
-    """Return a warning about the only value of a column that is not a number; None if there are several.  name: the column's name."""
+def text_doubt(array: "pa.Array", piece: Piece, name: str, before: SqlType) -> str | None:
+    """Return a warning that says why a column is TEXT; None if it is plainly text.  before: its type by the rows above the piece."""
     import pyarrow as pa
-    import pyarrow.compute as pc
 
     try:
         texts = array.cast(pa.string())
     except pa.ArrowInvalid:
         return None
-    is_other = pc.invert(pc.fill_null(pc.match_substring_regex(texts, _NUMBER), True))
-    others = texts.filter(is_other)
-    if len(others.unique()) != 1 or len(array) - array.null_count - len(others) < _NUMBERS_MIN:
+    found = _reason(texts, before, is_marked=name in piece.texts)
+    if found is None:
         return None
-    row = pc.index(is_other, True).as_py()
-    return f'line {_record(piece, row).line}, column "{name}": {texts[row].as_py()[:80]!r} is no number, so the column is TEXT'
+    row, reason = found
+    return f'line {_record(piece, row).line}, column "{name}": {texts[row].as_py()[:80]!r} {reason}, so the column is TEXT'
+
+
+def _reason(texts: "pa.Array", before: SqlType, *, is_marked: bool) -> tuple[int, str] | None:
+    """Return the row that makes a column text, and why.  is_marked: the file has JSON strings there, so digits in them are no numbers."""
+    import pyarrow.compute as pc
+
+    def matching(pattern: str) -> "pa.Array":
+        return pc.match_substring_regex(texts, rf"^\s*(?:{pattern})\s*$")
+
+    def first(chosen: "pa.Array", value: bool) -> int:
+        return int(pc.index(chosen, value).as_py())
+
+    for form, shown, reason in _REASONS:
+        if not (is_marked and form == _NUMBER) and first(matching(form), False) < 0 and (row := first(matching(shown), True)) >= 0:
+            return row, reason
+    is_time = matching(_ISO_TIME)
+    if first(is_time, False) < 0:
+        values = texts.drop_null()
+        # The shortest beginning of the column that has no common type ends with the value to blame.
+        end = bisect_left(range(1, len(values)), True, key=lambda count: time_type(values[:count]) is None)
+        row = pc.indices_nonzero(texts.is_valid())[end].as_py()
+        if time_type(values) is not None:
+            row = first(is_time, True)
+        return row, "is no valid date or time" if time_type(texts.slice(row, 1)) is None else "mixes times with and without a zone"
+    for form, kind in _KINDS:
+        is_alike = matching(form)
+        others = texts.filter(pc.invert(is_alike))
+        alike = len(texts) - texts.null_count - len(others)
+        is_usual = alike >= _ALIKE_MIN and (alike > len(others) or len(others.unique()) == 1)
+        if len(others) and (is_usual or (alike and (before != TEXT or (is_marked and form == _DOCUMENT)))):
+            return first(is_alike, False), f"is no {kind}"
+    return None if before == TEXT else (first(texts.is_valid(), True), f"or a value below it is no {before}")
 
 
 def _record(piece: Piece, row: int) -> Record:

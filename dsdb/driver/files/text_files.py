@@ -3,16 +3,18 @@
 Not here: the columns of the table (`copying`) and types (`text_rows`, `type_inference`).
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from dsdb.driver.errors import DataError, ProgrammingError
+from dsdb.driver.files.containers import text_of
 from dsdb.driver.files.csv_layout import CsvLayout, layout_of
 from dsdb.driver.files.encodings import Utf8Stream
 from dsdb.driver.files.json_pieces import JsonPieces
 from dsdb.driver.files.locations import Location
 from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.pg_text import PgTextPieces
+from dsdb.driver.files.sheets import SheetText
 from dsdb.driver.files.text_pieces import BLOCK_BYTES, CsvPieces, Fault, Piece
 
 if TYPE_CHECKING:
@@ -34,7 +36,8 @@ class TextFile:
         0 for any.  Raises DataError, ProgrammingError, OperationalError.
         """
         self.file = file
-        stream = Utf8Stream(file, options.encoding, block_bytes=BLOCK_BYTES)
+        source = SheetText(file, options) if options.format == "xlsx" else text_of(file)
+        stream = Utf8Stream(file.name, source, options.encoding, block_bytes=BLOCK_BYTES)
         self._unnamed: tuple[str, ...] = ()
         self._may_group = False
         if options.format == "jsonl":
@@ -42,15 +45,18 @@ class TextFile:
             self.header_line = 1
             self._rows: JsonPieces | CsvPieces | PgTextPieces = JsonPieces(file.name, stream)
             return
-        data = stream.peek()
+        data = stream.peek_rows(options.skip)
         sample = data[: data.rfind(b"\n") + 1] or data if len(data) >= BLOCK_BYTES // 2 else data
         layout = layout_of(file.name, sample, options, () if columns else known, len(columns) or width)
         self.header_line = layout.line
         # Semicolons as delimiters suggest that commas are decimal separators.
         self._may_group = options.finds_delimiter and options.decimal is None and layout.form.delimiter == b";"
         self._name_columns(layout, columns)
+        if not self.names and (data[layout.begin :].strip() or stream.has_more):
+            hint = "Give SKIP (--skip): the number of lines above the header.  HEADER false (--no-header) if there is none."
+            raise DataError(f"{file.name}, line {layout.line}: the header names no column", sqlstate="22P04", hint=hint)
         names, form = (*self.names, *self._unnamed), layout.form
-        if options.format == "csv":
+        if options.is_csv:
             self._rows = CsvPieces(file.name, stream, form, names, options.null, layout.begin)
         else:
             self._rows = PgTextPieces(file.name, stream, form.delimiter, names, options.null, layout.begin)
@@ -58,6 +64,7 @@ class TextFile:
     def _name_columns(self, layout: CsvLayout, columns: Sequence[str]) -> None:
         """Name the columns: as given, as in the header, or f0, f1 and so on."""
         name, names = self.file.name, layout.names
+        check_column_names(f"{name}, line {layout.line}", [one for one in names if one])
         if columns:
             if names and len(names) != len(columns):
                 what = f"the header is {', '.join(names)}, and not {', '.join(columns)}"
@@ -108,9 +115,21 @@ class TextFile:
 
         piece.may_group = self._may_group
         for name, value in self.file.folders:
-            if name not in piece.columns and (wanted is None or name in wanted):
+            # A JSON key that no object has is a column of NULLs.
+            is_missing = name not in piece.columns or (not self.names and piece.columns[name].null_count == piece.rows)
+            if is_missing and (wanted is None or name in wanted):
                 piece.columns[name] = pa.repeat(pa.scalar(None if value is None else value.encode(), pa.binary()), piece.rows)
         return piece
+
+
+def check_column_names(where: str, names: Iterable[str]) -> None:
+    """Raise DataError for a name that no column can have."""
+    for name in names:
+        if "\0" in name:
+            hint = "If the file is text, give its ENCODING (--encoding), such as utf-16."
+            raise DataError(f"{where}: the name {name[:40]!r} has a NUL character", sqlstate="22021", hint=hint)
+        if not name:
+            raise DataError(f"{where}: a column has an empty name", sqlstate="22000", hint="Give it a name.")
 
 
 def _with_values(column: "pa.Array") -> list[int]:

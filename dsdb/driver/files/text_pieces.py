@@ -53,6 +53,7 @@ class Piece(msgspec.Struct, kw_only=True):
     columns: arrays of texts as bytes, by name.  records: returns the original text of the rows.  faults: bad rows, by number.
     misfits: number of rows with a wrong number of fields, which are not in the arrays.  width: the right number.
     texts: columns with a value that is marked as text.  may_group: numbers may have points as thousands separators.
+    warning: for the user, about the file.
     """
 
     columns: "dict[str, pa.Array]"
@@ -63,6 +64,7 @@ class Piece(msgspec.Struct, kw_only=True):
     width: int = 1
     texts: frozenset[str] = frozenset()
     may_group: bool = False
+    warning: str | None = None
 
 
 class Buffer:

@@ -1,10 +1,11 @@
 """Converts the rows of text files (csv, JSON lines, PostgreSQL's `text`) to typed values.  Fields are parsed like quoted SQL literals.
 
-    file ─▶ texts by column (`text_files`) ─▶ Arrow's cast if it has the same result, else `parse_text` ─▶ batches
+    file ─▶ texts by column (`text_files`) ─▶ values (`text_values`) ─▶ batches
                                                 └▶ bad fields ─▶ find their lines ─▶ an error, or the reject file
 
 Invariants:
 - A bad row raises an error with its file, line and column, or goes to the reject file.  It is never lost.
+- A row without any value is left out if the table needs one, with a warning.
 - Without a table, `type_inference` finds the type of each column from all of its values.  The files are then read twice.
 """
 
@@ -12,36 +13,27 @@ import csv
 import io
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from dsdb.driver.errors import DataError, ProgrammingError
 from dsdb.driver.files.batch_pieces import cut
-from dsdb.driver.files.local_formats import ambiguity, dates, grouped, hint_of, numbers, to_sql_format
+from dsdb.driver.files.local_formats import dates, grouped, numbers
 from dsdb.driver.files.locations import Location
 from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.row_warnings import last_row_doubt, text_doubt
-from dsdb.driver.files.text_files import TextFile
+from dsdb.driver.files.text_files import TextFile, check_column_names
 from dsdb.driver.files.text_pieces import Fault, Piece
+from dsdb.driver.files.text_values import NOT_NULL, WantedColumn, parse_column
 from dsdb.driver.files.type_inference import ColumnType
 from dsdb.sql.plurals import counted
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import TEXT
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
 _REJECT_HINT = "Correct it, or leave such rows out: REJECT 'bad.csv' (dsdb import --reject-file bad.csv)."
 _HEADER_HINT = "This line seems to have the names of the columns: add HEADER, as in (FORMAT csv, HEADER)."
-_ENCODING_HINT = "Give the file's ENCODING (--encoding): windows-1252 is what Windows uses in western Europe and America."
 _GUESS_PIECES = 1
-_NOT_NULL = "NULL in a column that is NOT NULL"
-
-
-class WantedColumn(NamedTuple):
-    """A column of the target table."""
-
-    name: str
-    type: SqlType
-    nullable: bool
 
 
 class BadRow(NamedTuple):
@@ -111,7 +103,9 @@ class TextSource:
         self._rejects = rejects
         self._names = names
         self._keys = keys
-        self._has_others = has_others
+        self._has_others = has_others or options.ignores_extra
+        self._empty_rows = self._first_empty_line = 0
+        """The rows of the current file that were left out because they have no values, and the line of the first."""
         # For `place_of`: the number of rows before each file.
         self._begins: list[tuple[int, Location]] = []
 
@@ -136,13 +130,20 @@ class TextSource:
         for file in self._files:
             self._begins.append((self.rows_sent, file))
             doubt = None
+            self._empty_rows = self._first_empty_line = 0
             for batch, piece, kept in self._of_file(file):
+                if piece.warning is not None:
+                    self.warnings.append(f"{file.name}, {piece.warning}")
                 yield from cut(batch)
                 self.rows_sent += batch.num_rows
                 has_last = kept is None or piece.rows - 1 in kept[-1:]
-                doubt = last_row_doubt(piece) if has_last and self._options.format == "csv" else None
+                doubt = last_row_doubt(piece) if has_last and self._options.is_csv else None
             if doubt is not None:
                 self.warnings.append(f"{file.name}, {doubt}")
+            if self._empty_rows:
+                count = self._empty_rows
+                what = "a row without values is" if count == 1 else f"{count} rows without values, from here on, are"
+                self.warnings.append(f"{file.name}, line {self._first_empty_line}: {what} left out")
 
     def place_of(self, row: int) -> BadRow | None:
         """Return the place of a sent row, counted from 1; None if some rows were rejected, because then the numbers do not match."""
@@ -181,6 +182,9 @@ class TextSource:
             kept = None
             if bad or piece.misfits:
                 empty = _rows_without_values(piece, bad)
+                if empty and not self._empty_rows:
+                    self._first_empty_line = next(record.line for record in piece.records() if record.number in empty)
+                self._empty_rows += len(empty)
                 bad = {at: fault for at, fault in bad.items() if at not in empty}
                 self._settle(file, piece, bad)
                 kept = [at for at in range(batch.num_rows) if at not in bad and at not in empty]
@@ -196,7 +200,12 @@ class TextSource:
 
     def _names_in(self, opened: TextFile) -> dict[str, str] | None:
         """Return the file's name of each wanted column; None if the file is empty.  Raises DataError."""
-        names = self._keys or opened.names
+        if self._options.format == "jsonl":
+            # A key that no object has is NULL in all rows.
+            keys = {key.lower(): key for key in self._keys}
+            keys |= {name.lower(): name for name, _ in opened.file.folders if name.lower() not in keys}
+            return {name: name if name in self._keys else keys.get(name.lower(), name) for name, _ in self.columns}
+        names = opened.names
         if not names:
             return None
         names = (*names, *(name for name, _ in opened.file.folders if name not in names))
@@ -221,8 +230,8 @@ class TextSource:
             if fault is not None:
                 row = BadRow(file.name, record.line, fault.column, fault.reason, record.text)
                 if self._rejects is None:
-                    is_header = record.line == 1 and all(name.lower() in record.text.lower() for name, _ in self.columns)
-                    raise row.error(_HEADER_HINT if is_header else fault.hint)
+                    has_names = record.line == 1 and all(name.lower() in record.text.lower() for name, _ in self.columns)
+                    raise row.error(_HEADER_HINT if has_names and self._options.format != "jsonl" else fault.hint)
                 self._rejects.put(row)
 
 
@@ -253,7 +262,7 @@ class GuessedSource(TextSource):
     def __init__(self, files: Sequence[Location], options: FileOptions) -> None:
         """Read the first rows.  Raises DataError, OperationalError."""
         self._types: dict[str, ColumnType] = {}
-        is_csv = options.format == "csv"
+        is_csv = options.is_csv
         first, pieces_max = (files[:1], _GUESS_PIECES) if is_csv else (files, None)
         columns, keys, warnings = columns_in(first, options, types=self._types, pieces_max=pieces_max)
         super().__init__(files, options, columns, keys=keys, has_others=not is_csv)
@@ -292,7 +301,8 @@ def columns_in(
     each file.  Raises DataError, OperationalError.
     """
     types = {} if types is None else types
-    warnings: list[str] = []
+    doubts: dict[str, str | None] = {}
+    first_fault = None
     for file in files:
         opened = TextFile(file, options)
         names = (*opened.names, *(name for name, _ in file.folders if name not in opened.names))
@@ -302,16 +312,24 @@ def columns_in(
                 raise DataError(f"{file.name} has columns {', '.join(names)}, the file before it {', '.join(types)}", sqlstate="22000")
             types |= {name: ColumnType() for name in wanted if name not in types}
         for piece in itertools.islice(opened.pieces(wanted), pieces_max):
+            if piece.faults and first_fault is None:
+                number, fault = min(piece.faults.items())
+                record = next(record for record in piece.records() if record.number == number)
+                first_fault = BadRow(file.name, record.line, fault.column, fault.reason, record.text).error(fault.hint or "Correct it.")
             for name, array in piece.columns.items():
                 found = types.setdefault(name, ColumnType())
-                was_text = found.is_text
+                before = found.type()
                 _add(found, array, options, is_string=_is_string(piece, name))
-                if found.is_text and not was_text and (doubt := text_doubt(array, piece, name)) is not None:
-                    warnings.append(f"{file.name}, {doubt}")
+                if name not in doubts and array.null_count < len(array) and found.type() == TEXT:
+                    doubt = text_doubt(array, piece, name, before)
+                    doubts[name] = doubt and f"{file.name}, {doubt}"
+        check_column_names(file.name, types)
     if not types:
-        raise DataError(f"{files[0].name} is empty: it has no columns", sqlstate="22000", hint="Make the table by CREATE TABLE.")
+        hint = "Make the table by CREATE TABLE."
+        raise first_fault or DataError(f"{files[0].name} is empty: it has no columns", sqlstate="22000", hint=hint)
     keys = tuple(types) if options.format == "jsonl" else ()
     chosen = _chosen(tuple(types), only)
+    warnings = [doubt for name in chosen if (doubt := doubts.get(name)) and types[name].type() == TEXT]
     return FoundColumns([WantedColumn(name, types[name].type(), nullable=True) for name in chosen], keys, warnings)
 
 
@@ -368,131 +386,15 @@ def _doubts(array: "pa.Array", name: str) -> dict[int, Fault]:
 
 def _rows_without_values(piece: Piece, bad: Mapping[int, Fault]) -> frozenset[int]:
     """Return the rows in which all values are missing, as in empty rows of spreadsheets, if the table requires one."""
-    lacking = [at for at, fault in bad.items() if fault.reason == _NOT_NULL]
+    lacking = [at for at, fault in bad.items() if fault.reason == NOT_NULL]
     columns = list(piece.columns.values())
     return frozenset(at for at in lacking if all(not column[at].is_valid for column in columns))
 
 
-def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) -> "tuple[pa.Array, list[tuple[int, Fault]]]":
-    """Parse texts as values of a column.  Returns the values, with NULL for bad ones, and the positions and reasons of these."""
-    import pyarrow as pa
-
-    from dsdb.sql.catalog.row_layouts import layout_column
-    from dsdb.sql.errors import SqlError
-    from dsdb.sql.types.array_format import text_of_json
-    from dsdb.sql.types.text_format import parse_text
-    from dsdb.storage.encoding.row_arrow import datums_to_arrow
-    from dsdb.storage.errors import ValueRangeError
-
-    texts, bad = _decoded(array, column.name, options)
-    if not column.nullable and texts.null_count:
-        bad += [(at, Fault(column.name, _NOT_NULL)) for at, value in enumerate(texts.to_pylist()) if value is None]
-    spelled = to_sql_format(texts, column.type, options)
-    if column.type.is_array and options.format == "jsonl":
-        spelled = pa.array([None if text is None else text_of_json(text) for text in spelled.to_pylist()], pa.string())
-    found = _in_bulk(spelled, column.type)
-    if found is not None:
-        return found, bad
-    layout = layout_column(0, column.type)
-    values: list[Any] = []
-    for at, text in enumerate(spelled.to_pylist()):
-        value = None
-        if text is not None:
-            try:
-                if (doubt := ambiguity(text, column.type)) is not None:
-                    bad.append((at, Fault(column.name, doubt, hint_of(text, column.type))))
-                else:
-                    value = parse_text(text, column.type)
-                    datums_to_arrow(layout, [value])
-            except (SqlError, ValueRangeError) as error:
-                reason, original = error.message if isinstance(error, SqlError) else str(error), texts[at].as_py()
-                bad.append((at, Fault(column.name, _with_value(reason.replace(text, original), original), hint_of(original, column.type))))
-                value = None
-        values.append(value)
-    return datums_to_arrow(layout, values), bad
-
-
-def _with_value(reason: str, text: str) -> str:
-    """Add the value to a reason that does not contain it."""
-    return reason if text in reason else f"{reason}: {text[:80]!r}"
-
-
-def _decoded(array: "pa.Array", name: str, options: FileOptions) -> "tuple[pa.Array, list[tuple[int, Fault]]]":
-    """Decode texts as UTF-8.  Returns them, with NULL for invalid ones, and the positions and reasons of these."""
-    import pyarrow as pa
-
-    try:
-        # Arrow's cast validates each value separately, which is slow for short ones.  ASCII needs no validation.
-        return array.view(pa.string()) if _bytes_of(array).isascii() else array.cast(pa.string()), []
-    except pa.ArrowInvalid:
-        texts: list[str | None] = []
-        bad = []
-        what = "UTF-8" if options.encoding is None else options.encoding
-        for at, value in enumerate(array.to_pylist()):
-            try:
-                texts.append(None if value is None else value.decode())
-            except UnicodeDecodeError as error:
-                texts.append(None)
-                shown = value.decode(errors="backslashreplace")[:80]
-                bad.append((at, Fault(name, f"no {what}: {error.reason}: {shown}", _ENCODING_HINT)))
-        return pa.array(texts, pa.string()), bad
-
-
-_PLAIN_CASTS = frozenset(
-    {TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.DOUBLE, TypeName.BOOL, TypeName.DATE, TypeName.TIMESTAMP}
-    | {TypeName.TIMESTAMPTZ}
-)
-
-
-def _in_bulk(array: "pa.Array", sql_type: SqlType) -> "pa.Array | None":
-    """Convert texts by Arrow's cast, if it has the same results as SQL; None if some field must be parsed by SQL's rules."""
-    import pyarrow as pa
-    import pyarrow.compute as pc
-
-    from dsdb.sql.catalog.row_layouts import layout_column
-    from dsdb.storage.encoding.row_arrow import arrow_type
-
-    wanted = arrow_type(layout_column(0, sql_type))
-    if array.null_count == len(array):
-        return pa.nulls(len(array), wanted)
-    if sql_type.name in (TypeName.TEXT, TypeName.VARCHAR):
-        is_long = sql_type.length is not None and pc.max(pc.utf8_length(array)).as_py() > sql_type.length
-        return None if is_long or _has_any(array, b"\0") else array
-    if sql_type.name not in _PLAIN_CASTS and (sql_type.name is not TypeName.DECIMAL or sql_type.precision is None):
-        return None
-    try:
-        found = array.cast(wanted)
-    except pa.ArrowException:
-        return None
-    # Arrow reads 0x10 as 16, 1e400 as infinity, and 1e-400 as zero.
-    if sql_type.is_integer and _has_any(array, b"xX"):
-        return None
-    if sql_type.name is TypeName.DOUBLE and pc.any(pc.or_(pc.is_inf(found), pc.match_substring_regex(array, "[eE]-[0-9]{3}"))).as_py():
-        return None
-    # Arrow reads 2024-01-05 10 as ten o'clock.
-    if (
-        sql_type.name in (TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
-        and pc.any(pc.equal(pc.binary_length(array), len("2024-01-05 10"))).as_py()
-    ):
-        return None
-    return found
-
-
-def _has_any(array: "pa.Array", signs: bytes) -> bool:
-    """Return whether any text contains one of some ASCII characters."""
-    text = _bytes_of(array)
-    return any(sign in text for sign in signs)
-
-
-def _bytes_of(array: "pa.Array") -> bytes:
-    """Return the bytes of all texts of an array."""
-    import numpy as np
-
-    _, offsets, data = array.buffers()
-    if data is None:
-        return b""
-    bounds = np.frombuffer(offsets, np.int32)
-    return memoryview(data)[bounds[array.offset] : bounds[array.offset + len(array)]].tobytes()
+def known_names(found: Sequence[str], known: Sequence[WantedColumn]) -> list[str]:
+    """Return those names in a file that the table has."""
+    folded = {column.name.lower() for column in known}
+    return [name for name in found if name.lower() in folded]
 
 
 def check_names(found: Sequence[str], known: Sequence[WantedColumn], file: str, table: str) -> list[WantedColumn]:
@@ -507,7 +409,7 @@ def check_names(found: Sequence[str], known: Sequence[WantedColumn], file: str, 
                 f'{file} has a column "{name}", which table "{table.strip(chr(34))}" does not have',
                 sqlstate="42703",
                 hint=f"The table has {', '.join(by_name)}. Name those that come: COPY {table} (a, b) …, dsdb import --columns a,b; "
-                f"or leave some out: INSERT INTO {table} (a) SELECT a FROM read_csv('…').",
+                "or leave out those that it lacks: IGNORE_EXTRA (--ignore-extra).",
             )
         if column in wanted:
             raise ProgrammingError(f'{file} has the column "{name}" twice', sqlstate="42701")

@@ -1,11 +1,12 @@
-"""Infers the type of a column of texts.  It chooses a type only if printing the values returns the same texts, otherwise TEXT.
+"""Infers the type of a column of texts: the one that a person would choose, if every value survives in it.  Otherwise TEXT.
 
-    BIGINT             1, -20                             but not 007, +1, 1e5, or numbers that are too long
-    DOUBLE PRECISION   1, 1.5, 0.25                       as SQL prints them
-    DECIMAL(p,s)       1.50, 2.25                         the same number of decimals everywhere
-    DOUBLE PRECISION   1.0, 2.25                          as Python, Java and pandas print them
-    BOOL               true, false                        or TRUE, FALSE, in the same case everywhere
-    DATE, TIMESTAMP    2024-01-31, 2024-01-31T10:00:00    ISO 8601, in the same layout everywhere; with Z or +00:00 TIMESTAMPTZ
+    BIGINT             1, -20, +3                         but not 007, +49301234, or more digits than it holds
+    DOUBLE PRECISION   1, 1.5, 0.25; 1.0, 2.25; 1e5       as SQL, Python or Java print them, or with exponents
+    DECIMAL(p,s)       12.50, 3, 7.5                      other numbers of up to 38 digits
+    BOOL               true, FALSE; t and f; yes and no   the short forms only if both occur
+    DATE, TIMESTAMP    2024-01-31, 2024-01-31T10:00:00    ISO 8601; TIMESTAMPTZ if all have a zone
+    TIME               10:15, 10:15:30
+    JSONB              {"a": 1}, [1, 2]
     TEXT               anything else, and a column without values
 
 Invariants:
@@ -13,9 +14,12 @@ Invariants:
 """
 
 import re
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
+import msgspec
+
+from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, JSONB, TEXT, TIME, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -24,7 +28,17 @@ _BIGINT_DIGITS, _DOUBLE_DIGITS = 18, 15
 """Numbers with up to this many digits always fit a BIGINT or a DOUBLE.  With more digits it depends on the value."""
 _SHORT_DIGITS, _DECIMAL_DIGITS_MAX = 18, 38
 """Digits of a DECIMAL up to which computing is fast, and the greatest possible number."""
-_BOOLEANS = ({b"true", b"false"}, {b"TRUE", b"FALSE"}, {b"True", b"False"})
+_TRUTHS = frozenset({b"true", b"false"})
+_SHORT_TRUTHS = ({b"t", b"f"}, {b"yes", b"no"})
+_NOT_FINITE = frozenset({"NaN", "Infinity", "-Infinity", "nan", "inf", "-inf", "Inf", "-Inf"})
+_EXPONENT = re.compile(r"-?(?:(?:0|[1-9]\d*)\.\d+[eE][+-]?|[1-9]\d*[eE][+-]|[1-9][eE])\d{1,3}")
+"""A number with an exponent, but no code such as 2310009E13."""
+_RESPELLINGS = ((r"^ +| +$", ""), (r"^\+([\d.])", r"\1"), (r"^(-?)\.(\d)", r"\10.\2"))
+"""They remove padding and a plus, and put a zero before a point."""
+_CLOCK = r"(?:[01]\d|2[0-3]):[0-5]\d(?::[0-5]\d(?:\.\d{1,6}0*)?)?"
+_ZONE = r"(?:Z| UTC| ?[+-](?:0\d|1[0-5])(?::?[0-5]\d)?)"
+_DAY = r"[1-9]\d{3}(?:-\d\d-|/\d\d/)\d\d|0\d{3}-\d\d-\d\d"
+_TIME_FORMS = ((DATE, _DAY), (TIMESTAMP, f"(?:{_DAY})(?:[T ]{_CLOCK})?"), (TIMESTAMPTZ, f"(?:{_DAY})[T ]{_CLOCK}{_ZONE}"), (TIME, _CLOCK))
 _LAYOUT = re.compile(rb"0000-00-00(?P<time>[T ]00:00(?::00(?:\.0{1,6})?)?(?P<zone>Z|\+00(?::00)?)?)?")
 _MINUS, _POINT, _ZERO, _NINE = b"-.09"
 
@@ -49,32 +63,39 @@ class ColumnType:
         self._is_empty = True
         self._is_text = False
         self._numbers: _Numbers | None = _Numbers()
-        self._booleans = [set(spelling) for spelling in _BOOLEANS]
-        self._layout: bytes | None = None
+        self._truths: set[bytes] | None = set()
+        """The words so far, if they may be booleans."""
+        self._time: SqlType | None = None
+        self._is_json = True
 
     def add(self, array: "pa.Array", *, is_string: bool = False) -> None:
-        """Add values.  is_string: the file marks them as text, so they are not numbers or booleans."""
+        """Add values.  is_string: the file marks them as text, so they are not numbers, booleans or JSON."""
         self.values = None
         values = array.drop_null() if array.null_count else array
         if self._is_text or not len(values):
             return
         texts = _texts(values)
         if is_string or (texts.starts == texts.ends).any():
-            self._numbers, self._booleans = None, []
+            self._numbers, self._truths, self._is_json = None, None, False
         if self._numbers is not None and not self._numbers.add(texts):
             self._numbers = None
-        if self._booleans:
-            self._booleans = _spelled_so(texts, self._booleans)
-        layout, found = _layout_of(texts) if self._is_empty or self._layout is not None else (None, None)
-        self._layout = layout if self._is_empty or layout == self._layout else None
-        self.values = found if values is array else None
+        if self._truths is not None:
+            self._truths = _truth_words(texts, self._truths)
+        self._is_json = self._is_json and _are_documents(texts)
+        if self._numbers is not None:
+            self._time = None
+        elif self._is_empty or self._time is not None:
+            self._add_times(texts, has_nulls=values is not array)
         self._is_empty = False
-        self._is_text = self._numbers is None and not self._booleans and self._layout is None
+        self._is_text = self._numbers is None and self._truths is None and self._time is None and not self._is_json
 
-    @property
-    def is_text(self) -> bool:
-        """Whether the column must be text."""
-        return self._is_text
+    def _add_times(self, texts: _Texts, *, has_nulls: bool) -> None:
+        kind, values = _in_one_layout(texts)
+        kind = kind or time_type(texts.array)
+        if self._is_empty or kind == self._time:
+            self._time, self.values = kind, None if has_nulls else values
+        else:
+            self._time = TIMESTAMP if {kind, self._time} == {DATE, TIMESTAMP} else None
 
     def type(self) -> SqlType:
         """Return the type that fits all values so far."""
@@ -82,18 +103,16 @@ class ColumnType:
             return TEXT
         if self._numbers is not None:
             return self._numbers.type()
-        if self._booleans:
-            return BOOL
-        match = _LAYOUT.fullmatch(self._layout or b"")
-        assert match is not None, self._layout
-        return DATE if match["time"] is None else TIMESTAMP if match["zone"] is None else TIMESTAMPTZ
+        if self._truths is not None:
+            return BOOL if self._truths <= _TRUTHS or self._truths in _SHORT_TRUTHS else TEXT
+        return self._time or JSONB
 
 
 class _Numbers:
     """The form of a column's numbers.
 
     whole, scale: most digits before and after the decimal point.  is_plain: SQL prints doubles in this form.
-    has_points: Python prints them in this form, with 1.0 for 1.
+    has_points: Python prints them in this form, with 1.0 for 1.  fits_double: a double holds each of them.
     """
 
     def __init__(self) -> None:
@@ -101,17 +120,34 @@ class _Numbers:
         self._has_exponents = False
         self._is_plain = True
         self._has_points = True
+        self._fits_double = True
+        self._has_plus = self._has_minus = False
         self._whole_max = self._scale_max = 0
         self._scale_min = _DECIMAL_DIGITS_MAX
 
     def add(self, texts: _Texts) -> bool:
-        """Add texts.  Returns whether all of them are numbers in a form that some type prints."""
+        """Add texts.  Returns whether all of them are numbers."""
+        import pyarrow.compute as pc
+
+        if self._add_plain(texts):
+            return True
+        if texts.data.tobytes().translate(None, b"0123456789.-+ eENaInfity"):
+            return False
+        array = texts.array
+        self._has_plus = self._has_plus or b"+" in texts.data.tobytes()
+        for pattern, replacement in _RESPELLINGS:
+            array = pc.replace_substring_regex(array, pattern, replacement)
+        respelled = _texts(array)
+        return not (respelled.starts == respelled.ends).any() and self._add_plain(respelled)
+
+    def _add_plain(self, texts: _Texts) -> bool:
+        """Do the same as `add`, for numbers without padding, a plus, or a point at their beginning."""
         import numpy as np
 
         raw = texts.data.tobytes()
         others = raw.translate(None, b"0123456789.-")
         if others:
-            if others.translate(None, b"e+NaInfity"):
+            if others.translate(None, b"eE+NaInfity"):
                 return False
             plain = self._without_exponents(texts)
             if plain is None or not plain.array:
@@ -131,8 +167,9 @@ class _Numbers:
         first = data[begins]
         if (wholes <= 0).any():
             return False
-        if ((first == _ZERO) & (wholes > 1)).any() or _has_negative_zero(data, begins[is_negative], ends[is_negative]):
+        if ((first == _ZERO) & (wholes > 1)).any():
             return False
+        self._has_minus = self._has_minus or b"-" in raw
         self._whole_max = max(self._whole_max, int(wholes.max()))
         self._scale_max = max(self._scale_max, int(scales.max()))
         self._scale_min = min(self._scale_min, int(scales.min()))
@@ -140,6 +177,9 @@ class _Numbers:
             self._is_bigint = self._is_bigint and _is_same(texts.array, "int64")
         if self._is_plain or self._has_points:
             self._add_doubles(texts, wholes, scales, first)
+        if self._fits_double and not (self._is_plain or self._has_points):
+            long = texts.array.filter(wholes + scales > _DOUBLE_DIGITS)
+            self._fits_double = all(_is_double(text.as_py().decode()) for text in long)
         return True
 
     def _add_digits(self, first: Any, wholes: Any) -> bool:
@@ -151,19 +191,14 @@ class _Numbers:
         return True
 
     def _without_exponents(self, texts: _Texts) -> _Texts | None:
-        """Remove NaN, infinity and numbers with an exponent, if they have SQL's form; None if some do not."""
+        """Remove NaN, infinity and numbers with an exponent, if doubles hold them; None if some are no such numbers."""
         import pyarrow as pa
         import pyarrow.compute as pc
-
-        from dsdb.sql.types.text_format import format_text
 
         is_other = pc.match_substring_regex(texts.array.cast(pa.string()), "[^0-9.-]")
         for text in texts.array.filter(is_other):
             spelled = text.as_py().decode()
-            try:
-                if format_text(float(spelled), DOUBLE) != spelled:
-                    return None
-            except ValueError:
+            if spelled not in _NOT_FINITE and (_EXPONENT.fullmatch(spelled) is None or not _is_double(spelled)):
                 return None
         self._has_exponents = True
         return _texts(texts.array.filter(pc.invert(is_other)))
@@ -187,14 +222,15 @@ class _Numbers:
         """Return the type that fits all numbers."""
         digits = self._whole_max + self._scale_max
         if self._has_exponents:
-            return DOUBLE if self._is_plain or self._has_points else TEXT
+            return DOUBLE if self._fits_double else TEXT
         if not self._scale_max:
-            return BIGINT if self._is_bigint else TEXT
+            # Without a minus anywhere, a plus probably begins a telephone number.
+            return BIGINT if self._is_bigint and (self._has_minus or not self._has_plus) else TEXT
         if self._is_plain:
             return DOUBLE
-        if self._scale_min == self._scale_max and digits <= _DECIMAL_DIGITS_MAX:
+        if digits <= _DECIMAL_DIGITS_MAX and (self._scale_min == self._scale_max or not self._has_points):
             return SqlType(TypeName.DECIMAL, _SHORT_DIGITS if digits <= _SHORT_DIGITS else _DECIMAL_DIGITS_MAX, self._scale_max)
-        return DOUBLE if self._has_points else TEXT
+        return DOUBLE if self._fits_double else TEXT
 
 
 def _texts(values: "pa.Array") -> _Texts:
@@ -222,13 +258,11 @@ def _scales(data: Any, starts: Any, ends: Any, points: int) -> Any:
     return None if (np.diff(owners) == 0).any() or (scales[owners] == 0).any() else scales
 
 
-def _has_negative_zero(data: Any, begins: Any, ends: Any) -> bool:
-    import numpy as np
-
-    if not len(begins):
-        return False
-    digits = np.concatenate(([0], np.cumsum(data > _ZERO)))
-    return bool((digits[begins] == digits[ends]).any())
+def _is_double(text: str) -> bool:
+    """Return whether a double holds a number: it gives the same digits again."""
+    number = Decimal(text)
+    digits = "".join(map(str, number.as_tuple().digits)).rstrip("0")
+    return not digits or Decimal(f"{float(text):.{len(digits) - 1}e}") == number or Decimal(repr(float(text))) == number
 
 
 def _is_same(array: "pa.Array", name: str) -> bool:
@@ -251,17 +285,48 @@ def _has_tiny(array: "pa.Array") -> bool:
     return bool(pc.any(pc.less(sizes, 1e-4)).as_py())
 
 
-def _spelled_so(texts: _Texts, spellings: list[set[bytes]]) -> list[set[bytes]]:
-    """Return the spellings of true and false that fit all texts."""
-    sizes = texts.ends - texts.starts
-    if sizes.min() < 4 or sizes.max() > 5:
-        return []
-    found = set(texts.array.unique().to_pylist())
-    return [spelling for spelling in spellings if found <= spelling]
+def _truth_words(texts: _Texts, before: set[bytes]) -> set[bytes] | None:
+    """Return all words of a column, if they may be one pair for true and false."""
+    if (texts.ends - texts.starts).max() > len("false") or texts.data[:1].tobytes() not in b"tfynTFYN":
+        return None
+    # T and F stay as they are, because they are often codes.
+    words = before | {word.lower() if len(word) > 1 else word for word in texts.array.unique().to_pylist()}
+    return words if any(words <= pair for pair in (_TRUTHS, *_SHORT_TRUTHS)) else None
 
 
-def _layout_of(texts: _Texts) -> "tuple[bytes | None, pa.Array | None]":
-    """Return the common layout of dates or timestamps, with zeros for digits, and their values; None if there is no common layout."""
+def _are_documents(texts: _Texts) -> bool:
+    """Return whether all texts are JSON objects or arrays that JSONB holds."""
+    import numpy as np
+
+    if (texts.starts == texts.ends).any() or not np.isin(texts.data[texts.starts], list(b"{[")).all() or b"\\u0000" in texts.data.tobytes():
+        return False
+    try:
+        for text in texts.array.to_pylist():
+            msgspec.json.decode(text)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError):
+        return False
+    return True
+
+
+def time_type(array: "pa.Array") -> SqlType | None:
+    """Return the type of texts that are all dates, timestamps or times, in any layouts; None for other texts."""
+    import pyarrow as pa
+    import pyarrow.compute as pc
+
+    try:
+        texts = array.cast(pa.string())
+        for kind, form in _TIME_FORMS:
+            if all(pc.all(pc.match_substring_regex(some, f"^(?:{form})$")).as_py() for some in (texts[:1], texts)):
+                if kind != TIME:
+                    pc.replace_substring(pc.utf8_slice_codeunits(texts, 0, len("2024-01-31")), "/", "-").cast(pa.date32())
+                return kind
+    except pa.ArrowInvalid:
+        pass
+    return None
+
+
+def _in_one_layout(texts: _Texts) -> "tuple[SqlType | None, pa.Array | None]":
+    """Return the type and the values of dates or timestamps that all have the same layout, which is usual and fast to check."""
     import numpy as np
     import pyarrow as pa
 
@@ -280,6 +345,6 @@ def _layout_of(texts: _Texts) -> "tuple[bytes | None, pa.Array | None]":
         return None, None
     kind = pa.date32() if match["time"] is None else pa.timestamp("us", None if zone is None else "UTC")
     try:
-        return layout.tobytes(), texts.array.cast(pa.string()).cast(kind)
+        return DATE if match["time"] is None else TIMESTAMP if zone is None else TIMESTAMPTZ, texts.array.cast(pa.string()).cast(kind)
     except pa.ArrowInvalid:
         return None, None

@@ -1,4 +1,4 @@
-"""Writes results to files as csv, Parquet, Arrow or JSON lines, while the rows arrive.
+"""Writes results to files as csv, Parquet, Arrow, JSON lines or xlsx (`sheets`), while the rows arrive.
 
 Invariants:
 - A file is complete or does not exist.  A local file is written under another name first, and an object is uploaded when it is
@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.files.locations import Location, unreachable
 from dsdb.driver.files.options import FileOptions
+from dsdb.driver.files.sheets import SheetWriter
 from dsdb.driver.files.uploads import uploaded
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import TypeName
@@ -113,6 +114,8 @@ def writer_of(out: Sink, options: FileOptions, columns: Sequence[Column], schema
             return CsvWriter(out, options, columns)
         case "jsonl":
             return JsonLinesWriter(out, columns)
+        case "xlsx":
+            return SheetWriter(out, options, columns)
         case "parquet":
             return ParquetFileWriter(out, schema)
         case _:

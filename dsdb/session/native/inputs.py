@@ -129,6 +129,8 @@ class RowStream:
 def _columns_of(table: TableInput) -> Columns:
     if not table.columns:
         raise ProtocolViolationError("a given table has no columns")
+    if any("\0" in column.name for column in table.columns):
+        raise ProtocolViolationError("a column of a given table has a NUL character in its name")
     return tuple([(column.name, column.type) for column in table.columns])
 
 

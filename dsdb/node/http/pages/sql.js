@@ -2,6 +2,7 @@
 
 import { databaseChoice, errorBox, fill, h, many, milliseconds, run } from "./page.js";
 import { chart } from "./chart.js";
+import { csvText } from "./csv.js";
 import { showPlan } from "./plan.js";
 
 const ROWS_MAX = 1000;
@@ -14,10 +15,8 @@ function resultTable({ columns, rows }) {
       value == null ? h("td", { class: "null" }, "NULL") : h("td", { class: columns[at].is_numeric && "number" }, value)))))));
 }
 
-function download({ columns, rows }) {
-  const field = (text) => text == null ? "" : /[",\r\n]/.test(text) || text === "" ? `"${text.replaceAll('"', '""')}"` : text;
-  const lines = [columns.map((column) => column.name), ...rows].map((row) => row.map(field).join(","));
-  const link = h("a", { href: URL.createObjectURL(new Blob([`${lines.join("\r\n")}\r\n`], { type: "text/csv" })), download: "result.csv" });
+function download(result) {
+  const link = h("a", { href: URL.createObjectURL(new Blob([csvText(result)], { type: "text/csv" })), download: "result.csv" });
   link.click();
   URL.revokeObjectURL(link.href);
 }

@@ -1,0 +1,72 @@
+"""Writes nested values of Arrow and Python as JSON text: structs, maps and dicts as objects, lists as arrays.
+
+Invariants:
+- Numbers keep all digits.  Values that JSON lacks become strings, as in `to_jsonb`.
+"""
+
+import datetime
+import json
+import math
+import uuid
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+
+from dsdb.sql.errors import SqlError
+from dsdb.sql.types.sql_type import JSONB
+from dsdb.sql.types.text_format import parse_text
+
+JSON_TEXTS = {b"dsdb.type": b"jsonb"}
+"""The metadata of an Arrow field whose strings are JSON texts."""
+
+
+def jsonb_of(array: pa.Array) -> pa.Array:
+    """Return a nested array, or one of JSON texts, as JSONB.  Raises ValueError."""
+    try:
+        texts = array.to_pylist(maps_as_pydicts="strict")
+        if not pa.types.is_string(array.type):
+            texts = [None if value is None else json_text(value) for value in texts]
+        return pa.array([None if text is None else parse_text(text, JSONB) for text in texts], pa.string())
+    except SqlError as error:
+        raise ValueError(error.message) from None
+    except (KeyError, TypeError, OverflowError) as error:
+        raise ValueError(f"no JSON value: {error}") from None
+
+
+def json_text(value: Any) -> str:
+    """Return a Python value as JSON.  Raises ValueError."""
+    if isinstance(value, np.ndarray | np.generic):
+        value = value.tolist() if value.dtype.kind not in "Mm" else value.astype(str).tolist()
+    if isinstance(value, Mapping):
+        members = {_scalar_text(key): item for key, item in value.items()}
+        if len(members) < len(value):
+            raise ValueError("an object has the same key twice")
+        return "{" + ", ".join(f"{json.dumps(key)}: {json_text(item)}" for key, item in members.items()) + "}"
+    if isinstance(value, pa.MonthDayNano):
+        return json.dumps(f"{value.months} mons {value.days} days {Decimal(value.nanoseconds).scaleb(-9):f} seconds")
+    if isinstance(value, list | tuple):
+        return "[" + ", ".join(map(json_text, value)) + "]"
+    if value is None or type(value).__name__ in ("NAType", "NaTType"):
+        return "null"
+    text = _scalar_text(value)
+    return text if isinstance(value, int | float | Decimal) and text not in ("NaN", "Infinity", "-Infinity") else json.dumps(text)
+
+
+def _scalar_text(value: Any) -> str:
+    match value:
+        case bool():
+            return "true" if value else "false"
+        case float() if not math.isfinite(value):
+            return str(Decimal(value))
+        case str() | int() | float() | Decimal() | uuid.UUID() | np.integer():
+            return str(value)
+        case datetime.date() | datetime.time():
+            return value.isoformat()
+        case datetime.timedelta():
+            return f"{value.days} days {Decimal(value.seconds) + Decimal(value.microseconds).scaleb(-6):f} seconds"
+        case bytes():
+            return "\\x" + value.hex()
+    raise ValueError(f"a value of type {type(value).__name__} has no form in JSON")
