@@ -81,10 +81,14 @@ def begin_change(editor: CatalogEditor, old: TableDescriptor, new: TableDescript
     return job
 
 
-def begin_whole_change(editor: CatalogEditor, table: TableDescriptor, statement: JobStatement, services: Services) -> SchemaJob:
+def begin_whole_change(
+    editor: CatalogEditor, table: TableDescriptor, target: TableDescriptor, statement: JobStatement, services: Services
+) -> SchemaJob:
     """Put the begin of a change without steps into the editor, and return its job."""
-    job, encoded = _new_job(editor, table, statement.text, services), encode_target(table)
-    pending = PendingChange(job_id=job.job_id, statement=job.statement, target=encoded, first=encoded, whole=statement)
+    job = _new_job(editor, table, statement.text, services)
+    pending = PendingChange(
+        job_id=job.job_id, statement=job.statement, target=encode_target(target), first=encode_target(table), whole=statement
+    )
     editor.replace_table(table, msgspec.structs.replace(table, version=table.version + 1, pending=(pending,)))
     return job
 

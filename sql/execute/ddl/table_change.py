@@ -40,7 +40,7 @@ class TableChange(msgspec.Struct, frozen=True):
     """A change of one table.  old, new: its versions, the same if there is nothing to do; new has the version number of old.
 
     reduced: the version at which a block begins its work, if not `old`: it lacks what is dropped, and has the new types.  is_whole: a job
-    is to run the statement in one transaction, and nothing else counts.
+    is to run the statement in one transaction, and `new` only counts the indexes that it will create.
     """
 
     old: TableDescriptor
@@ -113,7 +113,7 @@ class TableChangePlan:
             if isinstance(change, TableChange) and self._is_whole(change, editor.catalog):
                 await _check_job_is_possible(execution, editor.catalog)
                 editor.clear()
-                notices, found = change.notices, begin_whole_change(editor, change.old, statement_of(execution), services)
+                notices, found = change.notices, begin_whole_change(editor, change.old, change.new, statement_of(execution), services)
             elif isinstance(change, TableChange):
                 await _check_new_columns(change, services)
                 notices, found = change.notices, begin_change(editor, change.old, change.new, execution.text, services)

@@ -14,9 +14,11 @@ from collections.abc import Callable
 
 import msgspec
 
+from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import JobStatement, TableDescriptor
 from dsdb.sql.catalog.schema_jobs import SchemaJob, put_job
+from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.errors import QueryCanceledError, UndefinedTableError
 from dsdb.sql.execute.services import Execution, Services, find_table
 from dsdb.sql.execute.session_state import SessionState
@@ -69,11 +71,17 @@ class WholeChange:
 
 
 async def reopen(table: TableDescriptor, services: Services) -> None:
-    """Remove the fence that the job's former node has left.  The table gets a new version, so that node cannot commit without it."""
+    """Give a table a new version, so that the job's former node cannot commit, and its fence is gone.
+
+    That node's new indexes become garbage: rows could only be written one by one among what it has left there.
+    """
+    [pending] = table.pending
+    count = decode_target(pending.target).next_index_id - decode_target(pending.first).next_index_id
 
     async def edit(editor: CatalogEditor) -> None:
-        present = editor.catalog.table_by_id(table.table_id)
-        if present is not None and present.pending == table.pending and table.table_id in editor.catalog.fences:
-            editor.replace_table(present, msgspec.structs.replace(present, version=present.version + 1))
+        old = editor.catalog.table_by_id(table.table_id)
+        if old is not None and old.pending == table.pending:
+            editor.replace_table(old, msgspec.structs.replace(old, version=old.version + 1, next_index_id=old.next_index_id + count))
+            editor.discarded += [IndexGarbage(old.database_id, old.table_id, old.next_index_id + at) for at in range(count)]
 
     await services.catalogs.change(edit, committed=lambda: None)

@@ -6,11 +6,14 @@ in one transaction                 in a block, and if steps would be wrong or co
   └─ with it                       outside a block as a job (`ddl.whole_change`)
 """
 
+import msgspec
+
 from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.transition import Step, has_work, next_step
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.conversion import with_new_columns
+from dsdb.sql.execute.ddl.alter.rewrite import with_new_indexes
 from dsdb.sql.execute.ddl.table_change import TableChange
 from dsdb.sql.execute.services import BlockNeededError
 
@@ -28,7 +31,8 @@ def change_outside_block(alteration: Alteration) -> TableChange:
         if target is not None and _has_right_steps(alteration, target):
             return TableChange(first, target, notices)
     if is_rewritten_in_block(alteration) or has_work(alteration.reduced, alteration.table):
-        return TableChange(first, first, notices, is_whole=True)
+        last = with_new_indexes(alteration.table) if is_rewritten_in_block(alteration) else alteration.table
+        return TableChange(first, msgspec.structs.replace(first, next_index_id=last.next_index_id), notices, is_whole=True)
     raise BlockNeededError
 
 
