@@ -31,7 +31,7 @@ CATALOGUE = {
                CASE WHEN indexprs IS NULL AND indpred IS NULL THEN pg_get_indexdef(indexrelid) END AS definition
         FROM {_RELATIONS} JOIN pg_index ON indexrelid = c.oid""",
     "pg_enum": """
-        SELECT nspname, typname, enumlabel, rank() OVER (PARTITION BY t.oid ORDER BY enumsortorder) AS place
+        SELECT nspname, typname, pg_get_userbyid(typowner), enumlabel, rank() OVER (PARTITION BY t.oid ORDER BY enumsortorder) AS place
         FROM pg_enum JOIN pg_type t ON t.oid = enumtypid JOIN pg_namespace n ON n.oid = typnamespace""",
     "pg_namespace": f"SELECT nspname, obj_description(oid, 'pg_namespace') FROM pg_namespace WHERE nspname {_OWN} AND nspname <> 'public'",
     "pg_sequences": f"""
@@ -58,7 +58,7 @@ CATALOGUE = {
         FROM information_schema.table_privileges WHERE table_schema {_OWN}""",
 }
 """Queries whose answers equal PostgreSQL's.  Expressions are left out: dsdb prints them with other casts and parentheses."""
-_OF_COPIES = ("pg_attribute", "pg_constraint", "pg_default_acl", "table_privileges")
+_OF_COPIES = ("pg_attribute", "pg_constraint", "pg_enum", "pg_default_acl", "table_privileges")
 """Those that copies are compared by, besides the statements that create the database."""
 
 

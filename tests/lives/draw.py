@@ -164,7 +164,8 @@ class Draw:
 
     def any_expression(self, columns: Sequence[Column]) -> str:
         sorts = {column.sort for column in columns}
-        return self.expression(self.pick(sort for sort, forms in _EXPRESSIONS.items() if sorts & {each for each, _ in forms}), columns)
+        sort = self.pick(sort for sort, forms in _EXPRESSIONS.items() if sorts & {each for each, _ in forms})
+        return self.expression(sort, columns) + ("::numeric" if sort == "numeric" else "")
 
     def condition(self, columns: Sequence[Column], prefix: str = "") -> str:
         """Return a condition that cannot fail."""

@@ -1,9 +1,10 @@
 """The known differences between dsdb and PostgreSQL, each with its reason.  A fault never belongs here: mend it.
 
-The generator avoids three more, as their results cannot be compared:
+The generator avoids four more, as their results cannot be compared:
 - Values of SERIAL and identity columns: each node takes its own numbers.  Statements give these values themselves.
 - Numbers that a failed write took from a sequence: both databases stop at different rows.  `\\align_sequences` follows.
 - Errors in a WHERE: whether a row is tested depends on the plan.  Conditions cannot fail.
+- Types of computed decimals: dsdb gives `n * 0.5` a precision and a scale, to compute it fast.  Views cast it to plain DECIMAL.
 """
 
 import re
@@ -13,7 +14,7 @@ from tests.lives.clients import Answer
 
 
 class Known(NamedTuple):
-    """Patterns for the beginning of a statement and for both SQLSTATEs; that of success is empty."""
+    """Patterns for the beginning of a statement, and of both outcomes: `ok`, or a SQLSTATE with its message."""
 
     sql: str
     ours: str
@@ -21,20 +22,36 @@ class Known(NamedTuple):
     reason: str
 
 
-_BAD_ROW = "2[123]...|42501"
+_BAD_ROW = "2[123]...|42501 new row"
 
 KNOWN = (
     Known(
         r"UPDATE|DELETE|COPY|ALTER TABLE|INSERT.*(\), \(|SELECT)", _BAD_ROW, _BAD_ROW,
         "Of several bad rows, each database reports the one that it meets first, and tables have no order.",
     ),
-    Known(r"UPDATE", "", "23505", "dsdb checks unique keys at the end of the statement, as the standard says; PostgreSQL after each row."),
-    Known(r"ALTER TABLE.* TYPE ", ".*", "0A000", "dsdb converts columns that policies and generated columns use; PostgreSQL refuses."),
+    Known(
+        "UPDATE", "ok", "23505",
+        "dsdb checks unique keys at the end of the statement, as the standard says; PostgreSQL does after each row.",
+    ),
+    Known(
+        "ALTER TABLE.* TYPE ", "", "0A000 cannot alter type of a column used (in a policy|by a generated)",
+        "dsdb converts columns that policies and generated columns use; PostgreSQL cannot.",
+    ),
+    Known(
+        "CREATE (UNIQUE )?INDEX|ALTER.*(RENAME TO|UNIQUE|PRIMARY KEY|OWNER TO)", "", "42501 permission denied for schema",
+        "An owner may rename, index and give away a table without CREATE on its schema, as in released versions.",
+    ),
+    Known(
+        "ALTER TABLE.*(DEFAULT|DROP NOT NULL)", "", "42601 .* is an identity column",
+        "Released versions stored and restored SERIAL as an identity BY DEFAULT, so such columns may lose their default or NOT NULL.",
+    ),
+    Known(
+        "PREPARE|CREATE (OR REPLACE )?VIEW", "42501 permission denied", "ok",
+        "dsdb checks the rights of a query whenever it binds it; PostgreSQL does only when the query runs.",
+    ),
 )  # fmt: skip
 
 
 def known_difference(sql: str, ours: Answer, theirs: Answer) -> Known | None:
-    for known in KNOWN:
-        if re.match(known.sql, sql) and re.fullmatch(known.ours, ours.sqlstate) and re.fullmatch(known.theirs, theirs.sqlstate):
-            return known
-    return None
+    texts = (sql, *(str(answer) if answer.sqlstate else "ok" for answer in (ours, theirs)))
+    return next((known for known in KNOWN if all(map(re.match, known[:3], texts))), None)

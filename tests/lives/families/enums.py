@@ -32,5 +32,6 @@ def move_enum(draw: Draw) -> str:
     return draw.one(
         f"ALTER TYPE {name} RENAME TO {quoted(draw.pick(NAMES))}",
         f"ALTER TYPE {name} SET SCHEMA {quoted(draw.pick(draw.schema.schemas))}",
-        f"DROP TYPE {name}",
+        f"ALTER TYPE {name} OWNER TO {draw.role()}",
+        f"DROP TYPE {name}{draw.maybe(' CASCADE')}",
     )
