@@ -27,6 +27,7 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.texts import with_new_labels
 from dsdb.sql.errors import DuplicateTableError, UndefinedColumnError, UndefinedObjectError, UndefinedTableError
 from dsdb.sql.execute.result import Notice
+from dsdb.sql.execute.roles.type_owners import FORMAT_OF_TYPE_OWNERS, give_types
 from dsdb.sql.types.enum_labels import EnumLabels
 
 _replace = msgspec.structs.replace
@@ -78,6 +79,8 @@ class Placing:
             editor.replace_database(self._target, self._database(new_ids.renumbered(database)))
         elif types:
             editor.replace_database(self._target, _replace(self._target, types=(*self._target.types, *types)))
+            if editor.catalog.format >= FORMAT_OF_TYPE_OWNERS:
+                give_types([labels.type_id for labels in types], self._access.role.role_id, self._target, editor)
 
     def _without_outer_keys(self, only: Collection[int]) -> Definitions:
         """Leave out the foreign keys to tables that are not restored, and the ownership of sequences by such tables."""
@@ -188,7 +191,8 @@ class Placing:
         if role.is_superuser:
             return database
         own = tuple([each for each in database.default_grants if self._access.owns(each.creator_id)])
-        return _replace(database, owner_id=role.role_id, default_grants=own)
+        types = tuple([_replace(each, owner_id=role.role_id) for each in database.type_owners])
+        return _replace(database, owner_id=role.role_id, default_grants=own, type_owners=types)
 
     # ---- Names ----
 

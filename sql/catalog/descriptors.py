@@ -357,6 +357,13 @@ class SchemaDescriptor(msgspec.Struct, frozen=True, kw_only=True):
         return self.name.startswith(TEMPORARY_PREFIX)
 
 
+class TypeOwner(msgspec.Struct, frozen=True, array_like=True):
+    """The role that owns an enum type."""
+
+    type_id: int
+    owner_id: int
+
+
 class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """A database: a set of schemas."""
 
@@ -371,6 +378,12 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Rights on schema `public`, which belongs to the database's owner."""
     default_grants: tuple[DefaultGrant, ...] = ()
     """Rights on objects that will be created."""
+    type_owners: tuple[TypeOwner, ...] = ()
+    """Not part of the types, because columns have copies of these.  Types of released versions have no owner."""
+
+    def owner_of_type(self, type_id: int) -> int | None:
+        """Return the id of the role that owns a type; None if none does."""
+        return next((each.owner_id for each in self.type_owners if each.type_id == type_id), None)
 
 
 IMPLICIT_DATABASE = DatabaseDescriptor(database_id=1 << 28, name="postgres")

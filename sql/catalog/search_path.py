@@ -16,6 +16,8 @@ from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
+from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, read_only_error
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -73,6 +75,18 @@ class Names:
             return self.catalog.temporary_schema_id
         schema = self.catalog.schema(self.database_id, name)
         return None if schema is None else schema.schema_id
+
+    def rights_on(self, name: str, access: Access) -> Right:
+        """Return a user's rights on a schema.  None are missing on one that does not exist, so that its errors say that."""
+        if name == PUBLIC_SCHEMA:
+            return access.public_rights(self.database_id)
+        schema = self.catalog.schema(self.database_id, name)
+        return EVERY_RIGHT if schema is None or schema.is_temporary else access.rights(schema)
+
+    def usable_by(self, access: Access) -> "Names":
+        """Return the names without the schemas of the path on which a user lacks USAGE."""
+        path = tuple([name for name in self.path if self.rights_on(name, access) & Right.USAGE])
+        return Names(self.catalog, self.database_id, self.database, path)
 
     def current_schema(self) -> str | None:
         """Return the first schema of the path that exists, in which new objects are created."""

@@ -51,6 +51,7 @@ from dsdb.sql.execute.query.point_lookup import PointSelectPlan, plan_point_sele
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.query.select_for_update import plan_locking_select
 from dsdb.sql.execute.result import Parameter, Result, type_of_parameter
+from dsdb.sql.execute.roles.named_objects import check_named_objects
 from dsdb.sql.execute.roles.policies import plan_policy
 from dsdb.sql.execute.roles.policy_queries import PolicyQueriesPlan
 from dsdb.sql.execute.roles.statements import plan_role
@@ -350,6 +351,7 @@ def _plan_rows(statement: ParsedStatement, tree: exp.Expr, binder: StatementBind
 def _plan_alone(statement: ParsedStatement, binder: StatementBinder) -> Plan:
     """Plan a statement without the sub-queries of policies."""
     tree = statement.tree
+    check_named_objects(tree, binder)
     if isinstance(tree, exp.Expr):
         return _plan_rows(statement, tree, binder)
     match tree:

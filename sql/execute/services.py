@@ -462,7 +462,10 @@ def current_database(catalog: Catalog, session: SessionState) -> DatabaseDescrip
 def names_of(catalog: Catalog, session: SessionState) -> Names:
     """Return the names that the session can use.  Raises InvalidCatalogNameError."""
     database = current_database(catalog, session)
-    return Names(catalog, database.database_id, database.name, session.search_path)
+    names = Names(catalog, database.database_id, database.name, session.search_path)
+    # A session whose role was dropped can still run RESET ROLE.
+    role = catalog.role(session.current_user)
+    return names if role is None or role.is_superuser else names.usable_by(Access(catalog, role.name, role))
 
 
 def find_table(parts: Sequence[str], catalog: Catalog, session: SessionState, *, position: int | None = None) -> TableDescriptor:

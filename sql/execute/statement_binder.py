@@ -80,7 +80,7 @@ class StatementBinder:
             parameters=self.parameter_types,
             parameter_count=parameter_count,
             given=by_key(session.inputs.tables),
-            search_path=session.search_path,
+            search_path=self.names.path,
             has_schema=lambda name: name in VIRTUAL_SCHEMAS or self.names.schema_id(name) is not None,
             settings=self._session_values,
             find_type=self.names.type,

@@ -63,7 +63,7 @@ def plan_alter_relation(statement: AlterStatement, binder: StatementBinder) -> D
         for action in statement.actions:
             match action:
                 case SetOwner():
-                    give(found, new_owner_id(action.name, editor, binder.session), editor)
+                    _give(found, new_owner_id(action.name, editor, binder.session), editor)
                 case SetSchema():
                     _move(found, action.name, editor, names)
                 case Rename(kind="relation"):
@@ -86,6 +86,12 @@ def plan_alter_relation(statement: AlterStatement, binder: StatementBinder) -> D
         return ()
 
     return DdlPlan(f"ALTER {statement.kind}", lambda execution: edit)
+
+
+def _give(found: TableDescriptor | SequenceDescriptor, owner_id: int, editor: CatalogEditor) -> None:
+    if isinstance(found, SequenceDescriptor) and found.owner_table_id is not None and found.owner_id != owner_id:
+        raise FeatureNotSupportedError(f'cannot change owner of sequence "{found.name}"', hint="It has the owner of its table.")
+    give(found, owner_id, editor)
 
 
 def _check_free(editor: CatalogEditor, schema_id: int, name: str, schema: str = "") -> None:

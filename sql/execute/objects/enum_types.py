@@ -16,6 +16,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import (
     DuplicateObjectError,
@@ -25,7 +26,9 @@ from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.named_types import replace_idle, with_type_ids
 from dsdb.sql.execute.objects.removal import Removal
 from dsdb.sql.execute.result import Notice, Result
+from dsdb.sql.execute.roles.owners import new_owner_id
 from dsdb.sql.execute.roles.ownership import checked
+from dsdb.sql.execute.roles.type_owners import FORMAT_OF_TYPE_OWNERS, check_may_drop_type, check_may_place_type, check_owns_type, give_types
 from dsdb.sql.execute.services import Execution, names_of
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.object_statements import AddLabel, AlterTypeStatement, CreateTypeStatement, DropTypeStatement, MoveType, RenameLabel
@@ -44,10 +47,13 @@ def plan_create_type(statement: CreateTypeStatement, binder: StatementBinder) ->
         names = names_of(editor.catalog, binder.session)
         schema = names.new_place(statement.name)
         schema_id = 0 if schema is None else schema.schema_id
+        database, access = _database(editor, names), Access(editor.catalog, binder.session.current_user)
+        check_may_place_type(schema_id, database, access, editor.catalog)
         _check_free(editor, names, schema_id, statement.name[-1])
         made = EnumLabels(await editor.new_id(), statement.name[-1], values, schema_id)
-        database = _database(editor, names)
         _replace_database(editor, database, (*database.types, made))
+        if editor.catalog.format >= FORMAT_OF_TYPE_OWNERS:
+            give_types([made.type_id], access.role.role_id, database, editor)
         return ()
 
     return DdlPlan("CREATE TYPE", lambda execution: edit)
@@ -98,47 +104,49 @@ def plan_alter_type(statement: AlterTypeStatement, binder: StatementBinder) -> D
     if isinstance(action, AddLabel):
         label = action.label
 
-        def public(old: EnumLabels) -> EnumLabels:
+        def public(old: EnumLabels, _: Names) -> EnumLabels:
             number = next((number for number, known in old.values if known == label), None)
             if number is not None and number == old.adding:
                 return _replace(old, adding=None)
             return old.with_label(label, action.side, action.neighbour)
 
-        def announced(old: EnumLabels) -> EnumLabels:
+        def announced(old: EnumLabels, _: Names) -> EnumLabels:
             if old.adding is not None:
                 return old  # an ADD VALUE that was interrupted
             new = old.with_label(label, action.side, action.neighbour)
             return _replace(new, adding=next(number for number, known in new.values if known == label))
 
         return AlterTypePlan(_edit_of(statement, binder, public), _edit_of(statement, binder, announced))
-    return AlterTypePlan(_edit_of(statement, binder, lambda old: _altered(old, action, binder)), None)
+    return AlterTypePlan(_edit_of(statement, binder, lambda old, names: _altered(old, action, names)), None)
 
 
-def _altered(old: EnumLabels, action: RenameLabel | MoveType, binder: StatementBinder) -> EnumLabels:
+def _altered(old: EnumLabels, action: RenameLabel | MoveType, names: Names) -> EnumLabels:
     match action:
         case RenameLabel():
             return old.renamed(action.label, action.new_label)
         case MoveType(name=str(name)):
             return _replace(old, name=name)
         case MoveType(schema=str(schema)):
-            found = binder.names.schema(schema)
+            found = names.schema(schema)
             return _replace(old, schema_id=0 if found is None else found.schema_id)
-    if binder.names.catalog.role(str(action.owner)) is None and action.owner != binder.session.current_user:
-        raise UndefinedObjectError(f'role "{action.owner}" does not exist')
-    return old  # types have no owner of their own: they belong to that of the database
+    return old
 
 
-def _edit_of(statement: AlterTypeStatement, binder: StatementBinder, change: Callable[[EnumLabels], EnumLabels]) -> Edit:
+def _edit_of(statement: AlterTypeStatement, binder: StatementBinder, change: Callable[[EnumLabels, Names], EnumLabels]) -> Edit:
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
         names = names_of(editor.catalog, binder.session)
         old, action = _found(names, statement.name), statement.action
+        database, access = _database(editor, names), Access(editor.catalog, binder.session.current_user)
+        check_owns_type(old, database, access)
+        if isinstance(action, MoveType) and action.owner is not None:
+            give_types([old.type_id], new_owner_id(action.owner, editor, binder.session), database, editor)
         if isinstance(action, AddLabel) and action.if_not_exists and action.label in old.labels:
             return (Notice(f'enum label "{action.label}" already exists, skipping', DuplicateObjectError.sqlstate),)
-        new = change(old)
-        if (new.schema_id, new.name) != (old.schema_id, old.name):
+        new = change(old, names)
+        if new.schema_id != old.schema_id or (isinstance(action, MoveType) and action.name is not None):
             _check_free(editor, names, new.schema_id, new.name)
         if new != old:
-            _replace_type(editor, _database(editor, names), old, new, binder.for_catalog(editor.catalog))
+            _replace_type(editor, database, old, new, binder.for_catalog(editor.catalog))
         return ()
 
     return edit
@@ -165,8 +173,7 @@ def _replace_type(editor: CatalogEditor, database: DatabaseDescriptor, old: Enum
             for index in table.indexes
         ]
         replace_idle(editor, before, _replace(table, columns=columns, indexes=tuple(indexes)))
-        if columns == before.columns:
-            editor.excused.add(("table", before.table_id))
+        editor.excused.add(("table", before.table_id))
 
 
 def plan_drop_type(statement: DropTypeStatement, binder: StatementBinder) -> DdlPlan:
@@ -180,6 +187,9 @@ def plan_drop_type(statement: DropTypeStatement, binder: StatementBinder) -> Ddl
                 notices.append(Notice(f'type "{".".join(name)}" does not exist, skipping'))
             else:
                 types.append(_found(names, name))
+                check_may_drop_type(
+                    types[-1], _database(editor, names), Access(editor.catalog, binder.session.current_user), editor.catalog
+                )
         return (*notices, *Removal(editor, names).remove(types, cascade=statement.cascade))
 
     return DdlPlan("DROP TYPE", lambda execution: edit)

@@ -198,6 +198,8 @@ def _role_dependencies(shown: Shown) -> Iterator[tuple[Address, int, str]]:
         yield from of(Address("pg_database", object_oid(database.database_id)), database.owner_id, database.grants, {})
     for schema in shown.catalog.schemas(shown.database.database_id):
         yield from of(Address("pg_namespace", object_oid(schema.schema_id)), schema.owner_id, schema.grants, {})
+    for each in shown.database.type_owners:
+        yield Address("pg_type", object_oid(each.type_id)), each.owner_id, "o"
     for relation in shown.relations({}):
         if isinstance(relation, SequenceDescriptor):
             yield from of(_whole(relation), relation.owner_id, relation.grants, {})

@@ -41,7 +41,11 @@ def _relation_name(shown: Shown, oid: int) -> str | None:
     if found is not None:
         return short_name(shown, found)
     index = shown.index(oid)
-    return None if index is None else quoted_name(index.index.name)
+    if index is None:
+        return None
+    name, visible = quoted_name(index.index.name), shown.names.index((index.index.name,))
+    is_visible = visible is not None and visible[0].table_id == index.table.table_id
+    return name if is_visible else f"{quoted_name(shown.names.schema_of(index.table))}.{name}"
 
 
 def _type_id(shown: Shown, text: str) -> int:

@@ -37,9 +37,9 @@ from dsdb.sql.catalog.object_ids import (
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
-from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
-from dsdb.sql.execute.services import Execution, current_database
+from dsdb.sql.execute.services import Execution, current_database, names_of
 from dsdb.sql.names import quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
@@ -89,7 +89,7 @@ class Shown:
         """Size of each range in bytes, if the statement needs them."""
         self.blockers: Mapping[int, tuple[int, ...]] = {}
         """The processes that each waiting one waits for, if the statement needs them."""
-        self.names = Names(self.catalog, self.database.database_id, self.database.name, execution.session.search_path)
+        self.names = names_of(self.catalog, execution.session)
 
     @cached_property
     def access(self) -> Access:

@@ -1,6 +1,6 @@
 """Rows of the tables about types: pg_type, pg_enum, pg_cast and pg_opclass."""
 
-from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, schema_oid, type_oid
+from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_oid
 from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, OPERATOR_CLASSES
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
@@ -22,7 +22,9 @@ def type_rows(shown: Shown, _: Wanted) -> Rows:
     for labels in shown.database.types:
         type_ = SqlType(TypeName.ENUM, labels=labels)
         oid, array = type_oid(type_), type_oid(array_of(type_))
-        place: Fields = {"typnamespace": schema_oid(labels.schema_id)}
+        owner_id = shown.database.owner_of_type(labels.type_id)
+        owner_id = shown.database.owner_id if owner_id is None else owner_id
+        place: Fields = {"typnamespace": schema_oid(labels.schema_id), "typowner": role_oid(owner_id)}
         yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | place | {"oid": oid, "typname": labels.name, "typarray": array}
         own: Fields = {"oid": array, "typname": f"_{labels.name}", "typelem": oid}
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own

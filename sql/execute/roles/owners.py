@@ -21,9 +21,11 @@ from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.removal import Removal
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import PRESENT_USER, role_id_of
+from dsdb.sql.execute.roles.type_owners import edited, give_types
 from dsdb.sql.execute.services import Execution, names_of
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.roles.grant_statements import OwnedStatement
+from dsdb.sql.types.enum_labels import EnumLabels
 
 
 def new_owner_id(name: str | None, editor: CatalogEditor, session: SessionState) -> int:
@@ -69,6 +71,7 @@ def named_by(catalog: Catalog, role_id: int) -> list[str]:
     """Return what keeps a role from being dropped: the objects that it owns or has rights on, as sentences."""
     found: list[str] = []
     for database in catalog.databases():
+        found += [f"owner of type {labels} in database {database.name}" for labels in _types_of({role_id}, database)]
         every: list[Owned] = [database, *objects_of(catalog, database)]
         for held in every:
             public = held.public_grants if isinstance(held, DatabaseDescriptor) else ()
@@ -81,6 +84,10 @@ def named_by(catalog: Catalog, role_id: int) -> list[str]:
             policies = held.policies if isinstance(held, TableDescriptor) else ()
             found += [f"target of policy {each.name} on {_described(held, database)}" for each in policies if role_id in each.role_ids]
     return found
+
+
+def _types_of(role_ids: set[int], database: DatabaseDescriptor) -> list[EnumLabels]:
+    return [labels for labels in database.types if database.owner_of_type(labels.type_id) in role_ids]
 
 
 def _described(held: Owned, database: DatabaseDescriptor) -> str:
@@ -113,10 +120,11 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
                 for held in (*catalog.databases(), *objects_of(catalog, database)):
                     if held.owner_id in ids and not (isinstance(held, SequenceDescriptor) and held.owner_table_id is not None):
                         give(held, owner_id, editor)
+                give_types([labels.type_id for labels in _types_of(ids, database)], owner_id, database, editor)
                 return ()
             if any(found.owner_id in ids for found in catalog.databases()):
                 raise ObjectInUseError("a role that owns databases cannot drop all that it owns", hint="REASSIGN OWNED gives them away.")
-            owned = [held for held in objects_of(catalog, database) if held.owner_id in ids]
+            owned = [*(held for held in objects_of(catalog, database) if held.owner_id in ids), *_types_of(ids, database)]
             notices = Removal(editor, names).remove(owned, cascade=statement.cascade) if owned else ()
             for held in (database, *objects_of(catalog, database)):
                 _revoke_all(held, ids, editor)
@@ -137,8 +145,9 @@ def _revoke_all(held: Owned, role_ids: set[int], editor: CatalogEditor) -> None:
     match held:
         case DatabaseDescriptor():
             defaults = tuple([each for each in held.default_grants if not {each.creator_id, each.grant.role_id} & role_ids])
-            new = replace(held, grants=left(held.grants), public_grants=left(held.public_grants), default_grants=defaults)
-            if new != held:
+            current = edited(held, editor)
+            new = replace(current, grants=left(held.grants), public_grants=left(held.public_grants), default_grants=defaults)
+            if new != current:
                 editor.excused.add(("database", held.database_id))
                 editor.replace_database(held, new)
         case TableDescriptor() if ("table", held.table_id) not in editor.changes:

@@ -20,6 +20,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, S
 from dsdb.sql.catalog.rights import Access, denied, kind_of_owned
 from dsdb.sql.catalog.roles import ROOT_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError
+from dsdb.sql.execute.roles.type_owners import check_type_changes
 from dsdb.sql.execute.session_state import SessionState
 
 T = TypeVar("T")
@@ -92,9 +93,10 @@ def _check_change(old: AnyDescriptor, new: AnyDescriptor | None, access: Access,
             msgspec.structs.replace(old, version=new.version, referenced_by=new.referenced_by) == new
         ):
             return  # another table refers to it, for which the statement needs REFERENCES
-        case DatabaseDescriptor(), DatabaseDescriptor() if msgspec.structs.replace(old, types=new.types) == new:
-            if not access.granted(old.owner_id, old.public_grants) & Right.CREATE:
-                raise InsufficientPrivilegeError("permission denied for schema public")
+        case DatabaseDescriptor(), DatabaseDescriptor() if (
+            msgspec.structs.replace(old, types=new.types, type_owners=new.type_owners) == new
+        ):
+            check_type_changes(old, new, access, editor)
             return
         case ((TableDescriptor() | SequenceDescriptor()), None):
             check_may_drop(old, access, editor.catalog)

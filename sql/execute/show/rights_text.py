@@ -18,7 +18,7 @@ _DEFAULT = DatabaseDescriptor(database_id=0, name="")
 
 
 RightsText: TypeAlias = tuple[str, TableDescriptor | SequenceDescriptor | None, str | None, str]
-"""Schema, relation (None for the schema itself), the role that is named (None for PUBLIC), and the text of a statement."""
+"""Schema, relation (None for the schema itself and its types), the role that is named (None for PUBLIC), and the text of a statement."""
 
 
 def rights_texts(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[RightsText]:
@@ -31,6 +31,11 @@ def rights_texts(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[Rig
         if schema.owner_id != ROOT_ID:
             yield schema.name, None, _role(schema.owner_id, catalog), owner_text(named, schema.owner_id, catalog)
         yield from ((schema.name, None, role, text) for role, text in grant_texts(named, schema.grants, catalog))
+    for labels in database.types:
+        if (owner_id := database.owner_of_type(labels.type_id)) is not None and owner_id != ROOT_ID:
+            home = catalog.schema_by_id(labels.schema_id)
+            place = PUBLIC_SCHEMA if home is None else home.name
+            yield place, None, _role(owner_id, catalog), owner_text(f"TYPE {quoted_name(place)}.{labels}", owner_id, catalog)
     for held in catalog.relations(database.database_id):
         place, name = schema_name(catalog, held), relation_name(held, catalog)
         is_own = isinstance(held, SequenceDescriptor) and held.owner_table_id is not None

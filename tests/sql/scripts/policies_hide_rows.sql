@@ -428,7 +428,7 @@ ALTER TABLE papers DROP COLUMN keeper;
 ---
 2BP01 cannot drop column keeper of table papers because other objects depend on it
 detail: policy own on table papers depends on column keeper of table papers
-hint: Drop or alter the policy first.
+hint: Use DROP ... CASCADE to drop the dependent objects too.
 
 ALTER TABLE papers ALTER COLUMN id TYPE bigint;
 ---
@@ -539,7 +539,7 @@ ALTER TABLE f DROP COLUMN a;
 ---
 2BP01 cannot drop column a of table f because other objects depend on it
 detail: policy p on table f depends on column a of table f
-hint: Drop or alter the policy first.
+hint: Use DROP ... CASCADE to drop the dependent objects too.
 
 ALTER TABLE f ADD UNIQUE (b);
 ---

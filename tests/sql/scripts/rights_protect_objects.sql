@@ -373,7 +373,7 @@ SET ROLE cy;
 ---
 SET
 
-SELECT * FROM later;
+SELECT * FROM public.later;
 ---
 42501 permission denied for schema public
 
@@ -405,6 +405,10 @@ CREATE DATABASE mine;
 RESET ROLE;
 ---
 RESET
+
+GRANT USAGE ON SCHEMA public TO PUBLIC;
+---
+GRANT
 
 REVOKE CONNECT ON DATABASE defaultdb FROM PUBLIC;
 ---

@@ -103,13 +103,6 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
         alteration.notices.append(Notice(f'column "{action.name}" of relation "{table.name}" does not exist, skipping'))
         return
     column = alteration.column(action.name)
-    policies = [policy for policy in table.policies if policy.uses(table.table_id, column.column_id)]
-    if policies:
-        raise DependentObjectsError(
-            f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
-            detail=f"policy {policies[0].name} on table {table.name} depends on column {column.name} of table {table.name}",
-            hint="Drop or alter the policy first.",
-        )
     dependents = [other for other in table.columns if other.generated is not None and column.name in columns_in(other.generated)]
     if dependents and not action.cascade:
         raise DependentObjectsError(
@@ -122,8 +115,24 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
     for other in dependents:
         alteration.notices.append(Notice(f"drop cascades to column {other.name} of table {table.name}"))
     for each in (*dependents, column):
+        _drop_policies(alteration, each, cascade=action.cascade)
         drop_views(alteration, each, cascade=action.cascade)
         await _remove_column(each, alteration, cascade=action.cascade)
+
+
+def _drop_policies(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
+    """Drop the table's own policies that use a column.  Raises DependentObjectsError without `cascade`."""
+    table = alteration.table
+    users = [policy for policy in table.policies if policy.uses(table.table_id, column.column_id)]
+    if users and not cascade:
+        raise DependentObjectsError(
+            f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
+            detail=f"policy {users[0].name} on table {table.name} depends on column {column.name} of table {table.name}",
+            hint=CASCADE_HINT,
+        )
+    if users:
+        alteration.notices += [Notice(f"drop cascades to policy {policy.name} on table {table.name}") for policy in users]
+        alteration.set_access(policies=tuple([policy for policy in table.policies if policy not in users]))
 
 
 async def _remove_column(column: ColumnDescriptor, alteration: Alteration, *, cascade: bool) -> None:
@@ -171,8 +180,8 @@ def set_not_null(action: SetNotNull, alteration: Alteration) -> None:
     """Let a column have NULL or not."""
     column, table = alteration.column(action.column), alteration.table
     if not action.is_required:
-        if any(part.column_id == column.column_id for part in table.primary.columns):
-            raise InvalidTableDefinitionError(f'column "{column.name}" is in a primary key')
         if column.identity is not None and column.identity.always:
             raise SqlSyntaxError(f'column "{column.name}" of relation "{table.name}" is an identity column')
+        if any(part.column_id == column.column_id for part in table.primary.columns):
+            raise InvalidTableDefinitionError(f'column "{column.name}" is in a primary key')
     alteration.replace_column(column, nullable=not action.is_required)

@@ -1,0 +1,82 @@
+"""Checks the user's rights on the objects that a schema change names, before it is planned.
+
+`ownership` checks what a statement has changed.  That alone would let others run statements that happen to change nothing, and learn about
+a table from their errors.
+
+Invariants:
+- A schema change names only objects in schemas on which the user has USAGE, even if the user owns them.
+- Only its owner alters a relation, and moves it only to a schema on which the owner has CREATE.
+"""
+
+from collections.abc import Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.errors import InsufficientPrivilegeError
+from dsdb.sql.execute.services import table_parts
+from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.parse.alter_statements import AlterStatement
+from dsdb.sql.parse.analyze_statement import AnalyzeStatement
+from dsdb.sql.parse.object_statements import AlterTypeStatement, DropStatement, DropTypeStatement, TruncateStatement
+from dsdb.sql.parse.roles.grant_statements import GrantedKind, GrantStatement
+from dsdb.sql.parse.roles.policy_statements import PolicyStatement
+from dsdb.sql.parse.sequence_statements import AlterSequenceStatement
+from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.tables.alter_actions import SetSchema
+from dsdb.sql.parse.view_statements import RefreshStatement
+
+_Names = Sequence[Sequence[str]]
+
+
+def check_named_objects(tree: object, binder: StatementBinder) -> None:
+    """Check the objects that a statement names, as far as they exist.  Raises InsufficientPrivilegeError."""
+    altered, names = _altered(tree), binder.names
+    for name in (*altered, *_named_otherwise(tree)):
+        if len(name) > 1:
+            _check_right(name[-2], Right.USAGE, binder)
+    for name in altered:
+        index = names.index(name)
+        relation = names.relation(name) if index is None else index[0]
+        if relation is not None:
+            binder.access.check_owner(relation)
+    for action in tree.actions if isinstance(tree, AlterStatement) else ():
+        if isinstance(action, SetSchema):
+            _check_right(action.name, Right.CREATE, binder)
+
+
+def _check_right(schema: str, right: Right, binder: StatementBinder) -> None:
+    if not binder.names.rights_on(schema, binder.access) & right:
+        raise InsufficientPrivilegeError(f"permission denied for schema {schema}")
+
+
+def _altered(tree: object) -> _Names:
+    """Return the names of the relations that a statement alters."""
+    match tree:
+        case AlterStatement() | AlterSequenceStatement() | CommentStatement() | ReindexStatement() | RefreshStatement():
+            return [tree.name]
+        case DropIndexStatement():
+            return tree.names
+        case exp.Create() if tree.args.get("kind") == "INDEX":
+            return [table_parts(tree.this.args["table"])]
+        case _ if isinstance(tree, PolicyStatement):
+            return [tree.table]
+    return []
+
+
+def _named_otherwise(tree: object) -> _Names:
+    """Return the names of objects in schemas for which a statement checks other rights itself."""
+    match tree:
+        case DropStatement() | DropTypeStatement():
+            return tree.names
+        case TruncateStatement():
+            return tree.tables
+        case AlterTypeStatement():
+            return [tree.name]
+        case AnalyzeStatement():
+            return [name for name, _ in tree.tables]
+        case GrantStatement(is_all=True):
+            return [(name[-1], "") for name in tree.names]
+        case GrantStatement() if tree.kind not in (GrantedKind.DATABASE, GrantedKind.SCHEMA):
+            return tree.names
+    return []
