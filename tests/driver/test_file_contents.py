@@ -227,6 +227,14 @@ def test_nested_values_become_jsonb(desk: Desk) -> None:
         desk.rows("SELECT d FROM ? AS f", pa.table({"d": [{"a": "\0"}]}))
 
 
+def test_numbers_in_json_and_in_text_cells(desk: Desk) -> None:
+    lines = desk.file("x.jsonl", '{"a": NaN, "b": "1"}\n{"a": 1.5, "b": "2"}')
+    assert desk.rows(f"SELECT a::text, a * 2 > 2, b FROM read_json('{lines}')") == [("NaN", True, "1"), ("1.5", True, "2")]
+    assert ["is a JSON string" in notice for notice in desk.connection.notices] == [True]
+    sheet = desk.file("x.xlsx", workbook(a=[["n"], ["1.234,5"], [1.234]]))
+    assert desk.rows(f"SELECT n FROM read_xlsx('{sheet}', decimal = ',')") == [(1234.5,), (1.234,)]
+
+
 def test_cells_keep_their_types(desk: Desk) -> None:
     book, path = openpyxl.Workbook(), desk.folder / "x.xlsx"
     book.active.append(["other"])

@@ -22,6 +22,8 @@ _scan = json.JSONDecoder(strict=False).raw_decode
 _CONSTANT = re.compile(rb'"[^"\\]*+(?:\\.[^"\\]*+)*"|-?Infinity|NaN', re.DOTALL)
 _INVALID = (msgspec.MsgspecError, UnicodeError, RecursionError)
 _SURROGATE = re.compile("[\\ud800-\\udfff]")
+_NOT_FINITE = frozenset({b'"NaN"', b'"Infinity"', b'"-Infinity"'})
+"""Numbers that JSON can only write as strings."""
 _OBJECT_LINE = re.compile(rb"^\{.*\}\r?$", re.MULTILINE)
 _EXTRA_HINT = "Add the column, or leave such keys out: IGNORE_EXTRA (dsdb import --ignore-extra)."
 _BETWEEN = re.compile(r"[\s,\[\]]*")
@@ -153,7 +155,8 @@ def _piece(data: bytes, line: int, objects: Sequence[_Object], names: Sequence[s
             if text == b"null":
                 text = None
             elif text is not None and text[:1] == b'"':
-                texts.add(name)
+                if text not in _NOT_FINITE:
+                    texts.add(name)
                 text, fault = _characters(name, text)
                 if fault is not None:
                     faults.setdefault(number, fault)

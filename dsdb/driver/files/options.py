@@ -31,7 +31,7 @@ _SUFFIXES = {
     ".xlsx": "xlsx",
 }
 _HINTS = "There are FORMAT, HEADER, DELIMITER, NULL, QUOTE, ESCAPE, ENCODING, DECIMAL, DATE_FORMAT, SKIP, SHEET and IGNORE_EXTRA."
-_NOT_FOR_SHEETS = frozenset({"delimiter", "quote", "escape", "encoding", "decimal"})
+_NOT_FOR_SHEETS = frozenset({"delimiter", "quote", "escape", "encoding"})
 _PACKED = re.compile(r"\.(?:xz|lz4|gzip|zstd)$", re.IGNORECASE)
 """Extensions of compressions that are only read."""
 

@@ -38,7 +38,7 @@ _REASONS = (
 """Why a column is text: the form of all its values, the form of a value that shows the reason, and the reason.  The first counts."""
 _KINDS = ((_NUMBER, "number"), (_ISO_TIME, "date or time"), (_DOCUMENT, "JSON object or array"), ("(?i:true|false)", "truth value"))
 _ALIKE_MIN = 3
-"""A column with at least this many values of a kind is taken for one of that kind, if they are most or the others are all the same."""
+"""A column is taken for one of a kind if most values are of it, or if this many are and the others are all the same."""
 
 
 def last_row_doubt(piece: Piece) -> str | None:
@@ -83,8 +83,10 @@ def _reason(texts: "pa.Array", before: SqlType, *, is_marked: bool) -> tuple[int
     def first(chosen: "pa.Array", value: bool) -> int:
         return int(pc.index(chosen, value).as_py())
 
+    if is_marked and first(matching(_NUMBER), False) < 0:
+        return first(texts.is_valid(), True), "or a value below it is a JSON string"
     for form, shown, reason in _REASONS:
-        if not (is_marked and form == _NUMBER) and first(matching(form), False) < 0 and (row := first(matching(shown), True)) >= 0:
+        if first(matching(form), False) < 0 and (row := first(matching(shown), True)) >= 0:
             return row, reason
     is_time = matching(_ISO_TIME)
     if first(is_time, False) < 0:
@@ -99,7 +101,7 @@ def _reason(texts: "pa.Array", before: SqlType, *, is_marked: bool) -> tuple[int
         is_alike = matching(form)
         others = texts.filter(pc.invert(is_alike))
         alike = len(texts) - texts.null_count - len(others)
-        is_usual = alike >= _ALIKE_MIN and (alike > len(others) or len(others.unique()) == 1)
+        is_usual = alike > len(others) or (alike >= _ALIKE_MIN and len(others.unique()) == 1)
         if len(others) and (is_usual or (alike and (before != TEXT or (is_marked and form == _DOCUMENT)))):
             return first(is_alike, False), f"is no {kind}"
     return None if before == TEXT else (first(texts.is_valid(), True), f"or a value below it is no {before}")

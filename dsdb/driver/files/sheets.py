@@ -135,7 +135,8 @@ class SheetText:
         if isinstance(value, bool):
             return "true" if value else "false"
         if isinstance(value, int | float):
-            text = str(int(value)) if abs(value) < 10**DIGITS_MAX and value == int(value) else repr(value)
+            is_whole = abs(value) < 10**DIGITS_MAX and value == int(value)
+            text = str(int(value)) if is_whole else repr(value).replace(".", self._options.decimal or ".")
             # Postal codes are often numbers with a format such as 00000.
             return text.zfill(len(cell.number_format)) if text.isdigit() and not cell.number_format.strip("0") else text
         if isinstance(value, datetime.timedelta):

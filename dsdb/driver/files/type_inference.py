@@ -4,7 +4,7 @@
     DOUBLE PRECISION   1, 1.5, 0.25; 1.0, 2.25; 1e5       as SQL, Python or Java print them, or with exponents
     DECIMAL(p,s)       12.50, 3, 7.5                      other numbers of up to 38 digits
     BOOL               true, FALSE; t and f; yes and no   the short forms only if both occur
-    DATE, TIMESTAMP    2024-01-31, 2024-01-31T10:00:00    ISO 8601; TIMESTAMPTZ if all have a zone
+    DATE, TIMESTAMP    2024-01-31, 2024-01-31T10:00:00    ISO 8601, or 3 Feb 2024; TIMESTAMPTZ if all have a zone
     TIME               10:15, 10:15:30
     JSONB              {"a": 1}, [1, 2]
     TEXT               anything else, and a column without values
@@ -38,6 +38,9 @@ _RESPELLINGS = ((r"^ +| +$", ""), (r"^\+([\d.])", r"\1"), (r"^(-?)\.(\d)", r"\10
 _CLOCK = r"(?:[01]\d|2[0-3]):[0-5]\d(?::[0-5]\d(?:\.\d{1,6}0*)?)?"
 _ZONE = r"(?:Z| UTC| ?[+-](?:0\d|1[0-5])(?::?[0-5]\d)?)"
 _DAY = r"[1-9]\d{3}(?:-\d\d-|/\d\d/)\d\d|0\d{3}-\d\d-\d\d"
+_MONTH = "(?i:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-zA-Z]*"
+_NAMED_DAY = rf"\d\d?[ -]{_MONTH}[ -]\d{{4}}|{_MONTH} \d\d?,? \d{{4}}"
+_NAMED_FORMS = ((DATE, _NAMED_DAY), (TIMESTAMP, f"(?:{_NAMED_DAY})(?: {_CLOCK})?"))
 _TIME_FORMS = ((DATE, _DAY), (TIMESTAMP, f"(?:{_DAY})(?:[T ]{_CLOCK})?"), (TIMESTAMPTZ, f"(?:{_DAY})[T ]{_CLOCK}{_ZONE}"), (TIME, _CLOCK))
 _LAYOUT = re.compile(rb"0000-00-00(?P<time>[T ]00:00(?::00(?:\.0{1,6})?)?(?P<zone>Z|\+00(?::00)?)?)?")
 _MINUS, _POINT, _ZERO, _NINE = b"-.09"
@@ -313,14 +316,25 @@ def time_type(array: "pa.Array") -> SqlType | None:
     import pyarrow as pa
     import pyarrow.compute as pc
 
+    from dsdb.sql.errors import SqlError
+    from dsdb.sql.types.text_format import parse_text
+
+    def all_match(form: str) -> bool:
+        return all(pc.all(pc.match_substring_regex(some, f"^(?:{form})$")).as_py() for some in (texts[:1], texts))
+
     try:
         texts = array.cast(pa.string())
         for kind, form in _TIME_FORMS:
-            if all(pc.all(pc.match_substring_regex(some, f"^(?:{form})$")).as_py() for some in (texts[:1], texts)):
+            if all_match(form):
                 if kind != TIME:
                     pc.replace_substring(pc.utf8_slice_codeunits(texts, 0, len("2024-01-31")), "/", "-").cast(pa.date32())
                 return kind
-    except pa.ArrowInvalid:
+        for kind, form in _NAMED_FORMS:
+            if all_match(form):
+                for text in texts.unique().to_pylist():
+                    parse_text(text, kind)
+                return kind
+    except (pa.ArrowInvalid, SqlError):
         pass
     return None
 
