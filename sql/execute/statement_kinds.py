@@ -25,10 +25,8 @@ from dsdb.sql.parse.range_statements import ConfigureStatement
 from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement
 from dsdb.sql.parse.roles.policy_statements import (
     AlterPolicyStatement,
-    AuditStatement,
     CreatePolicyStatement,
     DropPolicyStatement,
-    RowSecurityStatement,
 )
 from dsdb.sql.parse.roles.rights_of_everyone import EveryoneRightsStatement
 from dsdb.sql.parse.roles.role_statements import AlterRoleStatement, CreateRoleStatement, DropRoleStatement, GrantRoleStatement
@@ -65,8 +63,6 @@ _OWN_CHANGES: dict[type, str] = {
     CreatePolicyStatement: "CREATE POLICY",
     AlterPolicyStatement: "ALTER POLICY",
     DropPolicyStatement: "DROP POLICY",
-    RowSecurityStatement: "ALTER TABLE",
-    AuditStatement: "ALTER TABLE",
     DefaultPrivilegesStatement: "ALTER DEFAULT PRIVILEGES",
     OwnedStatement: "DROP OWNED",
     CreateSequenceStatement: "CREATE SEQUENCE",

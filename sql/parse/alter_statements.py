@@ -281,8 +281,13 @@ def _alter_column(words: Words, column: str, parse: Parse) -> AlterAction:
         using = next((at for at, token in enumerate(rest) if keyword(token) == "USING"), len(rest))
         definition = _definition([begin, *rest[:using]], words, parse)
         expression = _expression(rest[using + 1 :], words, parse) if using < len(rest) else None
-        if not isinstance(definition, exp.ColumnDef) or definition.kind is None or definition.args.get("constraints"):
+        if not isinstance(definition, exp.ColumnDef) or definition.kind is None:
             raise words.error()
+        for constraint in definition.args.get("constraints") or ():
+            if not isinstance(constraint.kind, exp.CollateColumnConstraint):
+                raise words.error()
+            if constraint.kind.name.upper() not in ("C", "POSIX", "DEFAULT"):
+                raise FeatureNotSupportedError(f'collation "{constraint.kind.name}" is not supported')
         return SetType(column=column, type=definition.kind, using=expression)
     raise _unsupported(words, "TABLE … ALTER COLUMN")
 

@@ -11,7 +11,7 @@ Invariants:
 Not here: PRIMARY KEY and NOT NULL (`create_table`), and enforcing constraints (`dsdb.sql.execute.dml`).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import msgspec
 from sqlglot import exp
@@ -45,6 +45,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     WrongObjectTypeError,
 )
+from dsdb.sql.execute.ddl.default_names import default_name
 from dsdb.sql.execute.ddl.stored_definitions import stored_expression
 from dsdb.sql.execute.services import find_table, names_of, table_parts
 from dsdb.sql.execute.statement_binder import StatementBinder
@@ -71,7 +72,7 @@ def add_constraint(
         case exp.UniqueColumnConstraint():
             return _with_unique(table, name, node, catalog)
         case exp.CheckColumnConstraint():
-            return _with_check(table, name, node, binder, is_valid)
+            return _with_check(table, name, node, catalog, binder, is_valid)
         case exp.ForeignKey():
             return _with_foreign_key(table, name, node, catalog, binder, is_valid)
         case exp.ExcludeColumnConstraint():
@@ -108,14 +109,19 @@ def is_same_key(table: TableDescriptor, node: exp.Expr) -> bool:
     return False
 
 
-def _free_name(table: TableDescriptor, parts: Sequence[str], suffix: str, is_taken: Callable[[str], bool]) -> str:
-    """Return PostgreSQL's default name of a constraint: table_column_suffix, with a number if that is taken."""
-    base = "_".join([table.name, *parts, suffix])
-    number, name = 0, base
-    while is_taken(name):
-        number += 1
-        name = f"{base}{number}"
-    return name
+def _row_constraint_name(table: TableDescriptor, columns: Sequence[str], suffix: str, catalog: Catalog) -> str:
+    """Return the default name of a CHECK or a foreign key, which no constraint in the schema has."""
+    others = [
+        other for other in catalog.tables(table.database_id) if other.schema_id == table.schema_id and other.table_id != table.table_id
+    ]
+    taken = constraint_names(table).union(each.name for other in others for each in other.row_constraints)
+    return default_name(table.name, columns, suffix, taken.__contains__)
+
+
+def primary_key_name(table: TableDescriptor, catalog: Catalog) -> str:
+    """Return the default name of a table's new primary key."""
+    others = msgspec.structs.replace(table, primary=msgspec.structs.replace(table.primary, name=""))
+    return default_name(table.name, (), "pkey", lambda name: is_relation(others, name, catalog))
 
 
 def _key_columns(table: TableDescriptor, nodes: Sequence[exp.Expr], what: str) -> list[int]:
@@ -145,7 +151,7 @@ def _with_unique(table: TableDescriptor, name: str | None, node: exp.UniqueColum
         return wanted in constraint_names(table) or is_relation(table, wanted, catalog)
 
     if name is None:
-        name = _free_name(table, [table.column_by_id(column_id).name for column_id in columns], "key", is_taken)
+        name = default_name(table.name, [table.column_by_id(column_id).name for column_id in (*columns, *stored)], "key", is_taken)
     elif is_taken(name):
         raise DuplicateTableError(f'relation "{name}" already exists')
     new = IndexDescriptor(
@@ -161,12 +167,12 @@ def _with_unique(table: TableDescriptor, name: str | None, node: exp.UniqueColum
 
 
 def _with_check(
-    table: TableDescriptor, name: str | None, node: exp.CheckColumnConstraint, binder: StatementBinder, is_valid: bool
+    table: TableDescriptor, name: str | None, node: exp.CheckColumnConstraint, catalog: Catalog, binder: StatementBinder, is_valid: bool
 ) -> TableDescriptor:
     refuse_clauses(node, "this")
     if name is None:
         named = sorted({part.name for part in node.find_all(exp.Column)})
-        name = _free_name(table, named if len(named) == 1 else [], "check", constraint_names(table).__contains__)
+        name = _row_constraint_name(table, named if len(named) == 1 else [], "check", catalog)
     check = CheckDescriptor(name=name, expression=stored_expression(node.this, Use.CHECK, table, binder), is_valid=is_valid)
     return msgspec.structs.replace(table, checks=(*table.checks, check))
 
@@ -191,7 +197,7 @@ def _with_foreign_key(
     if parent is not table:
         Access(catalog, binder.session.current_user).check(parent, Right.REFERENCES, parent_columns)
     if name is None:
-        name = _free_name(table, [table.column_by_id(each).name for each in columns], "fkey", constraint_names(table).__contains__)
+        name = _row_constraint_name(table, [table.column_by_id(each).name for each in columns], "fkey", catalog)
     check_key_types(name, [table.column_by_id(each) for each in columns], [parent.column_by_id(each) for each in parent_columns])
     options = _ReferenceOptions([*(reference.args.get("options") or ()), *(node.args.get("options") or ())])
     if any(table.column_by_id(column_id).generated is not None for column_id in columns) and options.changes_child:
@@ -315,4 +321,4 @@ class _ReferenceOptions:
         return None
 
 
-__all__ = ["add_constraint", "check_key_types", "constraint_names", "is_relation", "is_same_key"]
+__all__ = ["add_constraint", "check_key_types", "constraint_names", "is_relation", "is_same_key", "primary_key_name"]

@@ -33,7 +33,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     UndefinedColumnError,
 )
-from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key
+from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key, primary_key_name
 from dsdb.sql.execute.ddl.indexes import read_storage
 from dsdb.sql.execute.ddl.stored_definitions import stored_expression
 from dsdb.sql.execute.sequences.options import column_sequence
@@ -83,12 +83,16 @@ class TablePlan(msgspec.Struct, kw_only=True):
     base: TableDescriptor | None = None
     buckets: int = 0
     """Of a hash-sharded primary key."""
+    is_key_named: bool = False
+    """Whether the statement has given `key_name`."""
     key_parameters: tuple[str, ...] = ()
     parameters: tuple[str, ...] = ()
     is_unlogged: bool = False
 
     def constrained(self, table: TableDescriptor, catalog: Catalog) -> TableDescriptor:
-        """Return the table, from `descriptor` or `extended`, with its new constraints.  Raises SqlErrors."""
+        """Return the table, from `descriptor`, with its new constraints.  Raises SqlErrors."""
+        if not self.is_key_named:
+            table = msgspec.structs.replace(table, primary=msgspec.structs.replace(table.primary, name=primary_key_name(table, catalog)))
         # A foreign key may refer to any key of its table.  Default names give way to the names in the statement.
         for name, node in sorted(self.constraints, key=lambda each: (isinstance(each[1], exp.ForeignKey), each[0] is None)):
             if not (name is None and is_same_key(table, node)):
@@ -276,7 +280,7 @@ class _Reader:
         self._has_key = True
         self.plan.buckets, self.plan.key_parameters = _storage_of(node)
         if name is not None:
-            self.plan.key_name = name
+            self.plan.key_name, self.plan.is_key_named = name, True
         for part in node.expressions:
             descending = bool(part.meta.get(DESCENDING))
             column_name = part.name

@@ -6,15 +6,18 @@ Not here: foreign keys, which are never copied, as in PostgreSQL.
 """
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.stored.showing import display_for_dumps
-from dsdb.sql.catalog.catalog import Catalog, schema_of
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.execute.ddl.constraints import is_relation
+from dsdb.sql.execute.ddl.default_names import default_name
 from dsdb.sql.execute.sequences.options import options_text
 from dsdb.sql.execute.services import table_parts
 from dsdb.sql.execute.show.definitions import constraints_of, shown_indexes, type_name
@@ -119,11 +122,8 @@ def _with_indexes(table: TableDescriptor, source: TableDescriptor, catalog: Cata
         computed = {found.column_id: table.next_column_id + at for at, found in enumerate(index.expressions)}
         named = {found.column_id: found.word for found in index.expressions}
         words = [named.get(part.column_id) or source.column_by_id(part.column_id).name for part in index.columns]
-        name = base = "_".join([table.name, *words, "idx"])
-        number = 0
-        while catalog.is_relation(schema_of(table), name) or any(other.name == name for other in table.indexes):
-            number += 1
-            name = f"{base}{number}"
+        words += [source.column_by_id(column_id).name for column_id in index.stored]
+        name = default_name(table.name, words, "idx", partial(is_relation, table, catalog=catalog))
         copied = _replace(
             index,
             index_id=table.next_index_id,

@@ -1,4 +1,4 @@
-"""CREATE, ALTER and DROP POLICY, and ALTER TABLE … ROW LEVEL SECURITY.
+"""CREATE, ALTER and DROP POLICY.
 
 Invariants:
 - Only a table's owner changes its policies (`ownership`).
@@ -19,7 +19,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlSyntaxError, UndefinedObjectError, WrongObjectTypeError
+from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.stored_queries import row_scope, stored_query
@@ -30,11 +30,9 @@ from dsdb.sql.execute.services import find_table
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.roles.policy_statements import (
     AlterPolicyStatement,
-    AuditStatement,
     CreatePolicyStatement,
     DropPolicyStatement,
     PolicyStatement,
-    RowSecurityStatement,
 )
 
 _replace = msgspec.structs.replace
@@ -65,8 +63,6 @@ def _tag(statement: PolicyStatement) -> str:
             return "ALTER POLICY"
         case DropPolicyStatement():
             return "DROP POLICY"
-        case RowSecurityStatement() | AuditStatement():
-            return "ALTER TABLE"
         case _:
             assert_never(statement)
 
@@ -83,15 +79,6 @@ class _PolicyChange:
         """Return the table after the statement; None if the policy to drop does not exist."""
         table = self._table
         match statement:
-            case RowSecurityStatement(is_enabled=is_enabled, is_forced=is_forced):
-                if table.query is not None:
-                    raise WrongObjectTypeError(f'"{table.name}" is not a table')
-                enabled = table.has_row_security if is_enabled is None else is_enabled
-                return _replace(
-                    table, has_row_security=enabled, forces_row_security=table.forces_row_security if is_forced is None else is_forced
-                )
-            case AuditStatement(uses=uses):
-                return _replace(table, audited=uses)
             case CreatePolicyStatement():
                 return self._with(None, self._created(statement))
             case DropPolicyStatement():

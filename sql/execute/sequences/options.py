@@ -32,6 +32,12 @@ def column_sequence(name: str, column_type: SqlType, options: SequenceOptions | 
     return msgspec.structs.replace(with_options(plain, options, is_new=True), data_type="bigint")
 
 
+def retyped(sequence: SequenceDescriptor, old: SqlType, new: SqlType) -> SequenceDescriptor:
+    """Return the sequence of a column that gets another type.  Bounds at the ends of the old type move.  Raises InvalidParameterError."""
+    typed = msgspec.structs.replace(sequence, data_type=_OF_COLUMNS.get(old.name, "bigint"))
+    return msgspec.structs.replace(with_options(typed, SequenceOptions(data_type=_OF_COLUMNS.get(new.name, "bigint"))), data_type="bigint")
+
+
 def with_options(old: SequenceDescriptor, options: SequenceOptions, *, is_new: bool = False) -> SequenceDescriptor:
     """Return a sequence with options applied as PostgreSQL does.  Raises InvalidParameterError."""
     data_type = old.data_type if options.data_type is None else _TYPES.get(options.data_type, "")
@@ -43,11 +49,15 @@ def with_options(old: SequenceDescriptor, options: SequenceOptions, *, is_new: b
         raise InvalidParameterError("INCREMENT must not be zero")
     old_limit = _LIMITS[old.data_type]
     least = old.minimum if options.minimum is None else options.minimum
-    if (is_new and options.minimum is None) or least == "" or (data_type != old.data_type and least == -old_limit):
+    if (is_new and options.minimum is None) or least == "":
         least = 1 if increment > 0 else -limit
+    elif options.minimum is None and least == -old_limit:
+        least = -limit
     most = old.maximum if options.maximum is None else options.maximum
-    if (is_new and options.maximum is None) or most == "" or (data_type != old.data_type and most == old_limit - 1):
+    if (is_new and options.maximum is None) or most == "":
         most = limit - 1 if increment > 0 else -1
+    elif options.maximum is None and most == old_limit - 1:
+        most = limit - 1
     assert isinstance(least, int), "replaced above"
     assert isinstance(most, int), "replaced above"
     for word, bound in (("MINVALUE", least), ("MAXVALUE", most)):

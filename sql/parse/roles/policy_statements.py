@@ -40,22 +40,7 @@ class DropPolicyStatement(msgspec.Struct, frozen=True, kw_only=True):
     if_exists: bool
 
 
-class RowSecurityStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER TABLE table ENABLE | DISABLE | FORCE | NO FORCE ROW LEVEL SECURITY.  Of both switches, one is None."""
-
-    table: TableName
-    is_enabled: bool | None = None
-    is_forced: bool | None = None
-
-
-class AuditStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER TABLE table SET (audit = 'read, write'), or RESET (audit)."""
-
-    table: TableName
-    uses: tuple[str, ...]
-
-
-PolicyStatement: TypeAlias = CreatePolicyStatement | AlterPolicyStatement | DropPolicyStatement | RowSecurityStatement | AuditStatement
+PolicyStatement: TypeAlias = CreatePolicyStatement | AlterPolicyStatement | DropPolicyStatement
 
 
 def parse_policy(words: Words, verb: str, sql: str) -> PolicyStatement | None:

@@ -114,6 +114,8 @@ class StorageClauses:
             if depth == 0 and keywords(self.tokens[-1:])[0] not in ("TABLE", "INDEX", "EXISTS", "ON", "ONLY", "."):
                 if (word != "USING" or is_table) and (found := take_table_clauses(words)):
                     self._own[_PARAMETERS] = found
+            elif depth == 0 and word == "ONLY" and words.after(1) not in ("(", "USING") and not is_table:
+                words.index += 1  # tables have no partitions
             elif depth == 1 and is_table:
                 self._take_of_element()
             if words.index == begin:

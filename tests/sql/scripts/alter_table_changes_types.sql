@@ -110,9 +110,9 @@ ALTER TABLE s ALTER a TYPE TEXT;
 42883 operator does not exist: text > integer
 hint: cast one of the operands
 
-ALTER TABLE s ALTER id TYPE TEXT;
+ALTER TABLE s ALTER id TYPE DATE USING NULL;
 ---
-22023 identity column type must be smallint, integer, or bigint
+42804 default for column "id" cannot be cast automatically to type date
 
 ALTER TABLE s ALTER id TYPE BIGINT, ALTER a TYPE DECIMAL(10, 1);
 ---

@@ -44,7 +44,7 @@ b | CREATE TABLE b (
     CONSTRAINT "b_n_A b_key" UNIQUE (n, "A b"),
     CONSTRAINT u_n_check CHECK (n > 0)
 );
-CREATE INDEX b_lower_n_idx ON b ((lower("A b")), n DESC) INCLUDE (g) WHERE n > 5;
+CREATE INDEX b_lower_n_g_idx ON b ((lower("A b")), n DESC) INCLUDE (g) WHERE n > 5;
 COMMENT ON COLUMN b.n IS 'number'
 SHOW
 

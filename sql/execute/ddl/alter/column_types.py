@@ -12,17 +12,18 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import check_classes
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.catalog.stored.texts import Use, texts_of
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import check_no_view_uses
 from dsdb.sql.execute.ddl.alter.stored_expressions import columns_in
 from dsdb.sql.execute.ddl.constraints import check_key_types
-from dsdb.sql.execute.ddl.stored_definitions import check_immutable
+from dsdb.sql.execute.ddl.stored_definitions import check_immutable, key_type
 from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_writer, compile_default
+from dsdb.sql.execute.sequences.options import column_sequence, retyped
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.tables.alter_actions import SetType
 from dsdb.sql.table.index_table import index_table
-from dsdb.sql.types.sql_type import CLOCK_TYPES, SqlType, TypeName
+from dsdb.sql.types.sql_type import BIGINT, CLOCK_TYPES, SqlType, TypeName
 from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
 
 _WIDER = {
@@ -34,6 +35,12 @@ _OF_INDEXES = (Use.INDEX_KEY, Use.INDEX_PREDICATE)
 _VARYING = (TypeName.TEXT, TypeName.VARCHAR)
 
 
+class InvalidColumnDefinitionError(SqlError):
+    """The parts of a column's definition do not fit together."""
+
+    sqlstate = "42611"
+
+
 def set_type(action: SetType, alteration: Alteration) -> None:
     """Change the type of a column, and cast its values, or compute them by USING."""
     column, binder = alteration.column(action.column), alteration.binder
@@ -43,8 +50,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     _check_unused(column, alteration.table)
     check_no_view_uses(alteration, column)
     new_type = binder.type_named(action.type)
-    if column.identity is not None and not new_type.is_integer:
-        raise InvalidParameterError("identity column type must be smallint, integer, or bigint")
+    _check_made_values(action, column, new_type)
     using = None if _is_cast_of(action.using, column, new_type, alteration) else action.using
     if using is not None:
         _check_using(using, column, new_type, alteration)
@@ -61,9 +67,40 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     else:
         alteration.replace_column(column, type=new_type, initial=_converted(column, new_type))
     alteration.replace_column(alteration.column(column.name), storage="", compression="")
+    _retype_sequence(column, new_type, alteration)
+    _retype_index_expressions(column, new_type, alteration)
     check_classes(alteration.table)
-    _widen_sequence(column, new_type, alteration)
     _check_expressions(alteration, column.name)
+
+
+def _check_made_values(action: SetType, column: ColumnDescriptor, new_type: SqlType) -> None:
+    """Check the new type of a column whose values come from a sequence or an expression."""
+    if column.generated is not None and action.using is not None:
+        raise InvalidColumnDefinitionError(
+            "cannot specify USING when altering type of generated column", detail=f'Column "{column.name}" is a generated column.'
+        )
+    if column.identity is not None and not column.identity.is_default and not new_type.is_integer:
+        raise InvalidParameterError("identity column type must be smallint, integer, or bigint")
+    if column.identity is not None and not _is_assignable(BIGINT, new_type):
+        raise DatatypeMismatchError(f'default for column "{column.name}" cannot be cast automatically to type {new_type}')
+
+
+def _retype_index_expressions(column: ColumnDescriptor, new_type: SqlType, alteration: Alteration) -> None:
+    """Give index expressions the types that follow from a column's new one.  Entries are written again if they might differ."""
+    table = alteration.table
+    indexes = []
+    for index in table.indexes:
+        parts = [
+            msgspec.structs.replace(part, type=key_type(part.text, table, alteration.binder))
+            if column.name in columns_in(part.text)
+            else part
+            for part in index.expressions
+        ]
+        indexes.append(msgspec.structs.replace(index, expressions=tuple(parts)))
+    alteration.table = msgspec.structs.replace(table, indexes=tuple(indexes))
+    is_used = any(stored.use in _OF_INDEXES and column.name in columns_in(stored.text) for stored in texts_of(table))
+    if is_used and layout_column(0, column.type) != layout_column(0, new_type):
+        alteration.is_rewritten = True
 
 
 def check_foreign_keys(alteration: Alteration) -> list[tuple[int, str]]:
@@ -148,14 +185,14 @@ def _converted(column: ColumnDescriptor, new_type: SqlType) -> bytes | None:
     return encode_datum(layout_column(column.column_id, new_type), value)
 
 
-def _widen_sequence(column: ColumnDescriptor, new_type: SqlType, alteration: Alteration) -> None:
-    """Let the column's own sequence use the whole new type, if it used the whole old one."""
-    catalog, limits = alteration.editor.catalog, {TypeName.SMALLINT: 2**15 - 1, TypeName.INT: 2**31 - 1, TypeName.BIGINT: 2**63 - 1}
-    sequence = None if column.identity is None else catalog.sequence_by_id(column.identity.sequence_id)
-    if sequence is None or sequence.owner_table_id != alteration.table.table_id or sequence.maximum != limits.get(column.type.name):
+def _retype_sequence(column: ColumnDescriptor, new_type: SqlType, alteration: Alteration) -> None:
+    """Give the sequence of an identity column its new type.  That of a SERIAL only becomes wider."""
+    sequence = None if column.identity is None else alteration.editor.catalog.sequence_by_id(column.identity.sequence_id)
+    if column.identity is None or sequence is None or sequence.owner_table_id != alteration.table.table_id:
         return
-    new = msgspec.structs.replace(sequence, maximum=limits[new_type.name])
-    alteration.editor.changes["sequence", sequence.sequence_id] = (sequence, new)
+    is_wider = new_type.name in _WIDER.get(column.type.name, ()) and sequence.maximum <= column_sequence("", new_type).maximum
+    if new_type.is_integer and (not column.identity.is_default or is_wider):
+        alteration.editor.replace_sequence(sequence, retyped(sequence, column.type, new_type))
 
 
 def _check_expressions(alteration: Alteration, name: str) -> None:

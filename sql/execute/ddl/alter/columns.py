@@ -25,7 +25,7 @@ from dsdb.sql.execute.ddl.alter.dependents import CASCADE_HINT, drop_foreign_key
 from dsdb.sql.execute.ddl.alter.primary_key import add_primary_key, drop_primary_key
 from dsdb.sql.execute.ddl.alter.renames import free_hidden_name
 from dsdb.sql.execute.ddl.alter.stored_expressions import check_uses_column, columns_in, uses_column
-from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key
+from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key, primary_key_name
 from dsdb.sql.execute.ddl.create_table import TablePlan, read_additions
 from dsdb.sql.execute.ddl.stored_definitions import is_volatile, stored_expression
 from dsdb.sql.execute.objects.new_place import add_own_sequences
@@ -69,7 +69,8 @@ def add_constraints(action: AddElement, alteration: Alteration) -> None:
 
 def _add_key(plan: TablePlan, alteration: Alteration) -> None:
     if plan.key:
-        add_primary_key(alteration, plan.key_name, plan.key, plan.buckets, plan.key_parameters)
+        name = plan.key_name if plan.is_key_named else primary_key_name(alteration.table, alteration.editor.catalog)
+        add_primary_key(alteration, name, plan.key, plan.buckets, plan.key_parameters)
 
 
 def _not_validated(new: TableDescriptor, old: TableDescriptor) -> TableDescriptor:
@@ -165,6 +166,7 @@ def set_default(action: SetDefault, alteration: Alteration) -> None:
             f'column "{column.name}" of relation "{table.name}" is an identity column',
             hint=None if action.expression is not None else "Use ALTER TABLE ... ALTER COLUMN ... DROP IDENTITY instead.",
         )
+    _keep_own_sequence(column, alteration)
     node = action.expression
     if node is None or isinstance(node, exp.Null):
         alteration.replace_column(column, default=None, identity=None)
@@ -174,6 +176,13 @@ def set_default(action: SetDefault, alteration: Alteration) -> None:
         alteration.replace_column(column, default=None, identity=IdentityKind(sequence.sequence_id, is_default=True))
         return
     alteration.replace_column(column, default=stored_expression(node, Use.DEFAULT, table, binder, column), identity=None)
+
+
+def _keep_own_sequence(column: ColumnDescriptor, alteration: Alteration) -> None:
+    """Let the sequence of a SERIAL stay with its column, as OWNED BY does, when the default no longer says so."""
+    sequence = None if column.identity is None else alteration.editor.catalog.sequence_by_id(column.identity.sequence_id)
+    if sequence is not None and sequence.owner_table_id == alteration.table.table_id and sequence.owner_column_id is None:
+        alteration.editor.replace_sequence(sequence, _replace(sequence, owner_column_id=column.column_id))
 
 
 def set_not_null(action: SetNotNull, alteration: Alteration) -> None:
