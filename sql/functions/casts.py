@@ -313,7 +313,7 @@ def comparison_key(type_: SqlType) -> Callable[[Any], Any] | None:
         return _decimal_key
     if type_.element is not None:
         item_key = comparison_key(type_.element) or (lambda item: item)
-        return lambda items: [(item is None, None if item is None else item_key(item)) for item in items]
+        return lambda items: tuple([(item is None, None if item is None else item_key(item)) for item in items])
     return sort_key if type_.name is TypeName.JSONB else None
 
 

@@ -189,7 +189,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
         refuse_clauses(node, "this", "db", "catalog", "alias", "joins", "only")
     if table.is_view:
         return _bind_view(state, node, table, reference)
-    if not table.is_populated:
+    if not table.is_populated and not state.is_definition:
         raise ObjectNotInStateError(
             f'materialized view "{table.name}" has not been populated', hint="Use the REFRESH MATERIALIZED VIEW command."
         )

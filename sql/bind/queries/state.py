@@ -111,6 +111,8 @@ class QueryState:
         """Whose policies hold: the user's, or in a view its owner's."""
         self.changed: Mapping[int, Sequence[str]] = {}
         """Commands whose policies hold, by id of a table whose rows are found to be changed or locked; for others, those of SELECT."""
+        self.is_definition = False
+        """Whether the query is only stored, so that a materialised view in it needs no rows."""
         self.view_depth = 0
         """Number of views around the query that is being bound."""
         self.view_count = 0

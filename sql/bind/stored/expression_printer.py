@@ -379,4 +379,6 @@ class ExpressionPrinter:
 
 def _are_typed_alike(items: Sequence[exp.Expr]) -> bool:
     """Tell whether the items of IN make an array of the type that they are compared as: all are numbers, or all literals with a type."""
-    return all(item.is_number for item in items) or all(isinstance(item, exp.Cast) and item.this.is_string for item in items)
+    return all(item.is_number for item in items) or all(
+        isinstance(item, exp.Cast) and item.this.is_string and item.to.this is not exp.DType.ARRAY for item in items
+    )

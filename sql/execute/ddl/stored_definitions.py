@@ -3,6 +3,9 @@
     DEFAULT, CHECK, USING              may depend on the session that computes them
     generated columns, indexes         immutable: the row alone decides their values
 
+An expression is immutable if dsdb computes the same value in every session and at any time.  That includes some that PostgreSQL calls
+stable because of settings which dsdb lacks, such as concat(a, b) and the cast of a DATE to text.
+
 Not here: how a text is made (`dsdb.sql.bind.stored.writing`), and views and policies (`dsdb.sql.execute.objects.stored_queries`).
 """
 
@@ -25,7 +28,7 @@ from dsdb.sql.execute.show.backend_calls import session_call
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.functions.registry import OVERLOADS, Volatility
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 
 _NOT_IMMUTABLE = {
     Use.GENERATED: "generation expression is not immutable",
@@ -80,7 +83,7 @@ def check_immutable(stored: StoredText, table: TableDescriptor, binder: Statemen
     if binder.session.settings["check_immutability"] == "on":
         if _depends_on_zone(stored, table, binder):
             raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use], hint="Name a time zone, as in (t AT TIME ZONE 'UTC')::date.")
-        if _depends_on_user(stored, table, binder):
+        if _depends_on_user(stored, table, binder) or enums_by_label(stored, table, binder):
             raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[stored.use])
 
 
@@ -102,6 +105,20 @@ def needs_session(old: TableDescriptor, new: TableDescriptor, binder: StatementB
         if not is_same(bound, _bound(stored, table, binder.in_zone("UTC"))):
             return True
     return False
+
+
+def enums_by_label(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> set[int]:
+    """Return the ids of the enum types whose labels decide the value of an expression, as in `m::text`.  ALTER TYPE changes these."""
+    scope = Target(table, binder.database.name).stored_scope
+    bound = _bound(stored, table, binder)
+    pairs = [(type_of(cast.this), type_of(cast)) for cast in bound.find_all(exp.Cast)]
+    pairs += [(type_of(call), TEXT) for call in bound.find_all(exp.Anonymous) if call.name.startswith("enum_")]
+    # The binder has folded the casts of constants.
+    for cast in stored_tree(stored.text, stored.use, table, binder.names).find_all(exp.Cast):
+        if not cast.this.is_string and not isinstance(cast.this, exp.Null | exp.Array):
+            pairs.append((type_of(binder.bind_scalar(cast.this, scope, stored.use.value)), binder.type_named(cast.to)))
+    labels = [[(each.element or each).labels for each in pair] for pair in pairs]
+    return {each.type_id for pair in labels if None in pair for each in pair if each is not None}
 
 
 def is_volatile(bound: exp.Expr) -> bool:

@@ -9,6 +9,7 @@ Invariants:
 - A migrated text means what it meant.  Only its enums change: nobody knows in which time zone its other literals were written.
 """
 
+import re
 from collections.abc import Sequence
 
 import msgspec
@@ -21,11 +22,12 @@ from dsdb.sql.bind.stored.printer import parse_query
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.bind.stored.writing import resolved, stored_text
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.catalog.stored.texts import StoredText, Use, with_texts
+from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA, StoredText, Use, texts_of, with_texts
 from dsdb.sql.errors import DependentObjectsError, ObjectInUseError
+from dsdb.sql.execute.ddl.stored_definitions import enums_by_label
 from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.objects.stored_queries import bind_alone, row_scope
 from dsdb.sql.execute.session_state import SessionState
@@ -38,10 +40,32 @@ _replace = msgspec.structs.replace
 
 def with_type_ids(table: TableDescriptor, words: Sequence[str], binder: StatementBinder) -> TableDescriptor:
     """Return a table whose texts have ids, as far as they contain one of some names or labels.  Raises SqlErrors."""
-    # A quote or a backslash has several spellings.
-    parts = [max(word.replace('"', "'").replace("\\", "'").split("'"), key=len).lower() for word in words]
     root = binder.as_root()
-    return with_texts(table, lambda each: _migrated(each, table, root) if any(part in each.text.lower() for part in parts) else each.text)
+    return with_texts(table, lambda each: _migrated(each, table, root) if _may_name(each, words) else each.text)
+
+
+def _may_name(stored: StoredText, words: Sequence[str]) -> bool:
+    """Tell whether a text has a type of one of some names, or one of these words in a literal that may be of an enum type."""
+    # A quote or a backslash has several spellings.
+    parts = [max(re.split(r"""['"\\]""", word), key=len).lower() for word in words]
+    if not any(part in stored.text.lower() for part in parts):
+        return False
+    tree = _parsed(stored.text, stored.use)
+    kinds = [kind for node in tree.find_all(exp.DataType) if isinstance(kind := node.args.get("kind"), exp.Expr)]
+    if any(not isinstance(kind, exp.Dot) or kind.this.name not in (TYPE_SCHEMA, LABEL_SCHEMA) for kind in kinds):
+        return True
+    untyped = [node.name.lower() for node in tree.find_all(exp.Literal) if node.is_string and not isinstance(node.parent, exp.Cast)]
+    return any(part in text for text in untyped for part in parts)
+
+
+def check_indexes(table: TableDescriptor, labels: EnumLabels, binder: StatementBinder) -> None:
+    """Check that no entry of an index was computed from a label, which released versions allowed.  Raises DependentObjectsError."""
+    for stored in texts_of(table):
+        if isinstance(stored.holder, IndexDescriptor) and labels.type_id in enums_by_label(stored, table, binder):
+            raise DependentObjectsError(
+                f'cannot rename: the entries of index "{stored.holder.name}" depend on the labels of type {labels}',
+                hint="Drop the index, and index the enum itself instead of its text.",
+            )
 
 
 def replace_idle(editor: CatalogEditor, old: TableDescriptor, new: TableDescriptor) -> None:
@@ -68,8 +92,7 @@ def _migrated(stored: StoredText, table: TableDescriptor, binder: StatementBinde
     scope = None
     if isinstance(holder, PolicyDescriptor):
         references = holder.using_references if text == holder.using else holder.check_references
-        columns = tuple([_replace(table.column_by_id(column_id), name=name) for column_id, name in holder.columns])
-        scope = row_scope(_replace(table, columns=columns), binder)
+        scope = row_scope(table, binder, dict(holder.columns))
 
     def bind(tree: exp.Expr) -> None:
         if use in (Use.QUERY, Use.POLICY):
@@ -89,4 +112,8 @@ def _migrated(stored: StoredText, table: TableDescriptor, binder: StatementBinde
 
 
 def _tables(text: str, use: Use) -> list[tuple[str, str]]:
-    return [(node.db, node.name) for node in named_tables(parse_query(text) if use is Use.QUERY else parse_expression(text))]
+    return [(node.db, node.name) for node in named_tables(_parsed(text, use))]
+
+
+def _parsed(text: str, use: Use) -> exp.Expr:
+    return parse_query(text) if use is Use.QUERY else parse_expression(text)

@@ -41,10 +41,16 @@ class StoredQuery(NamedTuple):
     bound: BoundQuery
 
 
-def row_scope(table: TableDescriptor, binder: StatementBinder) -> QueryScope:
-    """Return the columns of a policy's table, under engine names that differ from those of its sub-queries."""
+def row_scope(table: TableDescriptor, binder: StatementBinder, names: Mapping[int, str] | None = None) -> QueryScope:
+    """Return the columns of a policy's table, under engine names that differ from those of its sub-queries.
+
+    names: the only columns, by id, with their names in a stored condition.
+    """
     relation = Target(table, binder.database.name, schema=binder.names.schema_of(table)).relation
     columns = tuple([_replace(column, engine_name=f"own_{column.engine_name}") for column in relation.columns])
+    if names is not None:
+        pairs = zip(columns, [column.column_id for column in table.columns])
+        columns = tuple([_replace(column, name=names[number]) for column, number in pairs if number in names])
     return QueryScope((_replace(relation, columns=columns),), columns)
 
 
@@ -53,6 +59,7 @@ def bind_alone(tree: exp.Expr, scope: QueryScope | None, binder: StatementBinder
     context = binder.context.within("this clause")
     context.access = None
     state = query_state(binder.catalog, binder.database.database_id, context)
+    state.is_definition = True
     if scope is None:
         return state, bind_query(state, tree, Environment())
     return state, BoundQuery(tree=exp.Select(expressions=[coerce_condition(state.scalar(tree, scope, Clause.WHERE), "POLICY")]), columns=())

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, OF_VIEWS, with_parameters
@@ -48,7 +49,7 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
         definition = read_view(statement, binder.for_catalog(editor.catalog))
         parts, notices = name, list[Notice]()
-        if not statement.is_temporary and any(_is_temporary(each.table_id, editor) for each in definition.references):
+        if not statement.is_temporary and any(_is_temporary(each.table_id, editor.catalog) for each in definition.references):
             parts = (TEMPORARY_SCHEMA, name[-1])
             notices.append(Notice(f'view "{name[-1]}" will be a temporary view'))
         names = await names_for_new(parts, editor, binder.session)
@@ -78,9 +79,9 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
     return DdlPlan("CREATE VIEW", lambda execution: edit)
 
 
-def _is_temporary(table_id: int, editor: CatalogEditor) -> bool:
-    table = editor.catalog.table_by_id(table_id)
-    return table is not None and table.schema_id != 0 and table.schema_id == editor.catalog.temporary_schema_id
+def _is_temporary(table_id: int, catalog: Catalog) -> bool:
+    table = catalog.table_by_id(table_id)
+    return table is not None and table.schema_id != 0 and table.schema_id == catalog.temporary_schema_id
 
 
 def _replaced(parts: Sequence[str], names: Names) -> TableDescriptor | None:
@@ -125,7 +126,7 @@ class CreateMaterializedPlan:
     def __init__(self, statement: CreateViewStatement, binder: StatementBinder) -> None:
         self._statement = statement
         self._binder = binder
-        self._query = binder.plan_query(statement.query.copy())
+        self._query = binder.plan_query(statement.query.copy()) if statement.has_data else None
 
     async def run(self, execution: Execution) -> Result:
         """Create the view, and store its rows."""
@@ -137,10 +138,12 @@ class CreateMaterializedPlan:
         if isinstance(place, Notice):
             return Result(tag, notices=(place,))
         definition = read_view(statement, binder.for_catalog(execution.catalog))
+        if any(_is_temporary(each.table_id, execution.catalog) for each in definition.references):
+            raise FeatureNotSupportedError("materialized views must not use temporary tables or views")
         plan = read_table(statement.name[-1], untyped_columns([column.name for column in definition.columns]), binder)
         for column, described in zip(plan.columns, definition.columns):
             column.descriptor = _replace(column.descriptor, type=described.type)
-        found = await binder.snapshot_table(self._query, execution) if statement.has_data else None
+        found = None if self._query is None else await binder.snapshot_table(self._query, execution)
         editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
         table_id = await editor.new_id()
         ids = await add_own_sequences(plan, editor, table_id, names.database_id, place)
@@ -156,7 +159,7 @@ class CreateMaterializedPlan:
         editor.add_table(table)
         check_changes(editor, execution.session)
         execution.note_edited(editor)
-        if found is None:
+        if found is None or self._query is None:
             return Result(tag)
         count = await fill_table(table_id, found, self._query, binder, execution)
         return Result(f"SELECT {count}", row_count=count)

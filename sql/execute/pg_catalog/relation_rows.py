@@ -5,6 +5,7 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
+from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
     ColumnDescriptor,
@@ -21,7 +22,6 @@ from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
 from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
-from dsdb.sql.execute.show.definitions import default_text
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of, type_modifier
@@ -169,12 +169,12 @@ def _type_columns(type_: SqlType) -> Fields:
 
 def default_rows(shown: Shown, wanted: Wanted) -> Rows:
     """Yield pg_attrdef: the expressions of DEFAULT and GENERATED."""
+    display = shown.display()
     for table in shown.tables(wanted, "adrelid", ""):
         for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
-            is_number = column.identity is not None and column.identity.is_default
-            text = default_text(column, shown.catalog) if column.default is not None or is_number else column.generated
-            if text is not None and is_number:
-                text = text.removesuffix(")") + "::regclass)"
+            text = display.default(column, table) if column.identity is None or column.identity.is_default else None
+            if column.generated is not None:
+                text = display.expression(column.generated, table)
             if text is not None:
                 yield {"oid": default_oid(table, number), "adrelid": relation_oid(table), "adnum": number, "adbin": text}
 
@@ -186,10 +186,10 @@ def index_rows(shown: Shown, wanted: Wanted) -> Rows:
     else:
         found = shown.indexes(wanted, "indexrelid", "")
     for each in found:
-        yield _index(each)
+        yield _index(each, shown.display())
 
 
-def _index(found: Index) -> Fields:
+def _index(found: Index, display: Display) -> Fields:
     index, numbers = found.index, attribute_numbers(found.table)
     keys = [part.column_id for part in index.columns]
     types = {column.column_id: column.type for column in found.table.columns} | {each.column_id: each.type for each in index.expressions}
@@ -211,8 +211,8 @@ def _index(found: Index) -> Fields:
         "indcollation": tuple([entry_of(types[column_id]).collation for column_id in keys]),
         "indclass": class_oids(found.table, index),
         "indoption": tuple([3 if part.descending else 0 for part in index.columns]),
-        "indexprs": ", ".join([each.text for each in index.expressions]) or None,
-        "indpred": index.predicate,
+        "indexprs": ", ".join([display.expression(each.text, found.table) for each in index.expressions]) or None,
+        "indpred": None if index.predicate is None else display.expression(index.predicate, found.table),
     }
 
 

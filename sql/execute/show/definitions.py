@@ -131,14 +131,6 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Cata
     return " ".join(words)
 
 
-def default_text(column: ColumnDescriptor, catalog: Catalog) -> str | None:
-    """Return the text of a column's DEFAULT; None if it has none."""
-    if column.identity is None:
-        return column.default
-    sequence = catalog.sequence_by_id(column.identity.sequence_id)
-    return None if sequence is None else f"nextval({quoted_text(relation_name(sequence, catalog))})"
-
-
 def _own_sequence(table: TableDescriptor, column: ColumnDescriptor, catalog: Catalog) -> SequenceDescriptor | None:
     sequence = catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
     return sequence if sequence is not None and sequence.owner_table_id == table.table_id else None
