@@ -51,7 +51,7 @@ SELECT 2
 SELECT pg_get_indexdef(indexrelid), pg_get_indexdef(indexrelid, 2, true) AS second, indkey, pg_get_expr(indpred, indrelid) FROM pg_index WHERE indrelid = 'other.c'::regclass;
 ---
 pg_get_indexdef | second | indkey | pg_get_expr
-CREATE INDEX c_b ON other.c USING btree ("B" DESC, abs(a)) WHERE (a > 5) | abs(a) | 2 0 | a > 5
+CREATE INDEX c_b ON other.c USING btree ("B" DESC, abs(a)) WHERE (a > 5) | abs(a) | 2 0 | (a > 5)
 SELECT 1
 
 SELECT conname, contype, pg_get_constraintdef(oid), pg_get_constraintdef(oid, true), confrelid::regclass FROM pg_constraint ORDER BY conname;
