@@ -45,18 +45,18 @@ ROWS = [(1, 2, True, "x", (1, 2)), (0, -1, False, "y", ()), (None, 3, None, None
 COLUMNS = tuple(RelationColumn(name=name, engine_name=f"c{at}", type=type_, ordinal=at) for at, (name, type_) in enumerate(TYPES.items()))
 
 QUERIES = [
-    "SELECT a.*, b AS \"x y\", 'z' FROM ONLY s.t AS a(x) TABLESAMPLE SYSTEM (10) WHERE EXISTS (SELECT 1) ORDER BY 1 DESC NULLS LAST LIMIT ALL",
+    "SELECT a.*, b AS \"x y\", 'z' FROM ONLY s.t AS a(x) TABLESAMPLE SYSTEM (10) WHERE EXISTS (SELECT 1) ORDER BY 1 DESC LIMIT ALL",
     "SELECT DISTINCT ON (a, b) a FROM t NATURAL LEFT OUTER JOIN u CROSS JOIN v, (w JOIN x USING (id)) j, y JOIN z JOIN q ON true ON false",
     "SELECT 1 FROM LATERAL (SELECT 1) l, LATERAL f(a) WITH ORDINALITY g(x), unnest(a, b) WITH ORDINALITY u(x, y, z), f(1) AS h(a int)",
     "SELECT 1 FROM t GROUP BY a, ROLLUP (b), CUBE (a), GROUPING SETS ((a, b), ()) HAVING true OFFSET 1 FETCH FIRST 2 ROWS ONLY",
     "WITH RECURSIVE c(a) AS MATERIALIZED (SELECT 1), d AS NOT MATERIALIZED (VALUES (1)) SELECT * FROM c, (VALUES (1), (2)) v(a)",
     "(SELECT 1 ORDER BY 1 LIMIT 1) UNION ALL SELECT 2 INTERSECT SELECT 3 EXCEPT (SELECT 4) ORDER BY 1",
     "VALUES (1, 'a'), (2, 'b') ORDER BY 1 LIMIT 1",
-    "SELECT count(*), string_agg(DISTINCT a, ',' ORDER BY a DESC), mode() WITHIN GROUP (ORDER BY b), sum(a) FILTER (WHERE c) FROM t",
+    "SELECT count(*), string_agg(DISTINCT a, ',' ORDER BY a DESC NULLS LAST), mode() WITHIN GROUP (ORDER BY b), sum(a) FILTER (WHERE c)",
     "SELECT f(a) OVER w, f(a) OVER (), f(a) OVER (w ROWS BETWEEN 1 PRECEDING AND CURRENT ROW EXCLUDE TIES) FROM t WINDOW w AS (ORDER BY a)",
     "SELECT a IN (SELECT 1), a IN (VALUES (1)), a = ANY (SELECT 1), a <> ALL (VALUES (1)), ARRAY(SELECT 1), (SELECT 1), (a).b, unnest(a)",
-    "SELECT a -> 'x' ->> 0, a #> b, a ? 'x', a @@ 'x', a ?| b, a #- b, B'01', X'1f', 1e3, (a, b) OVERLAPS (c, d), overlay(a PLACING b FROM 1)",
-    "SELECT extract(year FROM a), a AT TIME ZONE 'UTC', interval '1' day, current_date, current_timestamp(3), localtime, current_user, user",
+    "SELECT a -> 'x' ->> 0, a #> b, a ? 'x', a @@ 'x', a ?| b, a #- b, B'01', X'1f', (a, b) OVERLAPS (c, d), overlay(a PLACING b FROM 1)",
+    "SELECT extract(year FROM a), a AT TIME ZONE 'UTC', interval '1' day, current_date, current_timestamp(3), 1e3, current_user, user",
     'SELECT a::s."A b"[], a::"char", a::regclass, a::bit(3), a::varbit, a::timestamptz(3), a::varchar[], a::float, "substring"(a, 1)',
 ]
 

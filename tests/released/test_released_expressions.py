@@ -1,0 +1,56 @@
+"""The expressions, views and policies that 86c58855 stored keep their meaning in every session, and follow renames."""
+
+import subprocess
+from datetime import date
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import dsdb
+
+STORE = Path(__file__).parent / "expressions" / "store.tar.xz"
+
+
+def test_released_expressions_migrate(tmp_path: Path) -> None:
+    subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
+    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
+
+        def rows(text: str) -> list[tuple[Any, ...]]:
+            return connection.execute(text).fetchall()
+
+        def state_of(text: str) -> str | None:
+            with pytest.raises(dsdb.Error) as caught:
+                connection.execute(text)
+            return caught.value.sqlstate
+
+        # The reader's search_path lacks the types, and its zone is not UTC, in which the indexes were computed.
+        connection.execute("SET TIME ZONE 'Asia/Tokyo'")
+        assert rows("SELECT id FROM app.t WHERE at::date = '2020-03-02' ORDER BY id") == [(1,), (2,)]
+        assert rows("SELECT id FROM app.t WHERE at < '2020-03-02' AND id < 5") == []
+        assert rows("INSERT INTO app.t (id, at) VALUES (3, '2020-01-02 03:00') RETURNING day, is_calm") == [(date(2020, 1, 1), True)]
+        assert state_of("INSERT INTO app.t (id, at) VALUES (4, '2020-01-01 08:59')") == "23514"
+        assert rows("SELECT label FROM app.typed") == [("a",)]
+        assert state_of("DROP TYPE app.lone") == "2BP01"
+
+        # New definitions need no newer format, so nodes of that version can go on beside this one.
+        connection.execute("CREATE TABLE new (m app.mood DEFAULT 'calm', n int DEFAULT current_setting('app.n')::int)")
+        assert rows("SHOW CLUSTER SETTING version") == [("2",)]
+
+        assert state_of("ALTER TYPE app.mood RENAME VALUE 'calm' TO 'easy'") == "2BP01"
+        connection.execute("DROP INDEX app.by_label")
+        for text in ("TYPE app.mood RENAME VALUE 'calm' TO 'easy'", "TYPE app.mood RENAME VALUE 'sad' TO 'calm'", "SCHEMA app RENAME TO b"):
+            connection.execute(f"ALTER {text}")
+        connection.execute("ALTER TYPE b.lone RENAME TO single")
+        assert rows("INSERT INTO b.t (id, at) VALUES (5, '2020-05-01') RETURNING feels, s, is_calm") == [("easy", "calm", True)]
+        assert state_of("INSERT INTO b.t (id, at) VALUES (6, '2020-05-01')") == "23505"
+        assert state_of("INSERT INTO b.t (id, feels) VALUES (6, 'calm')") == "23514"
+        connection.execute("REFRESH MATERIALIZED VIEW b.counted")
+        assert rows("SELECT * FROM b.counted, b.typed") == [(3, "a")]
+        for number in (1, 2, 3):
+            connection.execute("SELECT set_config('app.n', ?, false)", [str(number)])
+            connection.execute("INSERT INTO new DEFAULT VALUES")
+        assert rows("SELECT * FROM new ORDER BY n") == [("easy", 1), ("easy", 2), ("easy", 3)]
+        assert rows("SHOW CONSISTENCY FROM INDEXES") == []
+        connection.execute("SET ROLE ann")
+        assert rows("SELECT id FROM b.t ORDER BY id") == rows("SELECT id FROM b.calm ORDER BY id") == [(1,), (3,), (5,)]
