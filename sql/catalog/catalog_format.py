@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, has_type_ids
+from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, texts_of, type_ids_in
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
@@ -71,7 +71,7 @@ def check_format(format: int) -> None:
 def needed_format(changes: Mapping[tuple[str, int], tuple[Any, Any]]) -> int:
     """Return the oldest format that can store the new descriptors of changes."""
     descriptors = [new for _, new in changes.values() if new is not None]
-    has_ids = any(isinstance(each, TableDescriptor) and has_type_ids(each) for each in descriptors)
+    has_ids = any(type_ids_in(stored.text) for each in descriptors if isinstance(each, TableDescriptor) for stored in texts_of(each))
     for format, released in RELEASED_FORMATS.items():
         if has_ids and format < FORMAT_OF_TYPE_IDS:
             continue

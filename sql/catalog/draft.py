@@ -22,6 +22,7 @@ from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.catalog.stored.texts import ids_in, texts_of, type_ids_in
 from dsdb.sql.errors import SerializationError
 from dsdb.sql.ports import Transaction
 
@@ -92,6 +93,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
             if isinstance(old, SchemaDescriptor) and new is None:
                 _check_empty(old, applied)
         _check_views(self.changes, applied)
+        _check_ids(self.changes, applied)
         return msgspec.structs.replace(self, catalog=applied)
 
     def write(self, txn: Transaction, catalog: Catalog) -> int:
@@ -164,6 +166,22 @@ def _check_reference(reference: ViewReference, view: TableDescriptor, applied: C
     if table is None or any(column_id not in known for column_id, _ in reference.columns):
         message = f'could not serialize access: view "{view.name}" and its table "{reference.name}" were changed at the same time'
         raise SerializationError(message, hint=_AGAIN)
+
+
+def _check_ids(changes: Changes, applied: Catalog) -> None:
+    """Check that the objects in stored texts exist: others may have stored the id of a type that this draft drops, or the reverse."""
+    tables = [new for _, new in changes.values() if isinstance(new, TableDescriptor)]
+    drops = [old for old, new in changes.values() if old is not None and (new is None or isinstance(old, DatabaseDescriptor))]
+    for database_id in sorted({old.database_id for old in drops if not isinstance(old, RoleDescriptor)}):
+        tables += [each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)]
+    dropped = {number for (kind, number), (_, new) in changes.items() if new is None and kind != "role"}
+    types = {labels.type_id for database in applied.databases() for labels in database.types}
+    for table in tables:
+        for stored in texts_of(table):
+            # A constant may have been written as a number that no object has.
+            if ids_in(stored.text) & dropped or type_ids_in(stored.text) - types:
+                message = f'could not serialize access: an object that "{table.name}" uses was dropped at the same time'
+                raise SerializationError(message, hint=_AGAIN)
 
 
 def _check_free(new: AnyDescriptor, catalog: Catalog, draft: CatalogDraft) -> None:

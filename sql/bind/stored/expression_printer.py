@@ -173,7 +173,12 @@ class ExpressionPrinter:
         return None
 
     def _infix(self, left: exp.Expr, symbol: str, right: exp.Expr) -> Printed:
-        return Printed(f"{self.operand(left)} {symbol} {self.operand(right)}", Level.OPERATOR)
+        level = self._level_of_any() if isinstance(right, exp.Any | exp.All) else Level.OPERATOR
+        return Printed(f"{self.operand(left)} {symbol} {self.operand(right)}", level)
+
+    def _level_of_any(self) -> Level:
+        """PostgreSQL puts a comparison with ANY or ALL into parentheses wherever it is an operand."""
+        return Level.OPERATOR if self.style is Style.PLAIN else Level.OR
 
     def _prefix(self, node: exp.Expr) -> Printed:
         if isinstance(node, exp.Neg) and node.this.is_number and isinstance(node.this, exp.Literal):
@@ -234,7 +239,7 @@ class ExpressionPrinter:
             return Printed(f"{left} {word}IN ({self.query(items[0]) if is_values else self.listed(items)})", Level.OPERATOR)
         if len(items) == 1:
             return self._infix(node.this, "<>" if word else "=", items[0])
-        return Printed(f"{left} {'<> ALL' if word else '= ANY'} (ARRAY[{self.listed(items)}])", Level.OPERATOR)
+        return Printed(f"{left} {'<> ALL' if word else '= ANY'} (ARRAY[{self.listed(items)}])", self._level_of_any())
 
     def _between(self, node: exp.Between, word: str) -> Printed:
         low, high, symmetric = node.args["low"], node.args["high"], "SYMMETRIC " if node.args.get("symmetric") else ""
@@ -263,7 +268,7 @@ class ExpressionPrinter:
                 return Printed("true" if node.this else "false")
             case exp.Cast():
                 inner = without_parentheses(node.this)
-                is_bare = self.style is not Style.POSTGRES or inner.is_string or isinstance(inner, exp.Null | exp.Array)
+                is_bare = self.style is not Style.POSTGRES or inner.is_string or isinstance(node.this, exp.Null | exp.Array)
                 is_chain = isinstance(inner, exp.Cast)
                 value = self.operand(inner, Level.CAST if is_chain else Level.ATOM) if is_bare else f"({self.text(inner)})"
                 return Printed(f"{value}::{self.type_name(node.to)}", Level.CAST)
@@ -380,5 +385,5 @@ class ExpressionPrinter:
 def _are_typed_alike(items: Sequence[exp.Expr]) -> bool:
     """Tell whether the items of IN make an array of the type that they are compared as: all are numbers, or all literals with a type."""
     return all(item.is_number for item in items) or all(
-        isinstance(item, exp.Cast) and item.this.is_string and item.to.this is not exp.DType.ARRAY for item in items
+        isinstance(item, exp.Cast) and isinstance(item.this, exp.Literal) and item.to.this is not exp.DType.ARRAY for item in items
     )

@@ -9,6 +9,7 @@ Invariants:
 - A shown text defines an equal expression or query, in a session with the search_path that it was shown for.
 """
 
+from collections import Counter
 from typing import NamedTuple
 
 from sqlglot import exp
@@ -16,6 +17,7 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.stored.expression_printer import Level, Style
+from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, query_text
 from dsdb.sql.bind.stored.reading import own_columns, policy_condition, stored_tree, view_query
@@ -28,7 +30,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
 from dsdb.sql.names import quoted_name, quoted_text
-from dsdb.sql.types.sql_type import TIMESTAMPTZ
+from dsdb.sql.types.sql_type import TIMESTAMPTZ, SqlType
 from dsdb.sql.types.time_format import CLOCK_WORDS
 
 
@@ -41,7 +43,7 @@ class Display(NamedTuple):
 
     def expression(self, text: str, table: TableDescriptor, level: Level = Level.OR) -> str:
         """Show an expression of a table, in parentheses unless it binds as tightly as `level`."""
-        return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names)), self.style, level)
+        return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names), table), self.style, level)
 
     def default(self, column: ColumnDescriptor, table: TableDescriptor) -> str | None:
         """Show the DEFAULT of a column, or the sequence of its identity; None if it has neither."""
@@ -67,14 +69,23 @@ class Display(NamedTuple):
         """Show USING or WITH CHECK of a policy; None without the clause."""
         if (policy.check if of_new_rows else policy.using) is None:
             return None
-        return expression_text(self._named(policy_condition(table, policy, self.names, of_new_rows=of_new_rows)), self.style)
+        return expression_text(self._named(policy_condition(table, policy, self.names, of_new_rows=of_new_rows), table), self.style)
 
     def query(self, view: TableDescriptor) -> str:
         """Show the query of a view."""
-        tree = self._named(view_query(view, self.names))
+        tree = self._named(view_query(view, self.names), None)
         return query_text(tree if self.style is Style.PLAIN else _with_output_names(tree, view), self.style)
 
-    def _named(self, tree: exp.Expr) -> exp.Expr:
+    def _named(self, tree: exp.Expr, table: TableDescriptor | None) -> exp.Expr:
+        """Prepare a tree for the printer.  table: the one whose row an expression has; None for a query."""
+        if self.style is not Style.PLAIN:
+            root = exp.Paren(this=tree)
+            put_implicit_casts(root, _column_types(tree, table, self.names))
+            tree = root.this.pop()
+            for item in [item for select in tree.find_all(exp.Select) for item in select.expressions]:
+                if not isinstance(item, exp.Column | exp.Alias | exp.Star) and (name := output_name(item, None)) != UNNAMED:
+                    alias = item.replace(exp.Alias(alias=identifier(name)))
+                    alias.set("this", item)
         for cast in tree.find_all(exp.Cast) if self.zone != "UTC" else ():
             if cast.this.is_string and type_of_name(cast.to) == TIMESTAMPTZ and cast.this.name.strip().lower() not in CLOCK_WORDS:
                 cast.this.set("this", text_in_zone(f":{self.zone}", moment_in_zone(":UTC", cast.this.name)))
@@ -82,6 +93,21 @@ class Display(NamedTuple):
         put_type_names(tree, self.names)
         _Tables(tree, self.names).put_names()
         return tree
+
+
+def _column_types(tree: exp.Expr, table: TableDescriptor | None, names: Names) -> dict[tuple[str, ...], SqlType]:
+    """Return the types of the columns whose dotted names have one meaning in the whole tree."""
+    tables = list(tree.find_all(exp.Table))
+    inner = {column.name for query in tree.find_all(exp.Query) for column in query.find_all(exp.Column) if not column.table}
+    own = [] if table is None else [column for column in table.columns if column.name not in inner]
+    types: dict[tuple[str, ...], SqlType] = {(column.name,): column.type for column in own}
+    uses = Counter([*(alias.name for alias in tree.find_all(exp.TableAlias)), *(node.name for node in tables if not node.alias)])
+    for node in tables:
+        reference = reference_of(node)
+        read = None if reference is None else names.catalog.table_by_id(reference.table_id)
+        if reference is not None and read is not None and uses[node.alias_or_name] == 1 and not node.alias_column_names:
+            types |= {(node.alias_or_name, name): read.column_by_id(number).type for number, name in reference.columns}
+    return types
 
 
 def display_for_dumps(catalog: Catalog, table: TableDescriptor) -> Display:

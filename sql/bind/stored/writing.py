@@ -39,6 +39,7 @@ from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
+from dsdb.sql.types.time_format import CLOCK_WORDS
 
 Bind = Callable[[exp.Expr], Mapping[int, NamedTable] | None]
 """Binds a tree in its context.  Returns the tables that it names, by their positions."""
@@ -48,10 +49,10 @@ _UNNAMED_TYPES = frozenset({TypeName.CHAR, TypeName.BIT, TypeName.RECORD, TypeNa
 """Types that no cast can name without a length, or at all.  Their literals mean the same everywhere."""
 
 
-def resolved(tree: exp.Expr, bind: Bind, names: Names, now: int, *, is_query: bool = False, only_enums: bool = False) -> exp.Expr:
+def resolved(tree: exp.Expr, bind: Bind, names: Names, now: int | None, *, is_query: bool = False, only_enums: bool = False) -> exp.Expr:
     """Return a copy of a tree in which literals have types and final values, and names are resolved.  Raises the errors of `bind`.
 
-    now: the time for 'now' and 'today'.  only_enums: leave other literals and all columns as they are.
+    now: the time for 'now' and 'today'; None leaves these words to each run.  only_enums: leave other literals and all columns alone.
     """
     root = exp.Paren(this=tree.copy())
     nodes = list(root.dfs())
@@ -101,7 +102,7 @@ def without_path(names: Names) -> Names:
     return Names(names.catalog, names.database_id, names.database, ())
 
 
-def _put_type(literal: exp.Expr, type_: SqlType, names: Names, now: int) -> None:
+def _put_type(literal: exp.Expr, type_: SqlType, names: Names, now: int | None) -> None:
     """Give a literal its type, and the text that PostgreSQL shows for its value."""
     if (type_.element or type_).name in _UNNAMED_TYPES:
         return
@@ -128,10 +129,10 @@ def _type_node(type_: SqlType) -> exp.DataType:
     return parse_type(str(type_)) if type_.labels is None else type_node(type_)
 
 
-def _final_text(text: str, type_: SqlType, names: Names, now: int) -> str:
+def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str:
     if type_.name in OBJECT_NAMES:
         return text if text.isdecimal() or text == "-" else _object_text(text, type_, names)
-    if type_.is_text or type_ != type_.shown:
+    if type_.is_text or type_ != type_.shown or (now is None and text.strip().lower() in CLOCK_WORDS):
         return text
     value = compile_scalar(bind_scalar(exp.Literal.string(text), QueryScope((), ()), BindContext(), expected=type_), {})((), (now, 0))
     return format_text(value, type_)

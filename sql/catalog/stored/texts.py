@@ -14,7 +14,7 @@ Not here: writing, reading and showing these texts (`dsdb.sql.bind.stored`).
 import enum
 import re
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 import msgspec
 
@@ -37,6 +37,8 @@ _LABELS = re.compile(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\."(?P<ty
 """The number of a label or an array of them, or else a literal or quoted name."""
 _replace = msgspec.structs.replace
 
+Holder: TypeAlias = ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TableDescriptor
+
 
 class Use(enum.Enum):
     """What a stored text is for.  The value names the clause in messages."""
@@ -56,13 +58,13 @@ class StoredText(NamedTuple):
 
     use: Use
     text: str
-    holder: ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TableDescriptor
+    holder: Holder
 
 
 def with_texts(table: TableDescriptor, changed: Callable[[StoredText], str]) -> TableDescriptor:
     """Return a table in which each stored text is replaced by the result of a function."""
 
-    def optional(use: Use, text: str | None, holder: ColumnDescriptor | IndexDescriptor | PolicyDescriptor | TableDescriptor) -> str | None:
+    def optional(use: Use, text: str | None, holder: Holder) -> str | None:
         return None if text is None else changed(StoredText(use, text, holder))
 
     def column(each: ColumnDescriptor) -> ColumnDescriptor:
@@ -92,14 +94,15 @@ def with_texts(table: TableDescriptor, changed: Callable[[StoredText], str]) -> 
 
 def texts_of(table: TableDescriptor) -> list[StoredText]:
     """Return all stored texts of a table or view."""
-    found: list[StoredText] = []
-
-    def note(stored: StoredText) -> str:
-        found.append(stored)
-        return stored.text
-
-    with_texts(table, note)
-    return found
+    found: list[tuple[Use, str | None, Holder]] = [(Use.QUERY, table.query, table)]
+    for column in table.columns:
+        found += [(Use.DEFAULT, column.default, column), (Use.GENERATED, column.generated, column)]
+        found.append((Use.CONVERSION, column.conversion, column))
+    found += [(Use.CHECK, check.expression, check) for check in table.checks]
+    for index in table.indexes:
+        found += [*[(Use.INDEX_KEY, key.text, index) for key in index.expressions], (Use.INDEX_PREDICATE, index.predicate, index)]
+    found += [(Use.POLICY, text, policy) for policy in table.policies for text in (policy.using, policy.check)]
+    return [StoredText(use, text, holder) for use, text, holder in found if text is not None]
 
 
 def ids_in(text: str) -> set[int]:
@@ -107,9 +110,9 @@ def ids_in(text: str) -> set[int]:
     return {found for match in _ID.finditer(text) if (found := _id_of(match)) is not None}
 
 
-def has_type_ids(table: TableDescriptor) -> bool:
-    """Tell whether a table's texts need FORMAT_OF_TYPE_IDS."""
-    return any(match["type"] for stored in texts_of(table) if "pg_" in stored.text for match in _ID.finditer(stored.text))
+def type_ids_in(text: str) -> set[int]:
+    """Return the ids that stand for the names of types in a stored text.  Such a text needs FORMAT_OF_TYPE_IDS."""
+    return {int(match["type"]) for match in _ID.finditer(text) if match["type"]} if "pg_" in text else set()
 
 
 def with_new_ids(table: TableDescriptor, new_id: Callable[[int], int]) -> TableDescriptor:

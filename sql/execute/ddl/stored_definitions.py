@@ -48,8 +48,10 @@ def text_to_store(tree: exp.Expr, bind: Bind, binder: StatementBinder, *, is_que
     if has_sequence_calls(tree):
         message = "functions of sequences are not supported in a stored expression or query"
         raise FeatureNotSupportedError(message, hint="A whole DEFAULT can be nextval(…).", position=position_of(tree))
+    # Released versions computed 'now' at each run, and so do their dumps.
+    now = binder.session.now if binder.session.settings["check_immutability"] == "on" else None
     with binder.formats():
-        tree = resolved(tree, bind, binder.names, binder.session.now, is_query=is_query)
+        tree = resolved(tree, bind, binder.names, now, is_query=is_query)
     return stored_text(tree, binder.names, has_ids=binder.catalog.format >= FORMAT_OF_TYPE_IDS, is_query=is_query)
 
 

@@ -1,4 +1,4 @@
-"""Writes store.tar.xz: stored expressions as 86c58855 wrote them, with types by name and times without a zone.  Run it with that version."""
+"""Writes store.tar.xz: stored expressions as 86c58855 wrote them, with types by name and times without zones.  Run it with that version."""
 
 import tarfile
 import tempfile

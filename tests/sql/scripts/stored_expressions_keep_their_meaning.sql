@@ -244,3 +244,8 @@ INSERT 0 1
 key | x | y | amname
 1 | 2 | 3 | heap
 SELECT 1
+
+# The catalogue shows the casts that PostgreSQL adds.
+
+CREATE TABLE c (v varchar(9) CHECK (v IN ('a', 'b') AND length(v) < 5), n numeric(8,2) CHECK (n BETWEEN 0 AND 2.5), f float8 CHECK (f * 2 > n)); SELECT pg_get_constraintdef(oid), pg_get_constraintdef(oid, true) AS pretty FROM pg_constraint WHERE conrelid = 'c'::regclass ORDER BY conname;
+---
