@@ -23,7 +23,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
 )
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.objects.named_types import replace_idle, with_type_ids
+from dsdb.sql.execute.objects.named_types import check_indexes, replace_idle, with_type_ids
 from dsdb.sql.execute.objects.removal import Removal
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.owners import new_owner_id
@@ -162,10 +162,13 @@ def _replace_type(editor: CatalogEditor, database: DatabaseDescriptor, old: Enum
 
     _replace_database(editor, database, tuple([new if known == old else known for known in database.types]))
     renamed = [label for number, label in old.values if (number, label) not in new.values]
+    has_new_label = bool(renamed)
     renamed += [old.name] if (old.schema_id, old.name) != (new.schema_id, new.name) else []
     for before in editor.catalog.relations(database.database_id):
         if not isinstance(before, TableDescriptor):
             continue
+        if has_new_label:
+            check_indexes(before, old, binder)
         table = with_type_ids(before, renamed, binder) if renamed else before
         columns = tuple([_replace(column, type=changed(column.type)) for column in table.columns])
         indexes = [

@@ -82,7 +82,7 @@ SELECT 5
 SELECT constraint_name, check_clause FROM information_schema.check_constraints;
 ---
 constraint_name | check_clause
-orders_price_check | ((price > 0))
+orders_price_check | ((price > (0)::numeric))
 SELECT 1
 
 SELECT * FROM information_schema.sequences;

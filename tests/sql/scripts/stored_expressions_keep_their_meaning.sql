@@ -249,3 +249,9 @@ SELECT 1
 
 CREATE TABLE c (v varchar(9) CHECK (v IN ('a', 'b') AND length(v) < 5), n numeric(8,2) CHECK (n BETWEEN 0 AND 2.5), f float8 CHECK (f * 2 > n)); SELECT pg_get_constraintdef(oid), pg_get_constraintdef(oid, true) AS pretty FROM pg_constraint WHERE conrelid = 'c'::regclass ORDER BY conname;
 ---
+CREATE TABLE
+pg_get_constraintdef | pretty
+CHECK (((f * (2)::double precision) > (n)::double precision)) | CHECK ((f * 2::double precision) > n::double precision)
+CHECK (((n >= (0)::numeric) AND (n <= 2.5))) | CHECK (n >= 0::numeric AND n <= 2.5)
+CHECK ((((v)::text = ANY ((ARRAY['a'::character varying, 'b'::character varying])::text[])) AND (length((v)::text) < 5))) | CHECK ((v::text = ANY (ARRAY['a'::character varying, 'b'::character varying]::text[])) AND length(v::text) < 5)
+SELECT 3
