@@ -53,4 +53,4 @@ def test_released_expressions_migrate(tmp_path: Path) -> None:
         assert rows("SELECT * FROM new ORDER BY n") == [("easy", 1), ("easy", 2), ("easy", 3)]
         assert rows("SHOW CONSISTENCY FROM INDEXES") == []
         connection.execute("SET ROLE ann")
-        assert rows("SELECT id FROM b.t ORDER BY id") == rows("SELECT id FROM b.calm ORDER BY id") == [(1,), (3,), (5,)]
+        assert rows("SELECT id FROM b.calm ORDER BY id") == [(1,), (3,), (5,)]

@@ -80,6 +80,16 @@ def test_a_rewrite_goes_on_at_another_node_with_its_settings_and_behind_no_old_f
     run(scenario)
 
 
+def test_a_conversion_keeps_its_time_zone_at_another_node() -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        await one.run("ALTER TABLE t ADD at TIMESTAMP DEFAULT '2020-03-01'; SET TIME ZONE 'Asia/Tokyo'")
+        await abandon("ALTER TABLE t ALTER at TYPE TIMESTAMPTZ", one, two)
+        await take_over(two)
+        assert await two.run("SELECT DISTINCT at::text FROM t") == [("2020-02-29 15:00:00+00",)]
+
+    run(scenario)
+
+
 def test_a_rewrite_that_two_nodes_run_takes_effect_once() -> None:
     async def scenario(one: Client, two: Client) -> None:
         await abandon("ALTER TABLE t ALTER a TYPE INT USING a + 100", one, two)

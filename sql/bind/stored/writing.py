@@ -66,7 +66,7 @@ def resolved(tree: exp.Expr, bind: Bind, names: Names, now: int | None, *, is_qu
         raise
     own = set() if is_query else set(map(id, own_columns(root)))
     for position, node in enumerate(nodes, start=1):
-        if node.is_string and len(types := notes.types.get(position, ())) == 1:
+        if node.is_string and len(types := notes.types.get(position, set())) == 1:
             [type_] = types
             if not only_enums or (type_.element or type_).labels is not None:
                 _put_type(node, type_, names, now)
