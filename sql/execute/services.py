@@ -29,6 +29,7 @@ from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.sequences.value_blocks import OwnSequences, SequenceCache
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.transactions.open_transaction import TransactionJob
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
 from dsdb.sql.ports import DeadlineExceededError, RowWait, SingleRequests, StageRunner, Transaction
@@ -128,19 +129,6 @@ class BackupService(Protocol):
 
         Raises InsufficientPrivilegeError, InvalidParameterError.
         """
-
-
-class TransactionJob(Protocol):
-    """A job whose work is one statement in a transaction of its own (implemented by `ddl.whole_change`)."""
-
-    def begin(self, execution: "Execution") -> None:
-        """Prepare an attempt at the statement.  Raises SqlErrors if it must not run."""
-
-    def note(self, rows: int, /) -> None:
-        """Count rows that were read, for SHOW JOBS."""
-
-    def end(self, txn: Transaction) -> None:
-        """Write the result of the job, just before the transaction commits."""
 
 
 class Services:

@@ -332,7 +332,7 @@ class OnlineChange:
             raise to_sql_error(error, catalog, Access(catalog, ROOT.name, ROOT)) from error
         except (SqlError, ChangeGoneError):
             raise
-        except Exception as error:
+        except Exception as error:  # the root of a job's work: a bug undoes the change
             raise self._as_failure(error) from error
 
     def _as_failure(self, error: Exception) -> SqlError:

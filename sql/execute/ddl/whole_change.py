@@ -18,9 +18,10 @@ from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import JobStatement, TableDescriptor
 from dsdb.sql.catalog.schema_jobs import SchemaJob, put_job
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.errors import QueryCanceledError, UndefinedTableError
-from dsdb.sql.execute.services import Execution, Services, find_table
+from dsdb.sql.execute.services import Execution, Services
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.setting_values import Settings
 from dsdb.sql.parse.alter_statements import AlterStatement
@@ -36,7 +37,7 @@ def statement_of(execution: Execution) -> JobStatement:
 
 
 class WholeChange:
-    """Implements `services.TransactionJob`.  succeeded: returns the job's row for its end; note: counts rows that were read."""
+    """Implements `open_transaction.TransactionJob`.  succeeded: returns the job's row for its end; note: counts rows that were read."""
 
     def __init__(self, job: SchemaJob, whole: JobStatement, succeeded: Callable[[], SchemaJob], note: Callable[[int], None]) -> None:
         self._job = job
@@ -52,18 +53,16 @@ class WholeChange:
         assert services.run_alone is not None, "the node has an executor"
         await services.run_alone(session, self._statement, (), self)
 
-    def begin(self, execution: Execution) -> None:
+    def begin(self, editor: CatalogEditor, names: Names) -> None:
         """Remove the PendingChange in the transaction's draft.  Raises SqlErrors if the statement must not run."""
         tree, job = self._statement.tree, self._job
         assert isinstance(tree, AlterStatement), "only ALTER TABLE has such a job"
-        table = find_table(tree.name, execution.catalog, execution.session)
+        table = names.table(tree.name)
         if table.table_id != job.table_id:
             raise UndefinedTableError(f'"{table.name}" is no longer the name of the table that job {job.job_id} changes')
         if not any(pending.job_id == job.job_id and not pending.is_reverting for pending in table.pending):
             raise QueryCanceledError(f"job {job.job_id} has ended")
-        editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
         editor.replace_table(table, msgspec.structs.replace(table, version=table.version + 1, pending=()))
-        execution.note_edited(editor)
 
     def end(self, txn: Transaction) -> None:
         """Write the result of the job, just before the transaction commits."""

@@ -133,7 +133,9 @@ class LockingJoinPlan:
 
     async def locked_rows(self, execution: Execution) -> list[Row]:
         """Find the rows and lock them.  Each has the values of its keys behind the outputs."""
-        return (await lock_found(partial(self._binder.query_rows, self._query, execution), partial(self._lock, execution), execution))[0]
+        found: list[Row]
+        found, _ = await lock_found(partial(self._binder.query_rows, self._query, execution), partial(self._lock, execution), execution)
+        return found
 
     def keys_of(self, row: Row) -> list[bytes]:
         """Return the key in each locked table of one of `locked_rows`."""

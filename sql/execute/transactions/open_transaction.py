@@ -13,14 +13,16 @@ Not here: running the statements (`session_transaction`).
 """
 
 from collections.abc import Mapping, Set
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.grants.present_rights import with_rights_of
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.cluster_ports import ImportEnd, ImportJob
 from dsdb.sql.errors import UndefinedSavepointError
 from dsdb.sql.execute.sequences.value_blocks import OwnSequences
@@ -30,10 +32,20 @@ from dsdb.sql.ports import Transaction
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.transaction_status import TransactionStatus
 
-if TYPE_CHECKING:
-    from dsdb.sql.execute.services import TransactionJob
-
 STATEMENTS_KEPT_MAX = 32
+
+
+class TransactionJob(Protocol):
+    """A job whose work is one statement in a transaction of its own (implemented by `ddl.whole_change`)."""
+
+    def begin(self, editor: CatalogEditor, names: Names) -> None:
+        """Edit the catalogue before an attempt at the statement.  Raises SqlErrors if it must not run."""
+
+    def note(self, rows: int, /) -> None:
+        """Count rows that were read, for SHOW JOBS."""
+
+    def end(self, txn: Transaction) -> None:
+        """Write the result of the job, just before the transaction commits."""
 
 
 class Savepoint(msgspec.Struct, frozen=True, kw_only=True):

@@ -22,6 +22,7 @@ from collections.abc import Sequence
 import trio
 
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, check_used
 from dsdb.sql.catalog.rights import Access
@@ -47,12 +48,12 @@ from dsdb.sql.execute.port_failures import (
     to_sql_error,
 )
 from dsdb.sql.execute.result import Notice, Parameter, Result
-from dsdb.sql.execute.services import Execution, Plan, Services, TransactionJob
+from dsdb.sql.execute.services import Execution, Plan, Services, names_of
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.statement_kinds import catalog_change, check_reads_only, must_be_alone
 from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.closed_tables import closed_tables
-from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
+from dsdb.sql.execute.transactions.open_transaction import OpenTransaction, TransactionJob
 from dsdb.sql.execute.transactions.own_commit import OwnCommit
 from dsdb.sql.parse.constraint_words import SetConstraints
 from dsdb.sql.parse.parser import ParsedStatement
@@ -289,7 +290,9 @@ class SessionTransactions:
         # With a draft, this is the check of deferred constraints after the job's statement.
         if transaction.job is not None and transaction.draft is None:
             try:
-                transaction.job.begin(execution)
+                editor = CatalogEditor(catalog, self._services.catalogs.take_id)
+                transaction.job.begin(editor, names_of(catalog, session))
+                execution.note_edited(editor)
             except SqlError:
                 execution.release_catalog()
                 raise
