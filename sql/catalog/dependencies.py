@@ -52,6 +52,7 @@ class RecordingCatalog(Catalog):
             [each for each in answers if isinstance(each, SequenceDescriptor)],
             schemas=[each for each in answers if isinstance(each, SchemaDescriptor)],
             roles=[each for each in answers if isinstance(each, RoleDescriptor)],
+            format=self.format,
             lease_expiration=self.lease_expiration,
         )
         kept.temporary_schema_id = self.temporary_schema_id

@@ -34,7 +34,7 @@ def test_released_expressions_migrate(tmp_path: Path) -> None:
         assert state_of("DROP TYPE app.lone") == "2BP01"
 
         # New definitions need no newer format, so nodes of that version can go on beside this one.
-        connection.execute("CREATE TABLE new (m app.mood DEFAULT 'calm', n int DEFAULT current_setting('app.n')::int)")
+        connection.execute("CREATE TABLE new (m app.mood DEFAULT 'calm' CHECK (m > 'sad'), n int DEFAULT current_setting('app.n')::int)")
         assert rows("SHOW CLUSTER SETTING version") == [("2",)]
 
         assert state_of("ALTER TYPE app.mood RENAME VALUE 'calm' TO 'easy'") == "2BP01"

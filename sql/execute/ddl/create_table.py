@@ -96,7 +96,7 @@ class TablePlan(msgspec.Struct, kw_only=True):
         # A foreign key may refer to any key of its table.  Default names give way to the names in the statement.
         for name, node in sorted(self.constraints, key=lambda each: (isinstance(each[1], exp.ForeignKey), each[0] is None)):
             if not (name is None and is_same_key(table, node)):
-                table = add_constraint(table, name, node, catalog, self.binder)
+                table = add_constraint(table, name, node, catalog, self.binder.for_catalog(catalog))
         return table
 
     def descriptor(self, table_id: int, database_id: int, sequence_ids: Sequence[int]) -> TableDescriptor:
