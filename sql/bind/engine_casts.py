@@ -40,6 +40,9 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
     """
     if source.element is not None or target.element is not None:
         return _array_cast(text, source, target, explicit)
+    if target.has_second_digits and source != target:
+        unrounded = text if source.name is target.name else engine_cast(text, source, target.plain)
+        return f'"py ROUND_SECONDS({target.name.name.lower()},int4)"({unrounded}, {target.scale})'
     if target.labels is not None and source.is_text:
         return engine_number(text, target)
     if source.is_json and not target.is_text:

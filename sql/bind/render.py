@@ -27,7 +27,7 @@ from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.decimals import engine_distinct
 from dsdb.sql.functions.sort_keys import engine_sort_key
 from dsdb.sql.types.calendar import DATE_INFINITY, TIMESTAMP_INFINITY
-from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
+from dsdb.sql.types.sql_type import DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
 
@@ -111,7 +111,7 @@ def _comparison_key(text: str, type_: SqlType) -> str:
 
 def _comparable_query(left: exp.Expr, query: exp.Expr) -> tuple[str, str]:
     """Print a value and a query so that the engine compares the value correctly with the query's values."""
-    if type_of(left).name is TypeName.JSONB:
+    if type_of(left).name is TypeName.JSONB or (type_of(left).is_array and type_of(left).has_spellings):
         return engine_sort_key(render(left), type_of(left)), f"(SELECT {engine_sort_key('v', type_of(query))} FROM {_query(query)} AS q(v))"
     if NUMERIC not in (type_of(left), type_of(query)):
         return render(left), _query(query)
@@ -252,7 +252,7 @@ def _render_call(node: exp.Expr, clause: str) -> str:
     if key in _LISTS and (listed := _render_in_array(nodes[0], nodes[1], is_negated=key.startswith("<>"))) is not None:
         return listed
     types = [type_of(argument) for argument in nodes]
-    if overload.plain_function is not None and NUMERIC in (*types, type_of(node)):
+    if overload.plain_function is not None and (overload.engine is None or NUMERIC in (*types, type_of(node))):
         if all(map(is_constant, nodes)):
             return _render_folded(node, nodes)
         codes = [overload.argument(place) for place in range(len(nodes))]
@@ -263,10 +263,13 @@ def _render_call(node: exp.Expr, clause: str) -> str:
     if overload.engine is None or (overload.reads_catalog and all(map(is_constant, nodes))):
         return _render_folded(node, nodes)
     arguments = _render_arguments(overload.name, nodes, is_template=isinstance(overload.engine, str))
-    if node.meta.get("distinct") and types[0].has_spellings and overload.name != "string_agg":
+    if node.meta.get("distinct") and types[0].has_spellings:
         if overload.name in ("sum", "avg"):
             return engine_distinct(overload.name, arguments[0], clause)
-        arguments[0] = engine_sort_key(arguments[0], types[0])
+        if overload.name == "array_agg":
+            return _render_distinct_items(node, clause)
+        if overload.name == "count":
+            arguments[0] = engine_sort_key(arguments[0], types[0])
     if overload.name in ("percentile_disc", "PERCENTILES_DISC", "mode") and type_of(node).has_spellings:
         name = overload.name.lower().replace("percentiles", "percentile")
         raise FeatureNotSupportedError(f"{name} of {type_of(node)} without precision is not supported", hint="cast it to DECIMAL(p,s)")
@@ -296,6 +299,15 @@ def _render_arguments(name: str, nodes: Sequence[exp.Expr], *, is_template: bool
         with large_values_in_text() if is_in_text else nullcontext():
             printed.append(render(node))
     return printed
+
+
+def _render_distinct_items(node: exp.Expr, clause: str) -> str:
+    """Print array_agg(DISTINCT …) of values that can be equal with different texts: sort them, and keep the first of each key."""
+    [value] = node.expressions
+    order = node.args.get("order") or exp.Order(expressions=[exp.Ordered(this=value.copy())])
+    pairs = f"list({{'k': {_sort_key(value, render(value))}, 'v': {render(value)}}} ORDER BY {_render_order(order)}){clause}"
+    firsts = "list_filter(pairs, lambda pair, place: place = 1 OR pair.k IS DISTINCT FROM pairs[place - 1].k)"
+    return f"list_transform([{pairs}], lambda pairs: list_transform({firsts}, lambda pair: pair.v))[1]"
 
 
 def _render_folded(node: exp.Expr, arguments: Sequence[exp.Expr]) -> str:
@@ -337,27 +349,38 @@ def _render_window(node: exp.Expr) -> str:
     if node.args.get("partition_by"):
         parts.append("PARTITION BY " + ", ".join(_sort_key(item, render(item)) for item in node.args["partition_by"]))
     spec = node.args.get("spec")
-    if node.args.get("order") is not None:
-        parts.append("ORDER BY " + _render_order(_with_range_numbers(node.args["order"], spec)))
+    order = node.args.get("order")
+    if order is not None:
+        order, spec = _with_wide_range(order, spec)
+        parts.append("ORDER BY " + _render_order(order))
     if spec is not None:
         parts.append(_render_frame(spec))
     return _render_call(call, f"{clause} OVER ({' '.join(parts)})")
 
 
-_RANGE_NUMBER = SqlType(TypeName.DECIMAL, 38, 12)
+_RANGE_SCALE = 12
+"""Digits after the point with which RANGE compares DECIMALs without precision."""
 
 
-def _with_range_numbers(order: exp.Expr, spec: exp.Expr | None) -> exp.Expr:
-    """Return a window's ORDER BY.  If a RANGE frame has an offset from a plain DECIMAL, cast both to numbers that the engine can add."""
-    has_offset = spec is not None and any(isinstance(spec.args.get(side), exp.Expr) for side in ("start", "end"))
-    if not has_offset or spec is None or spec.args["kind"] != "RANGE" or type_of(order.expressions[0].this) != NUMERIC:
-        return order
-    order = order.copy()
-    for node in (order.expressions[0], *(spec.args[side] for side in ("start", "end") if isinstance(spec.args.get(side), exp.Expr))):
-        inner = node.this if isinstance(node, exp.Ordered) else node
-        text = engine_cast(render(inner), NUMERIC, _RANGE_NUMBER)
-        inner.replace(mark(exp.Var(this=text), _RANGE_NUMBER))
-    return order
+def _with_wide_range(order: exp.Expr, spec: exp.Expr | None) -> tuple[exp.Expr, exp.Expr | None]:
+    """Return a window's ORDER BY and frame.  The key and the offsets of RANGE get one type, in which their sum is exact."""
+    sides = [] if spec is None else [side for side in ("start", "end") if isinstance(spec.args.get(side), exp.Expr)]
+    if spec is None or spec.args["kind"] != "RANGE" or not sides:
+        return order, spec
+    order, spec = order.copy(), spec.copy()
+    nodes = [order.expressions[0].this, *(spec.args[side] for side in sides)]
+    key = type_of(nodes[0])
+    if key.is_float:
+        wide = DOUBLE
+    elif key.is_numeric:
+        wide = SqlType(TypeName.DECIMAL, 38, max(_RANGE_SCALE if type_of(node) == NUMERIC else type_of(node).scale or 0 for node in nodes))
+    elif key.name is TypeName.TIME:
+        wide = INTERVAL  # a time would wrap around at midnight
+    else:
+        return order, spec
+    for node in nodes:
+        node.replace(mark(exp.Var(this=engine_cast(render(node), type_of(node), wide)), wide))
+    return order, spec
 
 
 def _render_frame(spec: exp.Expr) -> str:

@@ -142,6 +142,8 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether CLUSTER ON names it, which has no effect."""
     is_replica_identity: bool = False
     """Whether REPLICA IDENTITY USING INDEX names it."""
+    has_corrected_entries: bool = False
+    """Whether it calls a function whose results were corrected, and was filled since (`stored.corrected_functions`)."""
 
 
 class CheckDescriptor(msgspec.Struct, frozen=True, kw_only=True):

@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from decimal import ROUND_HALF_UP, Context, Decimal
-from functools import partial
+from functools import partial, reduce
 from typing import Any
 
 from dsdb.sql.errors import DivisionByZeroError, LogarithmError, NumericOutOfRangeError, PowerError
@@ -184,13 +184,17 @@ def engine_quotient(total: str, count: str) -> str:
 
 def engine_distinct(name: str, argument: str, clause: str) -> str:
     """Print sum(DISTINCT …) or avg(DISTINCT …) of a plain DECIMAL."""
-    values = f"list(DISTINCT numeric_canonical({argument})){clause}"
-    whole, fraction, scale = (
-        f"list_transform({values}, lambda v : numeric_{part}(numeric_finite(v)))" for part in ("whole", "fraction", "scale")
-    )
-    parts = f"CAST(list_sum({whole}) AS VARCHAR), CAST(list_sum({fraction}) AS VARCHAR), CAST(list_max({scale}) AS INTEGER)"
-    total = f"numeric_total(sum(numeric_special({argument})){clause}, {_SUM_UDF}({parts}))"
-    return total if name == "sum" else engine_quotient(total, f"list_count({values})")
+    return f"{_DISTINCT_UDF}(string_agg(DISTINCT {argument}, ' '){clause}, '{name}')"
+
+
+def _of_distinct(texts: str, name: str) -> Decimal:
+    """Return the sum or average of the different numbers in a text.  Of equal ones, such as 1.5 and 1.50, the shortest counts."""
+    values = dict.fromkeys(map(Decimal, sorted(texts.split(), key=len)))
+    total = reduce(partial(_plain_result, EXACT.add), values)
+    return total if name == "sum" else quotient(total, Decimal(len(values)))
+
+
+_DISTINCT_UDF = define_udf("of distinct", [TEXT, TEXT], NUMERIC, _of_distinct)
 
 
 def add_sum_parts(whole: str, fraction: str, scale: int) -> Decimal:

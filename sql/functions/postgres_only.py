@@ -1,16 +1,19 @@
-"""Names of functions that Postgres has and dsdb lacks, so that the error says "not supported" instead of "does not exist"."""
+"""Names of functions that dsdb lacks, or has only in FROM and SELECT lists.  Their error says "not supported", not "does not exist"."""
 
 _NAMES = """
     array_fill array_sample array_shuffle
     xmlagg regexp_count regexp_instr regexp_substr
     convert_from convert_to convert similar_to_escape
     nextval currval setval lastval timeofday pg_column_size
-    inet_client_addr txid_current grouping
+    inet_client_addr txid_current
     range_agg int4range numrange tsrange daterange lower_inc upper_inc isempty crypt digest gen_salt get_byte
     set_byte ts_rank to_tsvector to_tsquery plainto_tsquery width_bucket_array setseed
     pg_advisory_lock pg_advisory_lock_shared pg_advisory_unlock pg_advisory_unlock_shared pg_advisory_xact_lock
     pg_advisory_xact_lock_shared pg_try_advisory_lock pg_try_advisory_lock_shared pg_try_advisory_xact_lock
     pg_try_advisory_xact_lock_shared
-    normalize is_normalized unistr define_udf netmask masklen network scale min_scale trim_scale
+    generate_series generate_subscripts regexp_matches regexp_split_to_table string_to_table jsonb_path_query
+    json_array_elements jsonb_array_elements json_array_elements_text jsonb_array_elements_text json_object_keys jsonb_object_keys
+    json_each jsonb_each json_each_text jsonb_each_text
+    normalize is_normalized unistr netmask masklen network scale min_scale trim_scale
 """
 POSTGRES_FUNCTIONS = frozenset(_NAMES.split())

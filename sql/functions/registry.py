@@ -212,12 +212,17 @@ def choose(name: str, types: tuple[SqlType, ...]) -> Overload | None:
     for score in (_exact, _preferred):
         best = max(score(overload, types) for overload in candidates)
         candidates = [overload for overload in candidates if score(overload, types) == best]
+    # As a last resort, UNKNOWN arguments count as the only known type: time + '1 hour' adds an interval, because a time converts to one.
+    same_types = [next(type_ for type_ in types if type_.name in known)] * len(types) if len(known) == 1 else None
+    alike = [overload for overload in candidates if same_types is not None and _accepts(overload, same_types)]
     for index, type_ in enumerate(types):
         if type_.name is TypeName.UNKNOWN:
             candidates = _of_one_category(candidates, index)
             if not candidates:
                 break
     if not candidates or (len(candidates) > 1 and TypeName.UNKNOWN in {type_.name for type_ in types}):
+        if len(alike) == 1:
+            return alike[0]
         raise AmbiguousFunctionError(f"{_call_text(name, types)} is not unique", hint="cast the arguments to the types that you mean")
     return candidates[0]
 

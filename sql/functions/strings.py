@@ -234,14 +234,16 @@ def _define_measures() -> None:
     for name in ("length", "char_length", "character_length"):
         define(f"{name}(text) -> int4", engine="CAST(length({0}) AS INTEGER)", evaluate=len)
     define("length(bytea) -> int4", engine="CAST(octet_length({0}) AS INTEGER)", evaluate=len)
-    define("octet_length(text) -> int4", engine="CAST(strlen({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()))
+    for code in ("text", "bpchar"):
+        define(f"octet_length({code}) -> int4", engine="CAST(strlen({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()))
     define("octet_length(bytea) -> int4", engine="CAST(octet_length({0}) AS INTEGER)", evaluate=len)
     define("bit_length(text) -> int4", engine="CAST(bit_length({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()) * 8)
     define(
         "ascii(text) -> int4", engine="(CASE WHEN {0} = '' THEN 0 ELSE unicode({0}) END)", evaluate=lambda text: ord(text[0]) if text else 0
     )
     define("chr(int4) -> text", engine="(CASE WHEN {0} BETWEEN 1 AND 55295 THEN chr({0}) ELSE {udf} END)", evaluate=_chr)
-    define("strpos(text, text) -> int4", engine="CAST(strpos({0}, {1}) AS INTEGER)", evaluate=lambda text, part: text.find(part) + 1)
+    for name in ("strpos", "position"):
+        define(f"{name}(text, text) -> int4", engine="CAST(strpos({0}, {1}) AS INTEGER)", evaluate=lambda text, part: text.find(part) + 1)
     define("starts_with(text, text) -> bool", engine="starts_with({0}, {1})", evaluate=str.startswith)
     define("^@(text, text) -> bool", engine="starts_with({0}, {1})", evaluate=str.startswith)
 

@@ -29,7 +29,11 @@ def without_catalog_names(tokens: list[Token]) -> list[Token]:
     while index < len(tokens):
         is_prefix = keyword(tokens[index]) in _CATALOG and keywords(tokens[index + 1 : index + 4 : 2]) == [".", "("]
         index += 2 if is_prefix and not _is_table_next(kept) else 0
-        kept.append(tokens[index])
+        token = tokens[index]
+        if is_prefix and keyword(token) == "POSITION":
+            # With its schema it is a plain function, which takes the text first.
+            token = Token(TokenType.IDENTIFIER, "position", token.line, token.col, token.start, token.end)
+        kept.append(token)
         index += 1
     return kept
 

@@ -179,14 +179,14 @@ _DIALECT.INDEX_OFFSET = 0  # keep subscripts as written; sqlglot would subtract 
 _PARSER = _DIALECT.parser_class
 _SPECIAL_SYNTAX = word_set(
     "CAST EXTRACT POSITION SUBSTRING TRIM OVERLAY FILTER OVER WITHIN VALUES IN EXISTS ANY ALL SOME UNNEST ARRAY ROW IF NOT AND OR AS ON "
-    "CASE LIKE USING CHAR VARCHAR CHARACTER NCHAR BPCHAR DECIMAL NUMERIC FLOAT BIT DATE TIME TIMESTAMP TIMESTAMPTZ INTERVAL KEY CHECK "
+    "CASE LIKE USING CHAR VARCHAR CHARACTER NCHAR BPCHAR DECIMAL NUMERIC FLOAT BIT TIME TIMESTAMP TIMESTAMPTZ INTERVAL KEY CHECK "
     "UNIQUE REFERENCES DEFAULT PARTITION"
 )
 _KNOWN_CALLS = (frozenset(_PARSER.FUNCTIONS) | frozenset(_PARSER.FUNCTION_PARSERS)) - _SPECIAL_SYNTAX
 _QUOTED_SYNTAX = word_set(
     "bool int2 int4 int8 float4 float8 numeric text varchar bpchar char name bytea uuid json jsonb date time timestamp timestamptz timetz "
     "interval bit varbit oid regclass regtype regproc regprocedure regnamespace regrole regoper regoperator regconfig regdictionary "
-    "regcollation smallint int integer bigint real decimal boolean money inet xml point extract overlay position substring unnest"
+    "regcollation smallint int integer bigint real decimal boolean money inet xml point extract overlay substring unnest"
 )
 """Built-in types and functions that sqlglot must recognize in quotes too."""
 _ROW_VERBS = word_set("SELECT WITH VALUES INSERT UPDATE DELETE (")

@@ -23,6 +23,7 @@ from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.bind.queries.change_functions import with_change
 from dsdb.sql.bind.stored.printer import expression_text
 from dsdb.sql.bind.stored.reading import stored_tree
+from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import virtual_schema
 from dsdb.sql.errors import UndefinedObjectError
@@ -78,6 +79,9 @@ class StageLines(msgspec.Struct, kw_only=True):
     """What each node did, by its id."""
 
 
+_OUTDATED = "an older version filled it with other results of a function; REINDEX corrects it"
+
+
 def _partial_indexes(leaf: LeafPlan) -> tuple[tuple[str, str], ...]:
     """Return the indexes that begin with a column of the leaf's conditions, but may lack some of its rows, with that reason."""
     whole = {path.index.index_id for path in leaf.indexes}
@@ -95,6 +99,7 @@ def _partial_indexes(leaf: LeafPlan) -> tuple[tuple[str, str], ...]:
             (index.name, f"the query's conditions do not imply its own: {predicate(index.predicate)}")
             for index in leaf.table.indexes
             if index.predicate is not None and index.index_id not in whole and index.columns[0].column_id in wanted
+            if not is_outdated(index)
         ]
     )
 
@@ -136,6 +141,7 @@ async def explain_stages(
         if choice is not None:
             stage.index, stage.unused = choice.name, choice.unused
         stage.unused += _partial_indexes(leaf)
+        stage.unused += tuple([(index.name, _OUTDATED) for index in leaf.table.indexes if is_outdated(index)])
         estimate = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(spans))
         rows_read = estimate.rows_read
         # Each node gives its own groups, or first rows.

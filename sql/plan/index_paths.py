@@ -30,6 +30,7 @@ from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
+from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.plan.implication import follows
@@ -92,7 +93,7 @@ def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope) -> ex
 
 
 def _path(table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int]) -> IndexPath | None:
-    if index.state is not IndexState.PUBLIC:
+    if index.state is not IndexState.PUBLIC or is_outdated(index):
         return None
     conditions: Sequence[exp.Expr] = conjuncts
     implied: Sequence[exp.Expr] = ()

@@ -122,7 +122,7 @@ def fit_real(value: float) -> float:
     """Convert a double to REAL.  Raises NumericOutOfRangeError if it is too large, or so small that it would become 0."""
     rounded = round_real(value)
     if value and not rounded:
-        raise NumericOutOfRangeError("value out of range: underflow")
+        raise NumericOutOfRangeError(f'"{value}" is out of range for type real')
     return rounded
 
 

@@ -61,6 +61,7 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "float8": st.one_of(st.integers(-100, 100).map(float), st.floats(-1e6, 1e6).map(lambda value: value + 0.0)),
     "numeric": st.decimals(-99999, 99999, places=3),
     "text": _TEXTS,
+    "bpchar": _TEXTS,
     "bytea": st.binary(max_size=5),
     "date": st.integers(-20_000, 40_000),
     "time": st.integers(0, DAY_MICROSECONDS - 1),
@@ -80,7 +81,7 @@ TYPES = {
         ("bool", "BOOL"), ("int2", "SMALLINT"), ("int4", "INT"), ("int8", "BIGINT"), ("float4", "REAL"), ("float8", "DOUBLE"),
         ("numeric", "DECIMAL"), ("text", "TEXT"), ("bytea", "BYTEA"), ("date", "DATE"), ("time", "TIME"), ("timestamp", "TIMESTAMP"),
         ("timestamptz", "TIMESTAMPTZ"), ("interval", "INTERVAL"), ("uuid", "UUID"),
-        ("bit", "BIT"), ("varbit", "VARBIT"), ("jsonb", "JSONB"),
+        ("bit", "BIT"), ("varbit", "VARBIT"), ("bpchar", "CHAR"), ("jsonb", "JSONB"),
     )
 }  # fmt: skip
 """One column type for each type code."""

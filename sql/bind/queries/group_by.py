@@ -7,15 +7,22 @@ Invariants:
   columns that functionally depend on a grouped primary key.
 """
 
+import itertools
+import math
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, nullable_of, type_of
+from dsdb.sql.bind.bound import call_of, column, nullable_of, type_of
+from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
-from dsdb.sql.bind.scalars.calls import is_aggregate, is_windowed
-from dsdb.sql.errors import GroupingError
+from dsdb.sql.errors import GroupingError, StatementTooComplexError
+
+SETS_MAX = 4_096
+"""Most grouping sets of GROUP BY DISTINCT, as in Postgres."""
+_GROUPING = "grouping(each...)"
 
 
 def is_same(left: exp.Expr, right: exp.Expr) -> bool:
@@ -28,20 +35,63 @@ def _identity(node: exp.Expr) -> tuple[object, ...]:
     return meta.get("type"), meta.get("call"), bool(meta.get("distinct"))
 
 
+class GroupKey(NamedTuple):
+    """A grouped expression, and the column that replaces it in the other clauses.
+
+    representative: for a DECIMAL without precision, an aggregate that returns one value of the group.  Equal values such as 1.5 and 1.50
+    are one group, and the output must show one of them.
+    """
+
+    bound: exp.Expr
+    column: exp.Expr
+    representative: exp.Expr | None = None
+
+
 class Grouping(msgspec.Struct, kw_only=True):
     """A bound GROUP BY.
 
-    elements: the elements of the clause.  names: the column that replaces each grouped expression in the other clauses.
-    computed: projections of the sub-query below, which compute these columns.  is_plain: whether there are no grouping sets.
-    representatives: for each grouped DECIMAL without precision, an aggregate that returns one value of the group.  Equal values such as
-    1.5 and 1.50 are one group, and the output must show one of them.
+    elements: the elements of the clause.  computed: projections of the sub-query below, which compute the columns of keys.
+    is_plain: whether there are no grouping sets.
     """
 
     elements: list[exp.Expr]
-    names: dict[exp.Expr, exp.Expr]
+    keys: list[GroupKey]
     computed: list[exp.Expr]
     is_plain: bool
-    representatives: dict[exp.Expr, exp.Expr] = {}
+
+    def key_of(self, node: exp.Expr) -> GroupKey | None:
+        """Return the first key that has this expression."""
+        return next((key for key in self.keys if is_same(key.bound, node)), None)
+
+
+def distinct_sets(elements: Sequence[exp.Expr]) -> list[exp.Expr]:
+    """Return the elements of GROUP BY DISTINCT: all its grouping sets, each once.  Raises StatementTooComplexError."""
+    unique = {frozenset(key.name for key in keys): keys for keys in _sets_of(exp.Tuple(expressions=list(elements)))}
+    tuples = [exp.Tuple(expressions=[key.copy() for key in {key.name: key for key in keys}.values()]) for keys in unique.values()]
+    return [exp.GroupingSets(expressions=tuples)]
+
+
+def _sets_of(element: exp.Expr) -> list[list[exp.Expr]]:
+    """Return the grouping sets that a bound element stands for."""
+    if isinstance(element, exp.Column):
+        return [[element]]
+    parts = [_sets_of(part) for part in element.expressions]
+    if isinstance(element, exp.GroupingSets):
+        return [keys for part in parts for keys in part]
+    if isinstance(element, exp.Rollup):
+        return [[key for part in parts[:count] for key in part[0]] for count in range(len(parts), -1, -1)]
+    choices = [[*part, []] for part in parts] if isinstance(element, exp.Cube) else parts
+    if math.prod(map(len, choices)) > SETS_MAX:
+        raise StatementTooComplexError(f"too many grouping sets present (maximum {SETS_MAX})")
+    return [[key for keys in chosen for key in keys] for chosen in itertools.product(*choices)]
+
+
+def _always_grouped(element: exp.Expr) -> set[str]:
+    """Return the columns that are in all grouping sets of a bound element."""
+    if isinstance(element, exp.Column):
+        return {element.name}
+    parts = [] if isinstance(element, exp.Rollup | exp.Cube) else [_always_grouped(part) for part in element.expressions]
+    return set.intersection(*parts) if isinstance(element, exp.GroupingSets) else set[str]().union(*parts)
 
 
 class Grouper:
@@ -50,30 +100,54 @@ class Grouper:
     def __init__(self, grouping: Grouping, scope: QueryScope, sources: Sequence[BaseSource]) -> None:
         self._grouping = grouping
         self._scope = scope
-        self._grouped = {node.name for node in (*grouping.names.values(), *grouping.representatives)}
-        self._dependent = self._dependent_columns(sources) if grouping.is_plain else set[str]()
-        """Columns that functionally depend on the grouped ones: those of tables whose whole primary key is grouped."""
+        self._grouped = {node.name for key in grouping.keys for node in (key.column, key.bound) if isinstance(node, exp.Column)}
+        self._representatives = [key.representative for key in grouping.keys]
+        self._dependent = self._dependent_columns(sources)
+        """Columns that functionally depend on the grouped ones: those of tables whose whole primary key is in all grouping sets."""
 
     def _dependent_columns(self, sources: Sequence[BaseSource]) -> set[str]:
         dependent: set[str] = set()
+        always = set[str]().union(*map(_always_grouped, self._grouping.elements))
+        always |= {key.bound.name for key in self._grouping.keys if isinstance(key.bound, exp.Column) and key.column.name in always}
         for source in sources:
             key = {source.table.column_by_id(part.column_id).name for part in source.table.primary.columns}
-            grouped = {source.table.columns[position].name for name, position in source.positions.items() if name in self._grouped}
+            grouped = {source.table.columns[position].name for name, position in source.positions.items() if name in always}
             if key <= grouped:
                 dependent |= source.positions.keys()
         return dependent
 
     def rewrite(self, node: exp.Expr) -> exp.Expr:
         """Replace the grouped expressions in an expression by their columns.  Raises GroupingError if it uses an ungrouped column."""
-        rewritten = _substitute(node, self._grouping.names, self._grouping.representatives)
+        rewritten = node.transform(self._replace)
         self._check(rewritten)
         return rewritten
+
+    def rewrite_aggregate(self, node: exp.Expr) -> exp.Expr:
+        """Rewrite an aggregate of this query that stands in a sub-query."""
+        return self._replace_arguments(node) if call_of(node) == _GROUPING else node
+
+    def _replace(self, node: exp.Expr) -> exp.Expr:
+        if call_of(node) == _GROUPING and node.parent_select is None:
+            return self._replace_arguments(node)
+        key = self._grouping.key_of(node)
+        if key is None or (type_of(node).has_spellings and _is_aggregated(node)):
+            return node
+        return (key.representative or key.column).copy()
+
+    def _replace_arguments(self, node: exp.Expr) -> exp.Expr:
+        """Return a call of GROUPING with the columns of its keys."""
+        keys = [self._grouping.key_of(argument) for argument in node.expressions]
+        if None in keys:
+            raise GroupingError("arguments to GROUPING must be grouping expressions of the associated query level")
+        replaced = node.copy()
+        replaced.set("expressions", [key.column.copy() for key in keys if key is not None])
+        return replaced
 
     def _check(self, node: exp.Expr) -> None:
         waiting = [node]
         while waiting:
             current = waiting.pop()
-            if is_aggregate(_inner_call(current)) and not is_windowed(current):
+            if is_group_aggregate(current) and (current.parent_select is None or current in self._representatives):
                 continue
             if isinstance(current, exp.Column) and current.name in self._scope.engine_names and current.name not in self._grouped:
                 self._add_dependent(current)
@@ -98,20 +172,10 @@ class Grouper:
         return next((found.name for found in self._scope.visible if found.engine_name == engine_name), engine_name)
 
 
-def _substitute(node: exp.Expr, names: dict[exp.Expr, exp.Expr], representatives: dict[exp.Expr, exp.Expr]) -> exp.Expr:
-    def replace(current: exp.Expr) -> exp.Expr:
-        found = names.get(current)
-        if current in representatives:
-            found = None if _is_aggregated(current) else representatives[current]
-        return found.copy() if found is not None and type_of(found) == type_of(current) else current
-
-    return node.transform(replace) if names else node
-
-
 def _is_aggregated(node: exp.Expr) -> bool:
     """Return whether a node is inside the arguments of an aggregate, which are computed before grouping."""
     parent = node.parent
-    while parent is not None and not (is_aggregate(_inner_call(parent)) and not is_windowed(parent)):
+    while parent is not None and not (is_group_aggregate(parent) and parent.parent_select is None):
         parent = parent.parent
     return parent is not None
 
@@ -120,10 +184,3 @@ def grouped_column(engine_name: str, node: exp.Expr) -> exp.Expr:
     """Make the column that replaces a grouped expression."""
     start = node.meta.get("start")
     return column(engine_name, type_of(node), nullable=nullable_of(node), ordinal=0, position=None if start is None else int(start) + 1)
-
-
-def _inner_call(node: exp.Expr) -> exp.Expr:
-    """Return the call inside FILTER or WITHIN GROUP."""
-    while isinstance(node, exp.Filter | exp.WithinGroup):
-        node = node.this
-    return node

@@ -14,9 +14,9 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import engine_text, type_of
+from dsdb.sql.bind.bound import constant, engine_text, type_of
 from dsdb.sql.bind.queries.array_rows import ARRAY_ROWS, array_rows_call
-from dsdb.sql.bind.queries.scope import FromItem, QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.queries.scope import FromItem, QueryScope, Relation, RelationColumn, function_relation
 from dsdb.sql.bind.queries.state import Clause, QueryState
 from dsdb.sql.bind.scalars.coerce import cast, coerce
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -81,8 +81,8 @@ def bind_json_rows(state: QueryState, node: exp.Expr, scope: QueryScope) -> From
         raise InvalidColumnReferenceError(message, position=position_of(node))
     columns, outputs = [], []
     for index, (default, type_) in enumerate(types):
-        # A function with one column gives it the alias of the table.
-        default = relation_name if len(types) == 1 and alias is not None and alias.name else default
+        # A function with one column gives it the alias of the table, unless the column has a name of its own.
+        default = relation_name if len(types) == 1 and not (name in JSON_ROWS and default != name) else default
         found = RelationColumn(name=names[index] if index < len(names) else default, engine_name=state.engine_name(), type=type_)
         columns.append(found)
         text = row if len(types) == 1 else f"{row}[{index + 1}]"
@@ -91,7 +91,8 @@ def bind_json_rows(state: QueryState, node: exp.Expr, scope: QueryScope) -> From
         number = RelationColumn(name=names[-1] if len(names) == total else "ordinality", engine_name=state.engine_name(), type=BIGINT)
         columns.append(number)
         outputs.append(exp.alias_(engine_text(place, BIGINT), number.engine_name, copy=False))
-    return _listed_relation(state, relation_name, columns, outputs, _List(call, row, place))
+    item = _listed_relation(state, relation_name, columns, outputs, _List(call, row, place))
+    return msgspec.structs.replace(item, relations=(function_relation(relation_name, columns),))
 
 
 class _List(NamedTuple):
@@ -150,8 +151,12 @@ def _bind_records(state: QueryState, node: exp.Expr, scope: QueryScope, relation
     columns, outputs = [], []
     for at, (name, type_) in enumerate(fields):
         key = engine_text(_literal(name), TEXT)
-        member = make_call("->" if type_.is_json or type_.is_array else "->>", [engine_text(row, document), key], None)
-        member = make_call("ARRAY_TEXT", [member], None) if type_.is_array else member
+        record = make_call("AS_RECORD", [engine_text(row, document)], None)
+        member = make_call("->" if type_.is_json or type_.is_array else "->>", [record, key], None)
+        if type_.is_json:
+            member = make_call("AS_JSON", [make_call("nullif", [cast(member, TEXT, explicit=True), constant("null", TEXT)], None)], None)
+        if type_.element is not None:
+            member = make_call("ARRAY_TEXT" if type_.element.is_json else "FLAT_ARRAY_TEXT", [member], None)
         member = member if type_of(member) == type_ else cast(member, type_, explicit=False)
         shown = given[at].name if at < len(given) else name
         columns.append(RelationColumn(name=shown, engine_name=state.engine_name(), type=type_))
@@ -169,6 +174,8 @@ def _fields_of_table(state: QueryState, row: exp.Expr, function: str) -> list[tu
     if not isinstance(kind, exp.Identifier | exp.Dot):
         message = f"{function} takes NULL as the type of a table first, as in {function}(NULL::t, …)"
         raise FeatureNotSupportedError(message, position=position_of(row))
+    if kind.name == "record":
+        raise FeatureNotSupportedError(f"{function} of the type record is not supported", hint="Use json_to_record or json_to_recordset.")
     name, schema = (kind.expression, kind.this) if isinstance(kind, exp.Dot) else (kind, None)
     table = state.table(exp.Table(this=name.copy(), db=None if schema is None else schema.copy()))
     return [(column.name, column.type) for column in table.columns if not column.hidden]

@@ -27,7 +27,6 @@ def ordered(element: exp.Expr, node: exp.Expr) -> exp.Ordered:
 
 def set_limits(state: QueryState, body: exp.Select, query: exp.Expr, environment: Environment) -> None:
     """Bind LIMIT (or FETCH) and OFFSET of the unbound `query`, and add them to the bound `body`."""
-    scope = QueryScope((), (), None, environment.ctes)
     limit, offset = query.args.get("limit"), query.args.get("offset")
     count: exp.Expr | None = None
     if isinstance(limit, exp.Fetch):
@@ -39,18 +38,21 @@ def set_limits(state: QueryState, body: exp.Select, query: exp.Expr, environment
         refuse_clauses(limit, "expression")
         count = limit.expression
     if count is not None and not isinstance(count, exp.Null) and not (isinstance(count, exp.Var) and count.name in _NO_LIMIT):
-        body.set("limit", exp.Limit(expression=_count(state, count, scope, "LIMIT")))
+        body.set("limit", exp.Limit(expression=_count(state, count, environment, "LIMIT")))
     if offset is not None:
         refuse_clauses(offset, "expression")
         if not isinstance(offset.expression, exp.Null):
-            body.set("offset", exp.Offset(expression=_count(state, offset.expression, scope, "OFFSET")))
+            body.set("offset", exp.Offset(expression=_count(state, offset.expression, environment, "OFFSET")))
 
 
-def _count(state: QueryState, raw: exp.Expr, scope: QueryScope, clause: str) -> exp.Expr:
+def _count(state: QueryState, raw: exp.Expr, environment: Environment, clause: str) -> exp.Expr:
+    scope = QueryScope((), (), environment.parent, environment.ctes)
     try:
         bound = state.scalar(raw, scope, Clause.LIMIT)
     except (UndefinedColumnError, UndefinedTableError) as error:
         if any(isinstance(node, exp.Column) for node in raw.walk(prune=lambda node: isinstance(node, exp.Query))):
             raise InvalidColumnReferenceError(f"argument of {clause} must not contain variables", position=error.position) from error
         raise
+    if any(node.name in outer.engine_names for node in bound.find_all(exp.Column) for outer in scope.outwards()):
+        raise FeatureNotSupportedError(f"a column of an outer query in {clause} is not supported", position=position_of(raw))
     return coerce(bound, BIGINT, CastContext.ASSIGNMENT)

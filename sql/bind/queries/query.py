@@ -18,10 +18,11 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, nullable_of, type_of
 from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
+from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_references, references
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.select import bind_select, filler_output
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, unify, without_fixed_length
+from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -172,6 +173,9 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
         # A literal may be longer than the other side's CHAR(n).
         types.append(without_fixed_length(common) if UNKNOWN in (ours.type, theirs.type) else common)
     left, right = cast_query(state, left, types), cast_query(state, right, types)
+    if node.args.get("distinct") or not isinstance(node, exp.Union):
+        for found in left.columns:
+            refuse_equality(column(found.engine_name, found.type, nullable=True, ordinal=0))
     is_spelled = isinstance(node, exp.Union) and node.args.get("distinct") and any(type_.has_spellings for type_ in types)
     if not isinstance(node, exp.Union):
         left, right = _canonical(state, left), _canonical(state, right)
@@ -240,14 +244,14 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
     refuse_clauses(with_, "expressions", "recursive")
     trees: list[exp.CTE] = []
     own: set[str] = set()
-    for node in with_.expressions:
+    for node in in_order_of_references(with_.expressions) if with_.args.get("recursive") else with_.expressions:
         refuse_clauses(node, "this", "alias", "materialized")
         name = node.args["alias"].name
         if name in own:
             raise DuplicateAliasError(f'WITH query name "{name}" specified more than once', position=position_of(node))
         own.add(name)
         engine_name = state.query_name()
-        if with_.args.get("recursive") and _refers_to(node.this, name):
+        if with_.args.get("recursive") and references(node.this, name):
             bound = _bind_recursive(state, node, engine_name, environment)
         else:
             bound = bind_query(state, node.this, environment)
@@ -257,10 +261,6 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
         trees.append(exp.CTE(this=bound.tree, alias=alias, materialized=node.args.get("materialized")))
         environment = environment.with_ctes({name: Cte(engine_name=engine_name, columns=columns)})
     return trees, environment
-
-
-def _refers_to(query: exp.Expr, name: str) -> bool:
-    return any(table.name == name and not table.db for table in query.find_all(exp.Table))
 
 
 def _named_columns(node: exp.CTE, columns: Sequence[RelationColumn]) -> tuple[RelationColumn, ...]:
@@ -276,14 +276,8 @@ def _named_columns(node: exp.CTE, columns: Sequence[RelationColumn]) -> tuple[Re
 
 def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environment: Environment) -> BoundQuery:
     """Bind `start UNION [ALL] step`.  The start determines the types of the columns, to which the step refers by the query's name."""
-    query, name = node.this, node.args["alias"].name
-    if not isinstance(query, exp.Union) or any(query.args.get(part) for part in ("order", "limit", "offset", "with_")):
-        raise FeatureNotSupportedError(
-            f'recursive query "{name}" does not have the form non-recursive-term UNION [ALL] recursive-term', position=position_of(node)
-        )
+    query, name = check_recursion(node), node.args["alias"].name
     refuse_clauses(query, "this", "expression", "distinct")
-    if _refers_to(query.this, name):
-        raise FeatureNotSupportedError(f'recursive reference to query "{name}" must not appear within its non-recursive term')
     start = bind_query(state, query.this, environment)
     # The step can return more digits than the start.
     start = cast_query(state, start, [NUMERIC if found.type.name is TypeName.DECIMAL else found.type for found in start.columns])

@@ -13,6 +13,9 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.scalars.operators import row_of
+
+_COMPARISONS = (exp.EQ, exp.NEQ, exp.LT, exp.LTE, exp.GT, exp.GTE)
 EXACT_COLUMNS = "exact columns"
 """Key in the meta of an alias: the alias must name all columns of its query."""
 
@@ -46,33 +49,30 @@ def _expansion(node: exp.Expr) -> exp.Expr | None:
             query = exp.Subquery(this=node.expressions[0].copy())
         if query is None:
             return None
-        if isinstance(node.this, exp.Tuple):
-            return _quantified(node.this, query, is_any=True, is_equal=True)
+        if (row := row_of(node.this)) is not None:
+            return _quantified(exp.EQ, row, query, is_any=True)
         return None if node.args.get("query") is not None else exp.In(this=node.this.copy(), query=query)
-    if isinstance(node, exp.EQ | exp.NEQ) and isinstance(node.this, exp.Tuple):
-        right, is_equal = node.expression, isinstance(node, exp.EQ)
+    if isinstance(node, _COMPARISONS) and (row := row_of(node.this)) is not None:
+        right = node.expression
         if isinstance(right, exp.Any | exp.All) and isinstance(right.this, exp.Query):
-            return _quantified(node.this, right.this, is_any=isinstance(right, exp.Any), is_equal=is_equal)
+            return _quantified(type(node), row, right.this, is_any=isinstance(right, exp.Any))
         if isinstance(right, exp.Subquery):
-            names = _names(node.this)
-            return _over(_compared(node.this, names, is_equal), right, names)
+            return _over(_compared(type(node), row), right, _names(row))
     return None
 
 
-def _names(row: exp.Tuple) -> list[str]:
-    return [f"column {number} of the query" for number in range(1, len(row.expressions) + 1)]
+def _names(row: Sequence[exp.Expr]) -> list[str]:
+    return [f"column {number} of the query" for number in range(1, len(row) + 1)]
 
 
-def _compared(row: exp.Tuple, names: Sequence[str], is_equal: bool) -> exp.Expr:
-    columns = [exp.column(exp.to_identifier(name, quoted=True)) for name in names]
-    parts = [exp.EQ(this=value.copy(), expression=found) for value, found in zip(row.expressions, columns)]
-    equal = exp.and_(*parts, copy=False)
-    return equal if is_equal else exp.Not(this=exp.Paren(this=equal))
+def _compared(class_: type[exp.Expr], row: Sequence[exp.Expr]) -> exp.Expr:
+    """Compare a row with the columns of the sub-query."""
+    columns = [exp.column(exp.to_identifier(name, quoted=True)) for name in _names(row)]
+    return exp.Paren(this=class_(this=exp.Tuple(expressions=[value.copy() for value in row]), expression=exp.Tuple(expressions=columns)))
 
 
-def _quantified(row: exp.Tuple, query: exp.Expr, *, is_any: bool, is_equal: bool) -> exp.Expr:
-    names = _names(row)
-    comparison = exp.Paren(this=_compared(row, names, is_equal))
+def _quantified(class_: type[exp.Expr], row: Sequence[exp.Expr], query: exp.Expr, *, is_any: bool) -> exp.Expr:
+    comparison = _compared(class_, row)
     unknown = exp.Is(this=comparison.copy(), expression=exp.Null())
     decisive = comparison.copy() if is_any else exp.Not(this=comparison.copy())
     answer = exp.Case(
@@ -82,7 +82,7 @@ def _quantified(row: exp.Tuple, query: exp.Expr, *, is_any: bool, is_equal: bool
         ],
         default=exp.Boolean(this=not is_any),
     )
-    return _over(answer, query, names)
+    return _over(answer, query, _names(row))
 
 
 def _over(answer: exp.Expr, query: exp.Expr, names: Sequence[str]) -> exp.Expr:

@@ -9,7 +9,7 @@ Invariants:
 - Names are resolved from the innermost query outwards.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -61,6 +61,8 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     qualifier: tuple[str, ...] = ()
     is_extended: bool = False
     """Whether an outer join may give a row of NULLs for it."""
+    is_scalar: bool = False
+    """Whether it is a function with one column.  Then its own name stands for that column too."""
 
     def is_named(self, qualifiers: Sequence[str]) -> bool:
         """Return whether the name `[[database.]schema.]table` refers to this relation."""
@@ -68,6 +70,11 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
             return False
         prefix = tuple(qualifiers[:-1])
         return not prefix or (bool(self.qualifier) and prefix == self.qualifier[len(self.qualifier) - len(prefix) :])
+
+
+def function_relation(alias: str, columns: Sequence[RelationColumn]) -> Relation:
+    """Return the relation of a function in FROM."""
+    return Relation(alias=alias, columns=tuple(columns), is_scalar=len(columns) == 1)
 
 
 class BaseSource:
@@ -168,8 +175,17 @@ class QueryScope:
         """Common table expressions that its sub-queries can use (`state.Cte`)."""
         self.engine_names = {column.engine_name for relation in relations for column in relation.columns}
         self.engine_names.update(column.engine_name for column in visible)
-        self.aggregates: list[exp.Expr] = []
-        """Aggregates that were bound in this query."""
+        self.aggregates: dict[str, exp.Expr] = {}
+        """Aggregates of this query that stand in its sub-queries, by the engine name that replaces them there (`outer_aggregates`)."""
+        self.clause_without_aggregates: str | None = "FROM"
+        """The clause that is being bound, or None if it allows aggregates."""
+
+    def outwards(self) -> "Iterator[QueryScope]":
+        """Yield this scope, and then those around it."""
+        scope: QueryScope | None = self
+        while scope is not None:
+            yield scope
+            scope = scope.parent
 
     def resolve(self, parts: tuple[str, ...], position: int | None) -> ScopeColumn:
         """Return the column for a dotted name.
@@ -181,12 +197,13 @@ class QueryScope:
         return found.scope_column()
 
     def _look_up(self, parts: tuple[str, ...], position: int | None) -> RelationColumn:
-        scope: QueryScope | None = self
-        while scope is not None:
+        for scope in self.outwards():
             found = scope._find(parts, position)
             if found is not None:
                 return found
-            scope = scope.parent
+        for relation in (relation for scope in self.outwards() for relation in scope.relations):
+            if relation.is_scalar and parts == (relation.alias,):
+                return relation.columns[0]
         raise self._missing(parts, position)
 
     def _note(self, position: int | None, columns: Sequence[RelationColumn]) -> None:
@@ -218,6 +235,8 @@ class QueryScope:
             if len(parts) == 1 and scope.has(parts[0]):
                 return None
             found = next((relation for relation in scope.relations if relation.is_named(parts)), None)
+            if found is not None and found.is_scalar:
+                return None
             if found is not None:
                 shown = [(each.row_name or each.name, each.scope_column()) for each in found.columns if each.row_name or not each.hidden]
                 return shown, [column.scope_column() for column in found.columns] if found.is_extended else []
@@ -238,6 +257,8 @@ class QueryScope:
         if not relations:
             return None
         found = _only([column for column in relations[0].columns if column.name == name and not column.hidden], name, position)
+        if found is None and relations[0].is_scalar and name == relations[0].alias:
+            return relations[0].columns[0]  # the column's name in released versions
         if found is None:
             known = [column.name for column in relations[0].columns if not column.hidden]
             raise UndefinedColumnError(f"column {'.'.join(parts)} does not exist", hint=hint_of_like(name, known), position=position)
@@ -247,11 +268,7 @@ class QueryScope:
         *qualifiers, name = parts
         if qualifiers:
             return UndefinedTableError(f'missing FROM-clause entry for table "{qualifiers[-1]}"', position=position)
-        scopes: list[QueryScope] = []
-        scope: QueryScope | None = self
-        while scope is not None:
-            scopes.append(scope)
-            scope = scope.parent
+        scopes = list(self.outwards())
         if any(relation.alias == name for scope in scopes for relation in scope.relations):
             return FeatureNotSupportedError(f'"{name}" names a table: a whole row as a value is not supported', position=position)
         known = [column.name for scope in scopes for column in scope.visible if not column.hidden]

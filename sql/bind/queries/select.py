@@ -16,9 +16,10 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, conjunction, conjuncts_of, constant, is_constant, nullable_of, type_of
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
-from dsdb.sql.bind.queries.group_by import Grouper, Grouping, grouped_column, is_same
+from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column, is_same
 from dsdb.sql.bind.queries.implied_conditions import derive_conditions
 from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
+from dsdb.sql.bind.queries.outer_aggregates import lift_above_groups
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, FromItem, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
@@ -77,7 +78,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     _set_source(body, item, conditions)
     expressions = [found.bound for found in items] + [order.this for order in orders] + distinct_on
     expressions += [having_bound] if having_bound is not None else []
-    if select.args.get("group") or having_bound is not None or any(map(contains_aggregate, expressions)):
+    if select.args.get("group") or having_bound is not None or scope.aggregates or any(map(contains_aggregate, expressions)):
         if series:
             raise FeatureNotSupportedError("a set-returning function together with GROUP BY or aggregates is not supported")
         grouping = _grouping(state, select, scope, items)
@@ -85,7 +86,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
             inner = exp.Select(expressions=[exp.Star(), *grouping.computed])
             _set_source(inner, item, conditions)
             body = exp.Select(from_=exp.From(this=inner.subquery(state.query_name(), copy=False)))
-        grouper = Grouper(grouping, scope, [source for source in item.filterable if not isinstance(source, PassedSource)])
+        grouper = Grouper(grouping, scope, [source for source in state.sources if source.positions.keys() <= scope.engine_names])
         for found in items:
             found.bound = grouper.rewrite(found.bound)
         for order in orders:
@@ -93,11 +94,15 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
         distinct_on = [part if _is_output(part, items) else grouper.rewrite(part) for part in distinct_on]
         if having_bound is not None:
             body.set("having", exp.Having(this=grouper.rewrite(having_bound)))
+        scope.aggregates = {name: grouper.rewrite_aggregate(aggregate) for name, aggregate in scope.aggregates.items()}
         if grouping.elements:
             body.set("group", exp.Group(expressions=grouping.elements))
     _set_outputs(state, body, select, items, orders, distinct_on)
+    if scope.aggregates:
+        body = lift_above_groups(body, scope, state.engine_name, state.query_name())
     set_limits(state, body, select, environment)
-    passes = not series and not any(body.args.get(name) for name in ("group", "having", "distinct", "limit", "offset"))
+    passes = not series and not scope.aggregates
+    passes = passes and not any(body.args.get(name) for name in ("group", "having", "distinct", "limit", "offset"))
     passes = passes and not any(found.bound.find(exp.Window) or contains_aggregate(found.bound) for found in items)
     filterable = [_passed(source, items) for source in item.filterable] if passes else []
     return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
@@ -249,21 +254,27 @@ def _distinct_on(
         item = _reference(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
         nodes.append(_output(item) if item is not None else _matched(state.scalar(raw, scope, Clause.SELECT), items))
     for index, order in enumerate(orders):
-        if order.this not in nodes and any(node not in [o.this for o in orders[:index]] for node in nodes):
+        before = [earlier.this for earlier in orders[:index]]
+        if not _is_among(order.this, nodes) and not all(_is_among(node, before) for node in nodes):
             raise InvalidColumnReferenceError("SELECT DISTINCT ON expressions must match initial ORDER BY expressions")
     return nodes
 
 
+def _is_among(node: exp.Expr, others: Sequence[exp.Expr]) -> bool:
+    return any(is_same(node, other) for other in others)
+
+
 def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: Sequence[_Item]) -> Grouping:
-    grouping = Grouping(elements=[], names={}, computed=[], is_plain=True)
+    grouping = Grouping(elements=[], keys=[], computed=[], is_plain=True)
     group = select.args.get("group")
     if group is None:
         return grouping
-    refuse_clauses(group, "expressions")
+    refuse_clauses(group, "expressions", "all")
+    grouping.is_plain = not any(isinstance(raw, exp.GroupingSets | exp.Rollup | exp.Cube) for raw in group.expressions)
+    owners: dict[str, _Item] = {}  # the first output that each key stands for
 
     def element(raw: exp.Expr) -> exp.Expr:
         if isinstance(raw, exp.GroupingSets | exp.Rollup | exp.Cube):
-            grouping.is_plain = False
             return type(raw)(expressions=[element(part) for part in raw.expressions])
         if isinstance(raw, exp.Tuple):
             return exp.Tuple(expressions=[element(part) for part in raw.expressions])
@@ -272,29 +283,38 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
         item = _reference(raw, items, Clause.GROUP_BY)
         if item is None and isinstance(raw, exp.Column) and len(raw.parts) == 1 and not scope.has(raw.name):
             item = _named_output(raw, items, Clause.GROUP_BY)
+        if item is None and raw.find(exp.Query):
+            # Each binding of a sub-query gives it other engine names, so only the unbound expressions can be equal.
+            item = next((each for each in items if each.raw is not None and each.raw.unalias().unnest() == raw.unnest()), None)
         if item is not None and contains_aggregate(item.bound):
             state.scalar(item.raw.this if isinstance(item.raw, exp.Alias) else item.raw or raw, scope, Clause.GROUP_BY)
         bound = item.bound if item is not None else state.scalar(raw, scope, Clause.GROUP_BY)
-        return _grouped(state, grouping, bound)
+        key = grouping.key_of(refuse_equality(bound)) or _add_key(state, grouping, bound)
+        item = item or next((each for each in items if is_same(each.bound, bound)), None)
+        if item is not None and owners.setdefault(key.column.name, item) is not item and not grouping.is_plain:
+            # Two outputs with one expression are two keys: a grouping set can have one without the other.
+            key = _add_key(state, grouping, bound, is_computed=True)
+            item.bound, owners[key.column.name] = key.column.copy(), item
+            grouping.keys.append(GroupKey(key.column, key.column))
+        return key.column.copy()
 
     grouping.elements = [element(raw) for raw in group.expressions]
+    if group.args.get("all") is False and not grouping.is_plain:
+        grouping.elements = distinct_sets(grouping.elements)
     return grouping
 
 
-def _grouped(state: QueryState, grouping: Grouping, bound: exp.Expr) -> exp.Expr:
-    known = grouping.names.get(refuse_equality(bound))
-    if known is None:
-        is_plain = type_of(bound).has_spellings
-        if isinstance(bound, exp.Column) and not is_plain:
-            known = bound
-        else:
-            known = grouped_column(state.engine_name(), bound)
-            value = make_call("CANONICAL", [bound.copy()], None) if is_plain else bound.copy()
-            grouping.computed.append(exp.alias_(value, known.name, copy=False))
-            if is_plain and grouping.is_plain:
-                grouping.representatives[bound.copy()] = make_call("any_value", [bound.copy()], None)
-        grouping.names[bound.copy()] = known
-    return known.copy()
+def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_computed: bool = False) -> GroupKey:
+    has_spellings = type_of(bound).has_spellings
+    if isinstance(bound, exp.Column) and not has_spellings and not is_computed:
+        key = GroupKey(bound.copy(), bound.copy())
+    else:
+        shown = make_call("any_value", [bound.copy()], None) if has_spellings and grouping.is_plain else None
+        key = GroupKey(bound.copy(), grouped_column(state.engine_name(), bound), shown)
+        value = make_call("CANONICAL", [bound.copy()], None) if has_spellings else bound.copy()
+        grouping.computed.append(exp.alias_(value, key.column.name, copy=False))
+    grouping.keys.append(key)
+    return key
 
 
 def _set_outputs(

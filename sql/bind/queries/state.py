@@ -13,6 +13,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjunction, constant, mark, type_of
+from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn
@@ -183,15 +184,20 @@ class QueryState:
 
     def scalar(self, expr: exp.Expr, scope: QueryScope, clause: Clause, *, expected: SqlType | None = None) -> exp.Expr:
         """Bind a scalar expression of a clause."""
-        return bind_scalar(expand_rows(expr), scope, self._context(clause), expected=expected)
-
-    def _context(self, clause: Clause) -> BindContext:
-        return self.context.within(
+        allows_aggregates, before = clause in _WITH_AGGREGATES, scope.clause_without_aggregates
+        # In a sub-query each clause can have aggregates of an outer query, which only the bound arguments show.
+        context = self.context.within(
             clause.value,
-            allow_aggregates=clause in _WITH_AGGREGATES,
+            allow_aggregates=allows_aggregates or scope.parent is not None,
             allow_windows=clause in _WITH_WINDOWS,
             bind_subquery=self._bind_subquery,
         )
+        scope.clause_without_aggregates = None if allows_aggregates else clause.value
+        try:
+            bound = bind_scalar(expand_rows(expr), scope, context, expected=expected)
+            return move_outer_aggregates(bound, scope, self.engine_name) if scope.parent is not None or scope.aggregates else bound
+        finally:
+            scope.clause_without_aggregates = before
 
     def _bind_subquery(self, node: exp.Expr, scope: Scope) -> exp.Expr:
         """Bind a sub-query in an expression: EXISTS, or one that returns a single column."""
@@ -206,7 +212,7 @@ class QueryState:
         bound = self.bind_query(node, environment)
         if len(bound.columns) != 1:
             raise SqlSyntaxError("subquery must return only one column", position=position_of(node))
-        return mark(exp.Subquery(this=bound.tree), bound.columns[0].type)
+        return mark(exp.Subquery(this=bound.tree), bound.columns[0].type, output=bound.columns[0].engine_name)
 
     def condition(self, expr: exp.Expr, scope: QueryScope, clause: Clause) -> exp.Expr:
         """Bind a condition.  Raises DatatypeMismatchError if it is not a BOOL."""

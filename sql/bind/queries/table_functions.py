@@ -18,12 +18,13 @@ from dsdb.sql.bind.bound import constant, constant_of, engine_text, is_constant
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.queries.array_rows import ARRAY_ROWS, PAIRS, RECORDS, as_call, as_records
 from dsdb.sql.bind.queries.json_rows import JSON_RECORDS, JSON_ROWS, bind_json_rows, rows_call
-from dsdb.sql.bind.queries.scope import FromItem, QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.queries.scope import FromItem, QueryScope, Relation, RelationColumn, function_relation
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.session_formats import session_zone, to_local, to_moment
 from dsdb.sql.catalog.pg_catalog import FUNCTION_TABLES, PG_CATALOG
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, InvalidParameterError, UndefinedFunctionError
+from dsdb.sql.functions import is_aggregate_name, is_window_name
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.parse.parser import position_of
@@ -66,7 +67,7 @@ def bind_table_function(state: QueryState, node: exp.Expr, environment: Environm
         projections.append(exp.alias_(exp.Window(this=exp.RowNumber()), columns[1].engine_name, copy=False))
     _check_names(names, len(columns), relation_name, node)
     tree = exp.Select(expressions=projections, from_=exp.From(this=_rows_of(values))).subquery(state.query_name(), copy=False)
-    relation = Relation(alias=relation_name, columns=tuple(columns))
+    relation = function_relation(relation_name, columns)
     item = FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=())
     if not node.args.get("ordinality"):
         item.call = values
@@ -100,7 +101,7 @@ def _bind_value(state: QueryState, node: exp.Expr, value: exp.Expr, name: str) -
         outputs.append(exp.alias_(constant(1, BIGINT), found[1].engine_name, copy=False))
     _check_names(names, len(found), relation_name, node)
     tree = exp.Select(expressions=outputs).subquery(state.query_name(), copy=False)
-    relation = Relation(alias=relation_name, columns=tuple(found))
+    relation = function_relation(relation_name, found)
     return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=())
 
 
@@ -131,6 +132,7 @@ def extract_series(state: QueryState, select: exp.Select, scope: QueryScope) -> 
     series: list[Series] = []
     for raw in list(select.expressions):
         for node in [node for node in _own_nodes(raw) if _is_expanded(node)]:
+            _check_place(node)
             values, element_type, zone = _expanded(state, scope, node)
             found = RelationColumn(name=str(len(columns) + 1), engine_name=state.engine_name(), type=element_type)
             columns.append(found)
@@ -141,6 +143,23 @@ def extract_series(state: QueryState, select: exp.Select, scope: QueryScope) -> 
             (schema or node).replace(reference)
     relation = Relation(alias=SERIES, columns=tuple(columns))
     return select, QueryScope((*scope.relations, relation), scope.visible, scope.parent, scope.ctes), series
+
+
+def _check_place(node: exp.Expr) -> None:
+    """Check that a set-returning function is computed for each row, and before any aggregate.  Raises FeatureNotSupportedError."""
+    for part in [part for argument in node.expressions for part in _own_nodes(argument)]:
+        if isinstance(part, exp.Anonymous) and (is_aggregate_name(part.name) or is_window_name(part.name)):
+            raise FeatureNotSupportedError(f"{part.name} in the arguments of {node.name} is not supported", hint=_LATERAL)
+    around = node.parent
+    while around is not None and not isinstance(around, exp.Query):
+        name = around.name if isinstance(around, exp.Anonymous) else "case" if isinstance(around, exp.Case) else ""
+        if name in ("case", "coalesce") or is_aggregate_name(name) or is_window_name(name):
+            message = f"set-returning functions are not allowed in {name.upper()}"
+            raise FeatureNotSupportedError(message, hint=_LATERAL, position=position_of(node))
+        around = around.parent
+
+
+_LATERAL = "Move the set-returning function into FROM."
 
 
 def _expanded(state: QueryState, scope: QueryScope, node: exp.Expr) -> tuple[exp.Expr, SqlType, TimeZone | None]:

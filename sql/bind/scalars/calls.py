@@ -11,35 +11,45 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant, constant_of, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.scalars.binder import Binder, refuse_unread, rule
-from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, largest_common_scale, refuse_order, unify, with_blanks
+from dsdb.sql.bind.scalars.coerce import (
+    cast,
+    coerce,
+    is_unknown,
+    largest_common_scale,
+    refuse_equality,
+    refuse_order,
+    unify,
+    with_blanks,
+    without_relabelling,
+)
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.operators import negated, row_of
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
-from dsdb.sql.bind.scalars.type_names import SECOND_DIGITS_MAX
+from dsdb.sql.bind.scalars.type_names import SECOND_DIGITS_MAX, type_of_function
+from dsdb.sql.bind.scalars.window_frames import bind_frame
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     GroupingError,
-    InvalidParameterError,
+    InvalidColumnReferenceError,
     SqlSyntaxError,
     UndefinedFunctionError,
     UndefinedObjectError,
     WindowingError,
     WrongObjectTypeError,
 )
-from dsdb.sql.functions import OVERLOADS, FunctionKind, is_aggregate_name, is_window_name
+from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, is_aggregate_name, is_window_name
 from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
-from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import (
-    BIGINT,
     BOOL,
     DATE,
     DOUBLE,
     INTERVAL,
-    REAL,
+    NAME,
     TEXT,
     TIME,
     TIMESTAMP,
@@ -57,8 +67,9 @@ _SETTINGS = {
     "current_user": "current_user",
     "version": "version",
 }
+_HYPOTHETICAL = frozenset({"rank", "dense_rank", "percent_rank", "cume_dist"})
+"""Window functions that are also aggregates in Postgres."""
 _CLOCKS = {"current_timestamp": TIMESTAMPTZ, "localtimestamp": TIMESTAMP, "localtime": TIME}
-_AS_TYPES = {"date": DATE, "timestamp": TIMESTAMP, "timestamptz": TIMESTAMPTZ, "text": TEXT, "float4": REAL}
 
 
 def is_aggregate(node: exp.Expr) -> bool:
@@ -86,6 +97,8 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
     name = str(node.this)
     position = position_of(node)
     arguments = list(node.expressions)
+    if arguments and isinstance(arguments[-1], exp.Variadic):
+        raise FeatureNotSupportedError("VARIADIC is not supported", hint="List the arguments.", position=position)
     special = _SPECIAL.get(name)
     if special is not None:
         return special(node, arguments, binder)
@@ -98,7 +111,9 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
             raise SqlSyntaxError(f"{name}(*) is not a call", position=position)
         if isinstance(argument, exp.PropertyEQ | exp.Kwarg):
             raise FeatureNotSupportedError("named arguments are not supported", position=position)
-    return make_call(name, [binder.bind(argument) for argument in arguments], position)
+    bound = [binder.bind(argument) for argument in arguments]
+    target = None if name in BY_NAME else type_of_function(name, binder.context.find_type)
+    return make_call(name, bound, position) if target is None else _bind_as_cast(node, bound, target)
 
 
 def _bind_coalesce(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
@@ -133,13 +148,17 @@ def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Bin
     if len(arguments) != 1 or not isinstance(arguments[0], exp.Boolean):
         raise FeatureNotSupportedError("current_schemas takes TRUE or FALSE", position=position_of(node))
     names = setting("all_schemas" if arguments[0].this else "current_schemas", binder)
-    return constant(parse_text(str(constant_of(names)), array_of(TEXT)), array_of(TEXT))
+    return constant(parse_text(str(constant_of(names)), array_of(NAME)), array_of(NAME))
 
 
-def _bind_as_type(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
-    if len(arguments) != 1:
-        raise SqlSyntaxError(f"{node.this}() takes one argument", position=position_of(node))
-    return cast_to(binder.bind(arguments[0]), _AS_TYPES[str(node.this)])
+def _bind_as_cast(node: exp.Expr, arguments: list[exp.Expr], target: SqlType) -> exp.Expr:
+    """Bind a type's name as a function: date(x) is CAST(x AS date), and timestamp(day, time) is their sum."""
+    types = [type_of(argument) for argument in arguments]
+    if target.name in (TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ) and len(arguments) == 2:
+        arguments = [make_call("+", [coerce(arguments[0], DATE), coerce(arguments[1], TIME)], position_of(node))]
+    elif len(types) != 1 or types[0].name is TypeName.RECORD or not (is_unknown(arguments[0]) or cast_context(types[0], target)):
+        raise UndefinedFunctionError(f"function {node.this}({', '.join(map(str, types))}) does not exist", position=position_of(node))
+    return cast_to(arguments[0], target)
 
 
 def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
@@ -190,7 +209,6 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **dict.fromkeys(_NOW, _bind_now),
     **dict.fromkeys(_CLOCKS, _bind_rounded_now),
     **dict.fromkeys(_SETTINGS, _bind_setting),
-    **dict.fromkeys(_AS_TYPES, _bind_as_type),
     **JSON_CALLS,
 }
 
@@ -199,6 +217,10 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
     position = position_of(node)
     context = binder.context
     windowed = is_windowed(node)
+    if name == "grouping" and isinstance(node.parent, exp.Window | exp.Filter):
+        raise SqlSyntaxError("GROUPING takes neither FILTER nor OVER", position=position)
+    if name in _HYPOTHETICAL and isinstance(node.parent, exp.WithinGroup):
+        raise FeatureNotSupportedError(f"{name} with WITHIN GROUP is not supported", position=position)
     if is_window_name(name) and not is_aggregate_name(name) and not windowed:
         raise WrongObjectTypeError(f"window function {name} requires an OVER clause", position=position)
     if not windowed and not context.allow_aggregates:
@@ -252,12 +274,23 @@ def _bind_aggregate(node: exp.Expr, name: str, arguments: list[exp.Expr], binder
             raise WrongObjectTypeError(f"WITHIN GROUP is required for ordered-set aggregate {name}", position=position)
         if order is not None:
             call.set("order", exp.Order(expressions=[_bind_ordered(item, inner) for item in order.expressions]))
-    if distinct:
-        if name == "sum" and type_of(call) == INTERVAL:
-            raise FeatureNotSupportedError("sum(DISTINCT interval) is not supported", position=position)
-        call.meta["distinct"] = True
-        if windowed:
-            raise FeatureNotSupportedError("DISTINCT is not implemented for window functions", position=position)
+    return _distinct(call, windowed, position) if distinct else call
+
+
+def _distinct(call: exp.Expr, is_windowed: bool, position: int | None) -> exp.Expr:
+    """Add DISTINCT to a bound aggregate."""
+    if call.name in ("sum", "avg") and type_of(call) == INTERVAL:
+        raise FeatureNotSupportedError(f"{call.name}(DISTINCT interval) is not supported", position=position)
+    if is_windowed:
+        raise FeatureNotSupportedError("DISTINCT is not implemented for window functions", position=position)
+    arguments = [without_relabelling(argument) for argument in call.expressions]
+    order = call.args.get("order")
+    if order is not None and any(without_relabelling(item.this) not in arguments for item in order.expressions):
+        message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"
+        raise InvalidColumnReferenceError(message, position=position)
+    for argument in arguments:
+        refuse_equality(argument)
+    call.meta["distinct"] = True
     return call
 
 
@@ -281,6 +314,8 @@ def _bind_within_group(node: exp.Expr, binder: Binder) -> exp.Expr:
 @rule(exp.Filter)
 def _bind_filter(node: exp.Expr, binder: Binder) -> exp.Expr:
     call = binder.bind(node.this)
+    if is_window_name(call.name) and not is_aggregate(call):
+        raise FeatureNotSupportedError("FILTER is not implemented for non-aggregate window functions", position=position_of(node))
     if not is_aggregate(call):
         raise WrongObjectTypeError("FILTER specified, but the function is not an aggregate", position=position_of(node))
     inner = Binder(binder.scope, binder.context.within("FILTER"))
@@ -321,52 +356,5 @@ def _bind_window(node: exp.Expr, binder: Binder) -> exp.Expr:
         bound.set("order", exp.Order(expressions=[_bind_ordered(item, inner) for item in order.expressions]))
     spec = node.args.get("spec")
     if spec is not None:
-        bound.set("spec", _bind_frame(spec, bound, inner))
+        bound.set("spec", bind_frame(spec, bound.args.get("order"), inner))
     return mark(bound, type_of(call), nullable=nullable_of(call))
-
-
-_FRAME_SIDES = ("UNBOUNDED PRECEDING", "PRECEDING", "CURRENT ROW", "FOLLOWING", "UNBOUNDED FOLLOWING")
-"""The possible bounds of a frame, from the first row to the last."""
-
-
-def _check_frame(spec: exp.Expr, kind: str, window: exp.Expr) -> None:
-    """Check that a frame does not end before it starts, and that GROUPS has an ORDER BY.  Raises WindowingError."""
-    if kind == "GROUPS" and window.args.get("order") is None:
-        raise WindowingError("GROUPS mode requires an ORDER BY clause")
-    places = []
-    for side in ("start", "end"):
-        value, direction = spec.args.get(side), str(spec.args.get(f"{side}_side") or "").upper()
-        words = direction if isinstance(value, exp.Expr) else f"{value or 'CURRENT ROW'} {direction}".strip().upper()
-        places.append(_FRAME_SIDES.index(words))
-    start, end = places
-    if start == len(_FRAME_SIDES) - 1 or end == 0:
-        raise WindowingError(f"frame {'start' if end else 'end'} cannot be {_FRAME_SIDES[start if end else end]}")
-    if start > end:
-        raise WindowingError(f"frame starting from {_FRAME_SIDES[start].lower()} cannot end with {_FRAME_SIDES[end].lower()}")
-
-
-def _bind_frame(spec: exp.Expr, window: exp.Expr, binder: Binder) -> exp.Expr:
-    refuse_unread(spec)
-    kind = str(spec.args.get("kind") or "ROWS").upper()
-    _check_frame(spec, kind, window)
-    bound = exp.WindowSpec(kind=kind)
-    for side in ("start", "end"):
-        value = spec.args.get(side)
-        if isinstance(value, exp.Expr):
-            order = window.args.get("order")
-            if kind == "RANGE":
-                if order is None or len(order.expressions) != 1:
-                    raise WindowingError("RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column")
-                key = type_of(order.expressions[0].this)
-                is_time = key.name in (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.TIME)
-                value = binder.bind_as(value, INTERVAL if is_time else key)
-            else:
-                value = binder.bind_as(value, BIGINT)
-            if is_constant(value) and constant_of(value) is None:
-                raise InvalidParameterError("frame offset must not be null")
-        bound.set(side, value)
-        bound.set(f"{side}_side", spec.args.get(f"{side}_side"))
-    exclude = spec.args.get("exclude")
-    if exclude is not None:
-        bound.set("exclude", exclude)
-    return bound

@@ -161,8 +161,8 @@ _JSON_HINT = "Cast it to jsonb."
 
 
 def with_blanks(node: exp.Expr) -> exp.Expr:
-    """Convert a CHAR column to TEXT but keep its trailing blanks, which a cast would remove: LIKE and concat() include them."""
-    is_char = type_of(node).name is TypeName.CHAR and isinstance(node, exp.Column)
+    """Convert a CHAR column or constant to TEXT but keep its trailing blanks, which a cast would remove: LIKE and concat() include them."""
+    is_char = type_of(node).name is TypeName.CHAR and (isinstance(node, exp.Column) or (is_constant(node) and "parameter" not in node.meta))
     return mark(node.copy(), TEXT, nullable=nullable_of(node)) if is_char else node
 
 

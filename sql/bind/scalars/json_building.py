@@ -15,7 +15,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, conjunction, constant, constant_of, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn
-from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, refuse_equality
+from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, refuse_equality, with_blanks
 from dsdb.sql.bind.scalars.operators import row_of
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
@@ -85,7 +85,7 @@ def _row(pieces: Sequence[tuple[str, exp.Expr]]) -> exp.Expr:
 
 def _piece(value: exp.Expr) -> exp.Expr:
     """Return the JSON text of a bound value, by its type."""
-    value = coerce(value, TEXT) if is_unknown(value) else value
+    value = coerce(value, TEXT) if is_unknown(value) else with_blanks(value)
     type_ = type_of(value)
     if type_.element is not None:
         return make_call("JSON_ITEMS", [coerce(value, array_of(TEXT), CastContext.ASSIGNMENT), _text(_piece_function(type_.element))], None)
@@ -137,7 +137,11 @@ def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
 
 def _key(raw: exp.Expr, binder: Binder, place: int) -> exp.Expr:
     """Return the JSON text of an object's key, which must not be NULL.  place: among the arguments, for the error."""
-    value = binder.bind(raw)
+    value = None if is_row(raw, binder) else with_blanks(binder.bind(raw))
+    if value is None or type_of(value).is_array or type_of(value).is_json:
+        raise InvalidParameterError("key value must be scalar, not array, composite, or json", position=position_of(raw))
+    if type_of(value).name in _TIMES:
+        value = make_call("JSON_AS_TEXT", [make_call("AS_JSON", [_piece(value)], None)], None)
     return make_call("JSON_KEY", [coerce(value, TEXT, CastContext.ASSIGNMENT), constant(place, INT)], position_of(raw))
 
 

@@ -9,7 +9,7 @@ from decimal import Decimal
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import balanced, conjunction, constant, constant_of, integer_type, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import balanced, column, conjunction, constant, constant_of, integer_type, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.scalars.arrays import as_array, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
@@ -36,7 +36,7 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.strings import similar_pattern
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, NUMERIC, TEXT, VARBIT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, NUMERIC, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _ASSIGNMENT = CastContext.ASSIGNMENT
@@ -100,6 +100,11 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
             f"operator does not exist: {one} {symbol} {other}", hint="cast one of the operands", position=position
         ) from None
     return nodes[0], nodes[1]
+
+
+def _needs_double(one: SqlType, other: SqlType) -> bool:
+    """Return whether a REAL meets an exact number.  They are compared as doubles, although their common type is REAL."""
+    return REAL in (one, other) and one.is_numeric and other.is_numeric and one.is_float != other.is_float
 
 
 def _compare_alike(one: SqlType, other: SqlType) -> bool:
@@ -217,13 +222,13 @@ def _bind_row_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
         raise FeatureNotSupportedError("a row can only be compared with a row", position=position)
     if len(left) != len(right):
         raise SqlSyntaxError("unequal number of entries in row expressions", position=position)
+    if not left and not isinstance(node, exp.NullSafeEQ | exp.NullSafeNEQ):
+        raise FeatureNotSupportedError("cannot compare rows of zero length", position=position)
     pairs = [(binder.bind(one), binder.bind(other)) for one, other in zip(left, right)]
-    if isinstance(node, exp.EQ | exp.NEQ):
-        equal = conjunction([compare(exp.EQ, one, other, position) for one, other in pairs])
-        assert equal is not None
-        return equal if isinstance(node, exp.EQ) else negated(equal)
     if not isinstance(node, exp.LT | exp.LTE | exp.GT | exp.GTE):
-        raise FeatureNotSupportedError("IS DISTINCT FROM between rows is not supported", position=position)
+        same = exp.EQ if isinstance(node, exp.EQ | exp.NEQ) else exp.NullSafeEQ
+        equal = conjunction([compare(same, one, other, position) for one, other in pairs]) or constant(True, BOOL)
+        return equal if isinstance(node, same) else negated(equal)
     strict = exp.LT if isinstance(node, exp.LT | exp.LTE) else exp.GT
     # (a, b) < (c, d) is a < c OR (a = c AND b < d).  Build it from the last pair to the first.
     result = compare(type(node), *pairs[-1], position)
@@ -241,16 +246,29 @@ def _bind_quantified(node: exp.Expr, binder: Binder) -> exp.Expr:
     left = binder.bind(node.this)
     if not isinstance(inner, exp.Query | exp.Subquery):
         return _compare_with_items(type(node), left, binder.bind(inner), position_of(node), every=isinstance(quantifier, exp.All))
-    query = binder.bind_subquery(inner)
-    if is_unknown(left):
-        left = coerce(left, type_of(query))
+    left, query = _comparable_with_query(type(node), left, binder.bind_subquery(inner), position_of(node))
     bound = mark(type(quantifier)(this=query), type_of(query))
     return mark(type(node)(this=left, expression=bound), BOOL)
+
+
+def _comparable_with_query(class_: type[exp.Expr], left: exp.Expr, query: exp.Expr, position: int | None) -> tuple[exp.Expr, exp.Expr]:
+    """Convert a bound value and the column of a bound sub-query, as a comparison of two values converts them."""
+    name = query.meta["output"]
+    value = column(name, type_of(query), nullable=True, ordinal=0)
+    compared = compare(class_, left, value, position)
+    left, converted = compared.this, compared.expression
+    if converted is value:
+        return left, query
+    source = exp.From(this=query.this.subquery(f"of_{name}", copy=False))
+    outer = exp.Select(expressions=[exp.alias_(converted, f"{name}_compared", copy=False)], from_=source)
+    return left, mark(exp.Subquery(this=outer), type_of(converted))
 
 
 def _compare_with_items(class_: type[exp.Expr], left: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
     """Compare a bound value with the items of a bound array."""
     array = as_array(array, left)
+    if _needs_double(type_of(left), type_of(array).element or type_of(left)):
+        left, array = coerce(left, DOUBLE), coerce(array, array_of(DOUBLE))
     items = items_of(array)
     if items is None:
         element = type_of(array).element
@@ -273,7 +291,7 @@ def _bind_is(node: exp.Expr, binder: Binder) -> exp.Expr:
     if row is not None and isinstance(what, exp.Null):
         # Both forms are about all values: a row with one NULL IS neither NULL nor NOT NULL.
         parts = [binder.bind(exp.Is(this=part, expression=what, negate=node.args.get("negate"))) for part in row]
-        return balanced(exp.And, parts) if parts else constant(not node.args.get("negate"), BOOL)
+        return balanced(exp.And, parts) if parts else constant(True, BOOL)
     operand = binder.bind(node.this)
     if isinstance(what, exp.Null):
         if is_unknown(operand):
@@ -294,14 +312,7 @@ def _bind_is(node: exp.Expr, binder: Binder) -> exp.Expr:
 def _bind_in(node: exp.Expr, binder: Binder) -> exp.Expr:
     query = node.args.get("query")
     if query is not None:
-        if row_of(node.this) is not None:
-            raise FeatureNotSupportedError(
-                "(…, …) IN (sub-query) is not supported", hint="use EXISTS with a condition for each column", position=position_of(node)
-            )
-        operand = binder.bind(node.this)
-        bound = binder.bind_subquery(query)
-        if is_unknown(operand):
-            operand = coerce(operand, type_of(bound))
+        operand, bound = _comparable_with_query(exp.EQ, binder.bind(node.this), binder.bind_subquery(query), position_of(node))
         return mark(exp.In(this=operand, query=bound), BOOL)
     if node.args.get("unnest") is not None or node.args.get("field") is not None:
         raise FeatureNotSupportedError("IN takes a list or a sub-query", position=position_of(node))
@@ -326,8 +337,12 @@ def make_in(operand: exp.Expr, items: list[exp.Expr], position: int | None) -> e
     if not any(type_of(item).name is TypeName.CHAR for item in items):
         operand = without_relabelling(operand)
     pairs = [comparable(operand, item, position) for item in items]
-    if any(left is not operand for left, _ in pairs):
-        nodes, _ = unify([operand, *items], "IN")
+    if len(pairs) == 1:
+        operand, items = pairs[0][0], [pairs[0][1]]
+    elif any(left is not operand for left, _ in pairs):
+        nodes, common = unify([operand, *items], "IN")
+        if _needs_double(type_of(operand), common):
+            nodes = [coerce(node, DOUBLE) for node in (operand, *nodes[1:])]
         operand, items = nodes[0], nodes[1:]
     else:
         items = [item for _, item in pairs]

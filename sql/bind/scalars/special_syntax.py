@@ -24,7 +24,23 @@ from dsdb.sql.errors import (
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BIT, BOOL, DATE, INT, INTERVAL, NUMERIC, OID, TEXT, TIME, TIMESTAMP, VARBIT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import (
+    BIT,
+    BOOL,
+    DATE,
+    INT,
+    INTERVAL,
+    NAME,
+    NUMERIC,
+    OID,
+    TEXT,
+    TIME,
+    TIMESTAMP,
+    VARBIT,
+    SqlType,
+    TypeName,
+    array_of,
+)
 from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.time_format import parse_qualified_interval
 
@@ -127,7 +143,14 @@ def _bind_substring(node: exp.Expr, binder: Binder) -> exp.Expr:
     arguments.append(constant(1, INT) if start is None else binder.bind(start))
     if length is not None:
         arguments.append(binder.bind(length))
+    if len(arguments) == 3 and all(is_unknown(each) or type_of(each).is_text for each in arguments) and _is_escape(arguments[2]):
+        raise FeatureNotSupportedError("SUBSTRING with a pattern of SIMILAR TO is not supported", position=position_of(node))
     return make_call("substring", arguments, position_of(node))
+
+
+def _is_escape(node: exp.Expr) -> bool:
+    """Return whether the text after FOR is an escape character, not a length."""
+    return is_constant(node) and constant_of(node) is not None and not str(constant_of(node)).strip().isdecimal()
 
 
 @rule(exp.Trim)
@@ -192,12 +215,15 @@ def _bind_session_name(node: exp.Expr, binder: Binder) -> exp.Expr:
     return setting(names[type(node)], binder)
 
 
+_NAMES = frozenset({"current_user", "session_user", "current_schema", "current_database"})
+
+
 def setting(name: str, binder: Binder) -> exp.Expr:
     """Return a setting of the session, such as current_user, as a constant."""
     values = {"current_schema": "public", **binder.context.settings()}
     if name not in values:
         raise FeatureNotSupportedError(f"{name} cannot be used in {binder.context.clause}")
-    return constant(values[name], TEXT)
+    return constant(values[name], NAME if name in _NAMES else TEXT)
 
 
 @rule(exp.Collate)
@@ -243,6 +269,8 @@ def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
         field = "*" if isinstance(call, exp.Star) else call.name
         if record_fields(record):
             return _field(record, field, position_of(node))
+        if type_of(record).name is TypeName.RECORD:
+            raise FeatureNotSupportedError("fields of a row as a value are not supported", position=position_of(node))
         raise WrongObjectTypeError(
             f"column notation .{field} applied to type {type_of(record)}, which is not a composite type",
             position=position_of(node),

@@ -37,6 +37,7 @@ from dsdb.sql.types.sql_type import (
 
 DECIMAL_PRECISION_MAX = 38
 """Largest precision of DECIMAL(p, s): Arrow and the engine hold no more digits."""
+_POSTGRES_PRECISION_MAX = 1_000
 SECOND_DIGITS_MAX = 6
 LENGTH_MAX = 10_485_760
 """Largest length of VARCHAR(n) and CHAR(n) in characters, as in Postgres."""
@@ -130,6 +131,13 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     raise FeatureNotSupportedError(f"the type {name} is not supported", position=position)
 
 
+def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | None]) -> SqlType | None:
+    """Return the type to which a function of its name casts, as date(x) does; None if no type has the name."""
+    if name in _INTERNAL or name == "name":
+        return type_from(exp.DataType.build(name, dialect="postgres"))
+    return _OF_CATALOG.get(name) or find_type([name])
+
+
 def type_node(type_: SqlType) -> exp.DataType:
     """Return the parsed name of a type, for `type_from`."""
     if type_.labels is None:
@@ -156,13 +164,14 @@ def _decimal(arguments: list[int], position: int | None) -> SqlType:
         return SqlType(TypeName.DECIMAL)
     precision, scale = arguments[0], arguments[1] if len(arguments) > 1 else 0
     if len(arguments) > 2 or not 1 <= precision <= DECIMAL_PRECISION_MAX:
-        raise InvalidParameterError(
+        is_valid_elsewhere = len(arguments) <= 2 and 1 <= precision <= _POSTGRES_PRECISION_MAX
+        raise (FeatureNotSupportedError if is_valid_elsewhere else InvalidParameterError)(
             f"NUMERIC precision {precision} must be between 1 and {DECIMAL_PRECISION_MAX}",
             hint="NUMERIC without a precision holds more digits",
             position=position,
         )
     if scale > precision:
-        raise InvalidParameterError(f"NUMERIC scale {scale} must be between 0 and precision {precision}", position=position)
+        raise FeatureNotSupportedError(f"NUMERIC scale {scale} must be between 0 and precision {precision}", position=position)
     return SqlType(TypeName.DECIMAL, precision, scale)
 
 

@@ -17,6 +17,8 @@ from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, St
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.parser import parse_expression, parse_stored
 
+_QUANTIFIERS = {None: "", True: "ALL ", False: "DISTINCT "}
+"""The word after GROUP BY, by sqlglot's value for it."""
 _NESTED_BLANKS = 8
 """Indentation of each level of sub-queries in PostgreSQL's styles."""
 
@@ -133,7 +135,7 @@ class _Printer(ExpressionPrinter):
         if args.get("where"):
             text += f"{self._line(2)}WHERE {self.text(args['where'].this)}"
         if args.get("group"):
-            text += f"{self._line(2)}GROUP BY {self.listed(args['group'].expressions)}"
+            text += f"{self._line(2)}GROUP BY {_QUANTIFIERS[args['group'].args.get('all')]}{self.listed(args['group'].expressions)}"
         if args.get("having"):
             text += f"{self._line(1)}HAVING {self.text(args['having'].this)}"
         if args.get("windows"):

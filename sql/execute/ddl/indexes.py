@@ -17,6 +17,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import checked_class, key_types, method_of
 from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
+from dsdb.sql.catalog.stored.corrected_functions import newly_filled
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     DuplicateTableError,
@@ -71,7 +72,7 @@ def plan_create_index(node: exp.Create, binder: StatementBinder) -> TableChangeP
             nulls_distinct=nulls_distinct,
             parameters=stored_parameters,
         )
-        new = _with_classes(new, parameters, table)
+        new = newly_filled(_with_classes(new, parameters, table))
         return TableChange(
             table,
             msgspec.structs.replace(

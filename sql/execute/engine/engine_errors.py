@@ -11,6 +11,7 @@ from collections.abc import Callable
 import duckdb
 
 from dsdb.sql import errors
+from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError, NtileError
 from dsdb.sql.memory_budget import MORE_MEMORY
 
 
@@ -107,6 +108,11 @@ _RULES: tuple[tuple[re.Pattern[str], _Make], ...] = tuple(
         (
             r"Failed to cast decimal value \S+ to type (?P<type>\w+)",
             lambda found: errors.NumericOutOfRangeError(f"{_type_name(found['type'])} out of range"),
+        ),
+        (r"Argument for ntile", lambda _: NtileError("argument of ntile must be greater than zero")),
+        (
+            r"Invalid RANGE \w+ value|Window \w+ \w+ expression cannot be negative",
+            lambda _: FrameOffsetError("invalid preceding or following size in window function"),
         ),
         (r"interval cannot be 0", lambda _: errors.InvalidParameterError("step size cannot equal zero")),
         (r"LIMIT/OFFSET cannot be negative", lambda _: errors.InvalidLimitError("LIMIT and OFFSET must not be negative")),

@@ -13,6 +13,7 @@ Not here: variances and regressions (`statistics`).
 from collections.abc import Callable, Sequence
 
 from dsdb.sql.functions import decimals
+from dsdb.sql.functions.aggregates.window_errors import NthValueError
 from dsdb.sql.functions.registry import FunctionKind, define
 from dsdb.sql.functions.sort_keys import engine_extreme
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
@@ -67,6 +68,7 @@ def _define_sums() -> None:
         _aggregate(f"avg({code}) -> float8", "avg({d}{0}){c}")
     for name in ("min", "max"):
         _aggregate(f"{name}(any) -> any", _extreme(name))
+    _aggregate("grouping(each...) -> int4", "CAST(GROUPING({all}){c} AS INTEGER)", never_null=True)
     _aggregate("any_value(any) -> any", "any_value({0}){c}")
     for name, engine in (("bool_and", "bool_and"), ("every", "bool_and"), ("bool_or", "bool_or")):
         _aggregate(f"{name}(bool) -> bool", f"{engine}({{0}}){{c}}")
@@ -105,7 +107,8 @@ def _define_windows() -> None:
         _window(f"{name}(any, int4, any) -> any", f"{name}({{0}}, {{1}}, {{2}}){{c}}")
     for name in ("first_value", "last_value"):
         _window(f"{name}(any) -> any", f"{name}({{0}}){{c}}")
-    _window("nth_value(any, int4) -> any", "nth_value({0}, {1}){c}")
+    error = f"error('[{NthValueError.sqlstate}] argument of nth_value must be greater than zero')"
+    _window("nth_value(any, int4) -> any", f"nth_value({{0}}, CASE WHEN {{1}} <= 0 THEN {error} ELSE {{1}} END){{c}}")
 
 
 _define_sums()

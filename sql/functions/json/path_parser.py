@@ -10,14 +10,14 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, SqlSyntaxError
 from dsdb.sql.functions.json import path
 from dsdb.sql.functions.json.path import Items, Predicate, Step
 from dsdb.sql.types.sql_type import NUMERIC
 from dsdb.sql.types.text_format import parse_text
 
 _TOKEN = re.compile(
-    r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<number>(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)'
+    r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<number>(?:(?:0|[1-9][0-9]*)(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)'
     r'|(?P<variable>\$(?:\w+|"(?:[^"\\]|\\.)*"))'
     r"|(?P<sign>==|!=|<>|<=|>=|&&|\|\||\*\*|[-+*/%<>!()\[\]{}.,?@$])|(?P<word>[^\W\d]\w*))",
     re.DOTALL,
@@ -40,6 +40,8 @@ class JsonPath(NamedTuple):
 @lru_cache(_PATHS_MAX)
 def parse_path(text: str) -> JsonPath:
     """Parse a path.  Raises SqlSyntaxError, FeatureNotSupportedError."""
+    if not text.strip():
+        raise InvalidTextError(f'invalid input syntax for type jsonpath: "{text}"')
     parser = _Parser(text)
     is_strict = parser.take("strict")
     if not is_strict:

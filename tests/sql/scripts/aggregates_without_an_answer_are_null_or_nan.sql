@@ -60,3 +60,26 @@ SELECT string_agg(note, NULL ORDER BY id), string_agg(note::bytea, NULL ORDER BY
 string_agg | string_agg
 xy | \x7879
 SELECT 1
+
+# DISTINCT returns the values themselves, also where equal ones have different texts.
+
+CREATE TABLE kept (id INT PRIMARY KEY, d DECIMAL, j JSONB, span INTERVAL);
+---
+CREATE TABLE
+
+INSERT INTO kept VALUES (1, 10.50, '[1]', '1 day'), (2, 9, '"a"', '1 day'), (3, 10.50, '[1]', '4 days'), (4, NULL, NULL, NULL);
+---
+INSERT 0 4
+
+SELECT array_agg(DISTINCT d), array_agg(DISTINCT j ORDER BY j DESC), array_agg(DISTINCT d) FILTER (WHERE false), min(DISTINCT d), max(DISTINCT d), sum(DISTINCT d), avg(DISTINCT d), count(DISTINCT j) FROM kept;
+---
+array_agg | array_agg | array_agg | min | max | sum | avg | count
+{9,10.50,NULL} | {NULL,[1],"\"a\""} | NULL | 9 | 10.50 | 19.50 | 9.7500000000000000 | 2
+SELECT 1
+
+SELECT to_char(price, '999.99'), time '23:00' + '2 hours' FROM m WHERE id > 5 ORDER BY id;
+---
+to_char | ?column?
+   2.00 | 01:00:00
+   4.00 | 01:00:00
+SELECT 2

@@ -35,3 +35,15 @@ SELECT regexp_like('a', 'a', 'g');
 SELECT regexp_split_to_array('a', 'a', 'g');
 ---
 22023 regexp_split() does not support the "global" option
+
+# As a plain function, position takes the text first.  CHAR keeps its blanks in JSON and in octet_length.
+
+CREATE VIEW places AS SELECT id, pg_catalog.position(s, 'b') AS a, "position"(s, 'b') AS b, position('b' IN s) AS c FROM t;
+---
+CREATE VIEW
+
+SELECT *, to_json('a'::char(3)), octet_length('a'::char(3)), pg_typeof(current_user) FROM places WHERE id = 3;
+---
+id | a | b | c | to_json | octet_length | pg_typeof
+3 | 3 | 3 | 3 | "a  " | 3 | name
+SELECT 1

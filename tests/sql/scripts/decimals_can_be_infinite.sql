@@ -47,11 +47,11 @@ SELECT w::int FROM n;
 
 SELECT '1e-60'::real;
 ---
-22003 value out of range: underflow
+22003 "1e-60" is out of range for type real
 
 SELECT (v::float8 * 1e-60)::real FROM n WHERE v BETWEEN 1 AND 4;
 ---
-22003 value out of range: underflow
+22003 "2.9999999999999996e-60" is out of range for type real
 
 SELECT (v * 1e-400)::float8 FROM n WHERE v BETWEEN 1 AND 4;
 ---

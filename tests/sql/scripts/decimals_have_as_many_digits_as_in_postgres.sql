@@ -56,7 +56,7 @@ SELECT 1
 select sum(distinct v), avg(distinct v) from d where id in (2,3,6);
 ---
 sum | avg
-6.1 | 3.0500000000000000
+6.10 | 3.0500000000000000
 SELECT 1
 
 select c/i, c/3, i/c from d where c <> 0 order by 1, id;

@@ -147,3 +147,11 @@ extract
 86400000000000.000000
 172800000000000.000000
 SELECT 2
+
+# A cast of an array rounds its items.
+
+SELECT ARRAY[t::timestamp]::time(0)[], ARRAY[t::timestamp]::timestamp(0)[], ARRAY[t]::text::timestamp(0)[], ARRAY(SELECT t::timestamp)::time(0)[] FROM spelled WHERE id = 8;
+---
+array | array | array | array
+{10:00:01} | {"2021-03-04 10:00:01"} | {"2021-03-04 10:00:01"} | {10:00:01}
+SELECT 1

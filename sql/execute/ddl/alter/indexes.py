@@ -8,6 +8,7 @@ import msgspec
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.stored.corrected_functions import newly_filled
 from dsdb.sql.errors import DependentObjectsError, DuplicateTableError, UndefinedObjectError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import drop_key_users
@@ -144,7 +145,7 @@ class ReindexPlan:
         table, chosen = self._chosen(editor.catalog)
         self._replaced = {index.index_id: table.next_index_id + at for at, index in enumerate(chosen)}
         new = [
-            _replace(index, index_id=self._replaced[index.index_id], name=f"{index.name}{_NEW_SUFFIX}", is_constraint=False)
+            _replace(newly_filled(index), index_id=self._replaced[index.index_id], name=f"{index.name}{_NEW_SUFFIX}", is_constraint=False)
             for index in chosen
         ]
         return TableChange(table, _replace(table, indexes=(*table.indexes, *new), next_index_id=table.next_index_id + len(new)))
@@ -153,7 +154,7 @@ class ReindexPlan:
         table, _ = self._chosen(editor.catalog)
         old = {new_id: index for old_id, new_id in self._replaced.items() if (index := table.index(old_id)) is not None}
         left = [
-            _replace(old[index.index_id], index_id=index.index_id) if index.index_id in old else index
+            _replace(newly_filled(old[index.index_id]), index_id=index.index_id) if index.index_id in old else index
             for index in table.indexes
             if index.index_id not in self._replaced
         ]

@@ -1,0 +1,134 @@
+"""Checks the queries of WITH RECURSIVE before they are bound, and orders them by their references.
+
+Each step of a recursion sees only the rows of the step before.  So the recursive term may read its own query once, and only where more
+rows there give more rows of the term.  Elsewhere the engine would return other rows than SQL defines, or never end.
+
+Not here: binding these queries (`query`).
+"""
+
+from collections.abc import Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.bind.scalars.calls import is_windowed
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
+from dsdb.sql.functions import is_aggregate_name
+from dsdb.sql.parse.parser import position_of
+
+
+class InvalidRecursionError(SqlError):
+    """A recursive query refers to itself where SQL does not allow it."""
+
+    sqlstate = "42P19"
+
+
+def references(query: exp.Expr, name: str) -> list[exp.Table]:
+    """Return the tables in a query that refer to a common table expression around it."""
+    return [table for table in query.find_all(exp.Table) if table.name == name and not table.db and not _is_shadowed(table, query)]
+
+
+def _is_shadowed(table: exp.Table, query: exp.Expr) -> bool:
+    """Return whether a WITH between a table and a query defines the table's name."""
+    node: exp.Expr = table
+    while node is not query and node.parent is not None:
+        parent = node.parent
+        if isinstance(parent, exp.With):
+            visible = parent.expressions if parent.args.get("recursive") else parent.expressions[: node.index]
+        else:
+            with_ = parent.args.get("with_")
+            visible = [] if with_ is None or with_ is node else with_.expressions
+        if any(cte.alias == table.name for cte in visible):
+            return True
+        node = parent
+    return False
+
+
+def in_order_of_references(ctes: Sequence[exp.CTE]) -> list[exp.CTE]:
+    """Order the queries of WITH RECURSIVE so that each follows those that it reads.  Raises FeatureNotSupportedError for a circle."""
+    reads = {id(cte): {id(other) for other in ctes if other.alias != cte.alias and references(cte.this, other.alias)} for cte in ctes}
+    ordered: dict[int, exp.CTE] = {}
+    while len(ordered) < len(ctes):
+        ready = next((cte for cte in ctes if id(cte) not in ordered and reads[id(cte)] <= ordered.keys()), None)
+        if ready is None:
+            raise FeatureNotSupportedError("mutual recursion between WITH items is not implemented", position=position_of(ctes[0]))
+        ordered[id(ready)] = ready
+    return list(ordered.values())
+
+
+def check_recursion(cte: exp.CTE) -> exp.Union:
+    """Return the UNION of a query that refers to itself.  Raises InvalidRecursionError, FeatureNotSupportedError."""
+    query, name = cte.this, cte.alias
+    while isinstance(query, exp.Subquery) and not any(value for key, value in query.args.items() if key != "this"):
+        query = query.this
+    if not isinstance(query, exp.Union):
+        message = f'recursive query "{name}" does not have the form non-recursive-term UNION [ALL] recursive-term'
+        raise InvalidRecursionError(message, position=position_of(cte))
+    found = references(query, name)
+    for table in found:
+        fault = "more than once" if table is not found[0] else _bad_place(table, query)
+        if fault is not None:
+            raise InvalidRecursionError(f'recursive reference to query "{name}" must not appear {fault}', position=position_of(table))
+    if _has_aggregate(found[0].parent_select):
+        raise InvalidRecursionError("aggregate functions are not allowed in a recursive query's recursive term", position=position_of(cte))
+    if _is_endless(query, found[0]) and any(references(outer.this, outer.alias) for outer in _enclosing_ctes(cte)):
+        # The engine finishes an inner recursion before it passes on a row, so no LIMIT would stop it.
+        raise FeatureNotSupportedError(f'the recursion of "{name}" has no end, which is not supported inside another recursive query')
+    return query
+
+
+def _bad_place(table: exp.Table, query: exp.Union) -> str | None:
+    """Return the words for the place of a recursive reference if it is not allowed there, else None."""
+    node: exp.Expr = table
+    while node is not query and (parent := node.parent) is not None:
+        if parent is query and node.arg_key == "this":
+            return "within its non-recursive term"
+        if _is_null_extended(node):
+            return "within an outer join"
+        is_expression = isinstance(parent, exp.Select | exp.Join) and node.arg_key not in ("from_", "joins", "with_", "this")
+        if is_expression or isinstance(parent, exp.Values | exp.Func):
+            return "within a subquery"
+        is_all = not parent.args.get("distinct")
+        if (isinstance(parent, exp.Intersect) and is_all) or (isinstance(parent, exp.Except) and (is_all or node.arg_key != "this")):
+            return f"within {parent.key.upper()}"
+        node = parent
+    return None
+
+
+def _is_null_extended(node: exp.Expr) -> bool:
+    """Return whether an item of FROM is on a side of an outer join that can become NULL."""
+    later = node.args.get("joins") or [] if isinstance(node, exp.Table | exp.Subquery) else []
+    if isinstance(node, exp.From | exp.Join) and node.parent is not None:
+        if isinstance(node, exp.Join) and node.side in ("LEFT", "FULL"):
+            return True
+        later = (node.parent.args.get("joins") or [])[0 if node.index is None else node.index + 1 :]
+    for join in later:
+        if join.side in ("RIGHT", "FULL"):
+            return True
+        if not any(join.args.get(name) for name in ("side", "kind", "method", "on", "using")):
+            break  # a comma ends the item
+    return False
+
+
+def _has_aggregate(select: exp.Select | None) -> bool:
+    parts = [] if select is None else [*select.expressions, *filter(None, [select.args.get("having")])]
+    nodes = (node for part in parts for node in part.walk(prune=lambda inner: isinstance(inner, exp.Query)))
+    return any(isinstance(node, exp.Anonymous) and is_aggregate_name(node.name) and not is_windowed(node) for node in nodes)
+
+
+def _is_endless(query: exp.Union, table: exp.Table) -> bool:
+    """Return whether each row of a recursion gives another one: nothing between the reference and UNION ALL drops a row."""
+    node: exp.Expr | None = table
+    while node is not None and node is not query:
+        is_dropping = any(node.args.get(name) for name in ("where", "joins", "having", "limit", "offset"))
+        if is_dropping or isinstance(node, exp.Except | exp.Intersect | exp.With):
+            return False
+        node = node.parent
+    return not query.args.get("distinct")
+
+
+def _enclosing_ctes(node: exp.Expr) -> list[exp.CTE]:
+    """Return the queries of WITH RECURSIVE that a node is in."""
+    outer = node.find_ancestor(exp.CTE)
+    if outer is None:
+        return []
+    return [outer, *_enclosing_ctes(outer)] if outer.parent is not None and outer.parent.args.get("recursive") else _enclosing_ctes(outer)

@@ -1,0 +1,90 @@
+"""Binds the frame of a window: ROWS, RANGE or GROUPS BETWEEN … AND ….
+
+Invariants:
+- An offset of ROWS and GROUPS is a BIGINT.  An offset of RANGE has the widest type of its key's family, and is never rounded to the key.
+
+Not here: widening the key for the engine (`dsdb.sql.bind.render`).
+"""
+
+import math
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import constant_of, is_constant, type_of
+from dsdb.sql.bind.scalars.binder import Binder, refuse_unread
+from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, WindowingError
+from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError
+from dsdb.sql.functions.casts import CastContext, cast_context, interval_span
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
+
+_SIDES = ("UNBOUNDED PRECEDING", "PRECEDING", "CURRENT ROW", "FOLLOWING", "UNBOUNDED FOLLOWING")
+"""The possible bounds of a frame, from the first row to the last."""
+_OFFSET_TYPES = {
+    **dict.fromkeys((TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT), BIGINT),
+    **dict.fromkeys((TypeName.REAL, TypeName.DOUBLE), DOUBLE),
+    **dict.fromkeys((TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.TIME, TypeName.INTERVAL), INTERVAL),
+    TypeName.DECIMAL: NUMERIC,
+}
+"""The type of an offset of RANGE, by the type of the key."""
+
+
+def bind_frame(spec: exp.Expr, order: exp.Expr | None, binder: Binder) -> exp.Expr:
+    """Bind a frame.  order: the window's bound ORDER BY.  Raises SqlError."""
+    refuse_unread(spec)
+    kind = str(spec.args.get("kind") or "ROWS").upper()
+    if kind == "GROUPS" and order is None:
+        raise WindowingError("GROUPS mode requires an ORDER BY clause")
+    _check_sides(spec)
+    bound = exp.WindowSpec(kind=kind, exclude=spec.args.get("exclude"))
+    for side in ("start", "end"):
+        value = spec.args.get(side)
+        if isinstance(value, exp.Expr):
+            if any(isinstance(node, exp.Column) for node in value.walk(prune=lambda node: isinstance(node, exp.Query))):
+                raise InvalidColumnReferenceError(f"argument of {kind} must not contain variables", position=position_of(value))
+            offset = binder.bind(value)
+            value = _checked(_range_offset(offset, order) if kind == "RANGE" else coerce(offset, BIGINT, CastContext.ASSIGNMENT), side)
+        bound.set(side, value)
+        bound.set(f"{side}_side", spec.args.get(f"{side}_side"))
+    return bound
+
+
+def _check_sides(spec: exp.Expr) -> None:
+    """Check that a frame does not end before it starts.  Raises WindowingError."""
+    places = []
+    for side in ("start", "end"):
+        value, direction = spec.args.get(side), str(spec.args.get(f"{side}_side") or "").upper()
+        words = direction if isinstance(value, exp.Expr) else f"{value or 'CURRENT ROW'} {direction}".strip().upper()
+        places.append(_SIDES.index(words))
+    start, end = places
+    if start == len(_SIDES) - 1 or end == 0:
+        raise WindowingError(f"frame {'start' if end else 'end'} cannot be {_SIDES[start if end else end]}")
+    if start > end:
+        raise WindowingError(f"frame starting from {_SIDES[start].lower()} cannot end with {_SIDES[end].lower()}")
+
+
+def _range_offset(offset: exp.Expr, order: exp.Expr | None) -> exp.Expr:
+    if order is None or len(order.expressions) != 1:
+        raise WindowingError("RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column")
+    key = SqlType(type_of(order.expressions[0].this).name)
+    wanted = _OFFSET_TYPES.get(key.name)
+    if wanted is None or not (is_unknown(offset) or cast_context(type_of(offset), wanted) is CastContext.IMPLICIT):
+        types = f"column type {key} and offset type {type_of(offset).plain}"
+        raise FeatureNotSupportedError(f"RANGE with offset PRECEDING/FOLLOWING is not supported for {types}")
+    return coerce(offset, wanted)
+
+
+def _checked(offset: exp.Expr, side: str) -> exp.Expr:
+    """Return an offset, unless it is an invalid constant.  The engine checks the others."""
+    if not is_constant(offset):
+        return offset
+    value = constant_of(offset)
+    if value is None:
+        raise NullNotAllowedError(f"frame {side}ing offset must not be null")
+    size = interval_span((value[0], value[1], value[2])) if isinstance(value, tuple) else float(str(value))
+    if not size >= 0:
+        raise FrameOffsetError(f"frame {side}ing offset must not be negative or NaN")
+    if math.isinf(size):
+        raise FeatureNotSupportedError("an infinite frame offset is not supported", hint="Write UNBOUNDED.")
+    return offset

@@ -1,0 +1,35 @@
+"""An index that a released version filled with other results of a function is not read until REINDEX."""
+
+import pytest
+import trio
+
+from dsdb.sql.execute.ddl import indexes
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.types import json_text
+from tests.sql.conformance import LocalDatabase
+from tests.sql.test_statement_scripts import shown
+
+QUERY = "SELECT id FROM t WHERE jsonb_typeof(d) = 'number' AND d::int = 7"
+
+
+def test_an_outdated_index_hides_no_row(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run() -> None:
+        database, session = LocalDatabase(), SessionState()
+        await database.found()
+        with monkeypatch.context() as released:
+            released.setitem(json_text._TYPE_NAMES, int, "numeric")
+            released.setattr(indexes, "newly_filled", lambda index: index)
+            await database.run(session, "CREATE TABLE t (id INT PRIMARY KEY, d JSONB)")
+            await database.run(session, "CREATE INDEX numbers ON t ((d::int)) WHERE jsonb_typeof(d) = 'number'")
+            await database.run(session, "INSERT INTO t VALUES (1, '7'), (2, '8')")
+        assert await shown(database, session, "DELETE FROM t WHERE id = 2") == "DELETE 1"
+        assert await shown(database, session, QUERY) == "id\n1\nSELECT 1"
+        assert "REINDEX" in await shown(database, session, f"EXPLAIN {QUERY}")
+        await database.run(session, "REINDEX TABLE t")
+        assert await shown(database, session, QUERY) == "id\n1\nSELECT 1"
+        plan = await shown(database, session, f"EXPLAIN {QUERY}")
+        assert "numbers" in plan
+        assert "not by index" not in plan
+        database.close()
+
+    trio.run(run)
