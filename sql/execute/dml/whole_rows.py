@@ -8,6 +8,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 import pyarrow as pa
@@ -227,7 +228,7 @@ class WholeRows:
             datums = [row_arrow.array_to_datums(layout, array) for layout, array in zip(self._layouts, part.columns)]
             for at, row in enumerate(zip(*datums)):
                 try:
-                    rules.check(row, execution.parameters)
+                    await execution.evaluated(partial(rules.check, row, execution.parameters))
                 except SqlError as error:
                     raise _of_row(error, first_row + begin + at, None) from None
             await trio.lowlevel.checkpoint()
