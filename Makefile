@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test test-long lint platforms oldest model sim sim-many mutants differential lives regress applications bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo test test-long lint platforms oldest model sim sim-many mutants differential scripts lives regress applications bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -119,6 +119,10 @@ sim-many: $(STAMP)
 model: $(STAMP)
 	$(BIN)/python -m tests.model $(RULES) \
 		$(if $(HISTORIES),--histories $(HISTORIES),$(if $(filter command environment,$(origin MINUTES)),--minutes $(MINUTES)))
+
+# The golden scripts of statements over PostgreSQL's protocol, through node 3 of a cluster.
+scripts: $(STAMP)
+	DSDB_ALL_SCRIPTS=1 $(BIN)/pytest tests/sql/test_scripts_over_protocol.py
 
 # make differential [MINUTES=5] [SEED=1]
 differential: $(STAMP)

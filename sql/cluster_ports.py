@@ -152,8 +152,14 @@ class EventInfo(msgspec.Struct, frozen=True, kw_only=True):
     is_done: bool
 
 
-PIDS_OF_NODE = 1_000_000_000
-"""A session's process id, in PostgreSQL's sense, is node_id * PIDS_OF_NODE + session_id, and unique in the cluster."""
+PIDS_OF_NODE = 100_000
+PID_NODES = 20_000
+"""Process ids have 31 bits, so they repeat after so many sessions of a node, and so many nodes."""
+
+
+def process_id(node_id: int, session_id: int) -> int:
+    """Return a session's process id, in PostgreSQL's sense: 300017 for session 17 of node 3.  A node skips ids that are in use."""
+    return node_id % PID_NODES * PIDS_OF_NODE + session_id % PIDS_OF_NODE
 
 
 class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
@@ -180,7 +186,7 @@ class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def pid(self) -> int:
         """Process id, for pg_cancel_backend and CANCEL SESSION."""
-        return self.node_id * PIDS_OF_NODE + self.session_id
+        return process_id(self.node_id, self.session_id)
 
 
 class SlowStatementInfo(msgspec.Struct, frozen=True, kw_only=True):

@@ -19,7 +19,7 @@ class OwnSession:
         self._executor = StatementExecutor(execution.services)
         self.state = SessionState(database=database, user=user.user)
         if user.current_user != user.user:
-            self.state.change_setting("role", user.current_user, is_allowed=True)
+            self.state.act_as(user.user, user.current_user, is_superuser=user.settings["is_superuser"] == "on")
 
     def parse(self, text: str) -> tuple[ParsedStatement, ...]:
         """Return the statements of a text.  Raises SqlErrors."""

@@ -9,6 +9,7 @@ Invariants:
 - A node returns only its own rows, and at most `ROWS_MAX` of each kind.
 """
 
+import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Protocol
 
@@ -23,13 +24,24 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, node_of_attempt
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
-from dsdb.sql.cluster_ports import PIDS_OF_NODE, AuditEvent, LockInfo, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo
+from dsdb.sql.cluster_ports import (
+    PIDS_OF_NODE,
+    AuditEvent,
+    LockInfo,
+    OpenTransactionInfo,
+    SessionInfo,
+    SlowStatementInfo,
+    StatementInfo,
+    process_id,
+)
 from dsdb.sql.ports import RangeUnavailableError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store import Store
 
 ANSWER_S = 1.0
 """Time limit for a node's answer."""
+EARLIER_PIDS_OF_NODE = 1_000_000_000
+"""Nodes of earlier versions tell their clients the process id node_id * this + session_id."""
 ROWS_MAX = 10_000
 """Rows of one kind in an answer, which are some megabytes."""
 
@@ -63,10 +75,14 @@ class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CancelRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Cancel a session's statement, or with `is_ended` end the session."""
+    """Cancel a session's statement, or with `is_ended` end the session.
+
+    key: process id and secret of a client's CancelRequest.  Then session_id is 0, so that a node that ignores the key cancels nothing.
+    """
 
     session_id: int
     is_ended: bool
+    key: tuple[int, int] | None = None
 
 
 class CancelReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -93,7 +109,7 @@ class Sessions(Protocol):
     def count_of(self, user: str) -> int:
         """Count the sessions of a user."""
 
-    def cancel(self, session_id: int, *, is_ended: bool) -> bool:
+    def cancel(self, session_id: int, *, is_ended: bool, secret: int | None = None) -> bool:
         """Cancel a session's statement, or end the session.  Return whether the session exists."""
 
 
@@ -150,7 +166,8 @@ class Activity:
 
     async def serve_cancel(self, request: CancelRequest) -> CancelReply:
         """Cancel the statement of a session of this node, or end the session."""
-        return CancelReply(is_found=self._sessions().cancel(request.session_id, is_ended=request.is_ended))
+        session_id, secret = request.key or (request.session_id, None)
+        return CancelReply(is_found=self._sessions().cancel(session_id, is_ended=request.is_ended, secret=secret))
 
     def _locks(self, now_us: int) -> list[LockInfo]:
         now = self._clock.now()
@@ -202,14 +219,30 @@ class Activity:
 
         Raises RangeUnavailableError if the session's node does not answer.
         """
-        node_id, session_id = divmod(pid, PIDS_OF_NODE)
-        request = CancelRequest(session_id=session_id, is_ended=is_ended)
+        nodes, session_id = self._nodes_of(pid), pid % PIDS_OF_NODE
+        if not nodes and pid >= EARLIER_PIDS_OF_NODE:
+            node_id, session_id = divmod(pid, EARLIER_PIDS_OF_NODE)
+            nodes = [entry.node_id for entry in self._directory.entries() if entry.node_id == node_id]
+        if len(nodes) > 1:
+            nodes = [NodeId(info.node_id) for info in (await self.sessions())[0] if info.pid == pid]
+        return len(nodes) == 1 and await self._cancel_at(nodes[0], CancelRequest(session_id=session_id, is_ended=is_ended))
+
+    async def cancel_by_key(self, pid: int, secret: int) -> None:
+        """Pass a client's CancelRequest on to the node of its session.  The client expects no answer."""
+        for node_id in self._nodes_of(pid):
+            with contextlib.suppress(RangeUnavailableError):
+                await self._cancel_at(node_id, CancelRequest(session_id=0, is_ended=False, key=(pid, secret)))
+
+    def _nodes_of(self, pid: int) -> list[NodeId]:
+        """Return the nodes that may give a process id."""
+        nodes = {self._node_id, *[entry.node_id for entry in self._directory.entries()]}
+        return sorted([node_id for node_id in nodes if process_id(node_id, pid) == pid])
+
+    async def _cancel_at(self, node_id: NodeId, request: CancelRequest) -> bool:
         if node_id == self._node_id:
             return (await self.serve_cancel(request)).is_found
-        if all(entry.node_id != node_id for entry in self._directory.entries()):
-            return False
         try:
-            return (await self._peers.call(NodeId(node_id), CANCEL, request, timeout_s=ANSWER_S)).is_found
+            return (await self._peers.call(node_id, CANCEL, request, timeout_s=ANSWER_S)).is_found
         except RpcError as error:
             raise RangeUnavailableError(f"node {node_id} did not answer: {error}") from error
 

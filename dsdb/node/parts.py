@@ -400,6 +400,7 @@ class NodeParts:
         self.sessions = SessionServer(
             self.executor, node_id=self.identity.node_id, server_version=version, limits=limits, roles=roles, audit=self.audit
         )
+        self.sessions.cancel_elsewhere = self.activity.cancel_by_key
 
     async def start(self, nursery: trio.Nursery, run_store: Work) -> None:
         """Start the tasks of all parts, from the lowest layer up.  run_store: runs `Store.run`."""

@@ -20,7 +20,7 @@ import msgspec
 
 from dsdb.session.failed_log_ins import FailedLogIns
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
-from dsdb.sql.catalog.rights import Access, acting_role, has_only_root
+from dsdb.sql.catalog.rights import Access, acting_role
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.errors import (
     CannotConnectNowError,
@@ -40,6 +40,7 @@ from dsdb.sql.scram import (
     ServerExchange,
     Verifier,
     WrongProofError,
+    earlier_spelling,
     read_verifier,
 )
 from dsdb.sql.worker_thread import run_in_thread
@@ -101,7 +102,7 @@ class LogIns:
                 f"the certificate is of user {client.user}, and the session asks for user {user}",
                 hint="Name the user of the certificate, as in dsdb://USER@host:7432/database.",
             )
-        catalog = await self._catalog(is_fresh=client.needs_password)
+        catalog = await self._catalog()
         if client.needs_password:
             role = await self._check_password(catalog, user, client, prove)
         elif catalog is None:
@@ -112,22 +113,20 @@ class LogIns:
             raise InvalidAuthorizationError(f'role "{user}" is not permitted to log in', hint=f"ALTER ROLE {user} LOGIN permits it.")
         return role
 
-    async def check_database(self, name: str, role: RoleDescriptor) -> None:
+    async def check_database(self, name: str, role: RoleDescriptor) -> CatalogSnapshot | None:
         """Refuse a database that does not exist, or that a role may not use.  Raises InvalidCatalogNameError, InsufficientPrivilegeError.
 
-        In an outage the client gets its session, to find out what is wrong.
+        Return the catalogue, for the settings of both; None in an outage.  Then the client gets its session, to find out what is wrong.
         """
-        catalog = await self._catalog(is_fresh=False)
-        if self.source is None or catalog is None:
-            return
-        if catalog.database(name) is None:
-            await self.source.renew()
-            catalog = self.source.roles() or catalog
+        catalog = None if self.source is None else self.source.roles()
+        if catalog is None:
+            return None
         database = catalog.database(name)
         if database is None:
             hint = f"Name a database, for instance {DEFAULT_DATABASE}."
             raise InvalidCatalogNameError(f'database "{name}" does not exist', hint=hint)
         Access(catalog, role.name, role).check_database(database)
+        return catalog
 
     async def check_limit(self, role: RoleDescriptor) -> None:
         """Refuse a session that is open already, if its role has too many.  Raises TooManyConnectionsError."""
@@ -136,13 +135,11 @@ class LogIns:
         if await self.source.count_sessions(role.name) > role.connections_max:
             raise TooManyConnectionsError(f'too many connections for role "{role.name}"')
 
-    async def _catalog(self, *, is_fresh: bool) -> CatalogSnapshot | None:
-        """Return the catalogue; None if it cannot be read now.  Without roles, an old one is good enough: statements check again."""
+    async def _catalog(self) -> CatalogSnapshot | None:
+        """Return the present catalogue, an old one in an outage, or None if the node has never read it."""
         if self.source is None:
             return None
-        catalog = self.source.roles()
-        if catalog is None or is_fresh or not has_only_root(catalog):
-            await self.source.renew()
+        await self.source.renew()
         return self.source.roles()
 
     async def _check_password(self, catalog: CatalogSnapshot | None, user: str, client: Client, prove: Prove | None) -> RoleDescriptor:
@@ -179,6 +176,11 @@ def proof_of(password: str) -> Prove:
 
     async def prove(exchange: ServerExchange) -> None:
         client = ClientExchange(password, nonce=secrets.token_urlsafe(NONCE_BYTES))
-        exchange.final(await run_in_thread(client.final, exchange.first(client.first())))
+        try:
+            exchange.final(await run_in_thread(client.final, exchange.first(client.first())))
+        except WrongProofError:
+            if (earlier := earlier_spelling(password)) is None:
+                raise
+            await proof_of(earlier)(exchange)
 
     return prove

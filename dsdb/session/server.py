@@ -11,7 +11,7 @@ Invariants:
 """
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 import trio
 
@@ -31,11 +31,14 @@ from dsdb.session.slow_statements import SlowStatements
 from dsdb.session.statement_slots import StatementSlots
 from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.session.web_client import APPLICATION
-from dsdb.sql.cluster_ports import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo
+from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.cluster_ports import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
 from dsdb.sql.errors import ShutdownError, SqlError, TooManyConnectionsError
 from dsdb.sql.execute.services import AuditSink
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.setting_changes import begin_settings
 from dsdb.sql.memory_budget import ACCOUNT, MemoryBudget
+from dsdb.sql.ports import CatalogSnapshot
 
 _LOG = logging.getLogger(__name__)
 
@@ -63,10 +66,13 @@ class SessionServer:
         self.slots = StatementSlots(executor, self.limits.sessions_max)
         self.default_settings: Mapping[str, str] = {}
         """The cluster's defaults for the settings of new sessions."""
+        self.cancel_elsewhere: Callable[[int, int], Awaitable[None]] | None = None
+        """Passes a process id and a secret on to the session's node: behind a load balancer, a CancelRequest may reach any."""
         self.slow_statements = SlowStatements()
         self.statement_statistics = StatementStatistics()
         # In the order in which they began.
         self._sessions: dict[Session, None] = {}
+        self._by_pid: dict[int, Session] = {}
         self._running: dict[Session, None] = {}
         # Sessions with an idle timeout whose open transaction waits for its next statement.
         self._idle: dict[Session, None] = {}
@@ -114,19 +120,23 @@ class SessionServer:
         """
         return self.statement_statistics.describe(self.node_id, now_us)
 
-    def cancel(self, session_id: int, *, is_ended: bool) -> bool:
-        """Cancel a session's statement, or end the session.  Return whether the session exists."""
-        for session in self._sessions:
-            if session.session_id == session_id:
-                session.cancel_by_request(is_ended=is_ended)
-                return True
-        return False
+    def cancel(self, session_id: int, *, is_ended: bool, secret: int | None = None) -> bool:
+        """Cancel a session's statement, or end the session.  Return whether the session exists.
 
-    def cancel_by_key(self, pid: int, secret: int) -> None:
-        """Cancel the statement of the session with this process id (its lowest 32 bits) and secret, if there is one."""
-        for session in self._sessions:
-            if session.cancel_secret is not None and (session.state.pid & 0xFFFFFFFF, session.cancel_secret) == (pid, secret):
-                session.cancel_by_request(is_ended=False)
+        session_id: as far as its process id has it; secret: that of a CancelRequest, which must be the session's.
+        """
+        session = self._by_pid.get(process_id(self.node_id, session_id))
+        if session is None or secret not in (None, session.cancel_secret):
+            return False
+        session.cancel_by_request(is_ended=is_ended)
+        return True
+
+    async def cancel_by_key(self, pid: int, secret: int) -> None:
+        """Cancel the statement of the session with this process id and secret, at any node, if there is one."""
+        if pid in self._by_pid:
+            self.cancel(pid, is_ended=False, secret=secret)
+        elif self.cancel_elsewhere is not None:
+            await self.cancel_elsewhere(pid, secret)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check running statements and idle transactions until cancelled."""
@@ -171,7 +181,7 @@ class SessionServer:
 
     def count_of(self, user: str) -> int:
         """Count the sessions of a user."""
-        return sum(session.state.user == user for session in self._sessions)
+        return sum(session.state.login_user == user for session in self._sessions)
 
     async def serve(self, stream: trio.abc.Stream, first_bytes: bytes = b"", *, client: Client = ANYBODY) -> None:
         """Serve one connection until it ends, and close it.
@@ -217,6 +227,7 @@ class SessionServer:
     def remove(self, session: Session) -> None:
         """Forget a session that has ended."""
         self._sessions.pop(session, None)
+        self._by_pid.pop(session.state.pid, None)
         self._running.pop(session, None)
         self._idle.pop(session, None)
         session.state.end()
@@ -233,8 +244,8 @@ class SessionServer:
         outcome = "ok"
         try:
             role = await self.log_ins.check(user, client, prove)
-            await self.log_ins.check_database(database, role)
-            session = self._admit(user, database, role.settings, settings)
+            catalog = await self.log_ins.check_database(database, role)
+            session = self._admit(user, database, (catalog and catalog.role_by_id(role.role_id)) or role, catalog, settings)
             session.state.host = client.host
             try:
                 await self.log_ins.check_limit(role)
@@ -253,8 +264,10 @@ class SessionServer:
         if self._audit is not None and self._audit.is_on and (outcome != "ok" or application != APPLICATION):
             self._audit.note(user=user, database=database, host=client.host, kind="log-in", what=application, outcome=outcome)
 
-    def _admit(self, user: str, database: str, defaults: Iterable[tuple[str, str]], settings: Mapping[str, str]) -> Session:
-        """Open a session, whose memory account the calling task has from now on.  defaults: settings of the role."""
+    def _admit(
+        self, user: str, database: str, role: RoleDescriptor, catalog: CatalogSnapshot | None, settings: Mapping[str, str]
+    ) -> Session:
+        """Open a session, whose memory account the calling task has from now on."""
         if self._is_draining:
             raise ShutdownError("the node is stopping", hint="Connect to another node of the cluster.")
         if self._refusal is not None:
@@ -263,17 +276,16 @@ class SessionServer:
             raise TooManyConnectionsError(
                 f"the node serves {len(self._sessions)} sessions, its maximum", hint="Close sessions, or connect to another node."
             )
+        while not self._next_session_id % PIDS_OF_NODE or process_id(self.node_id, self._next_session_id) in self._by_pid:
+            self._next_session_id += 1
         state = SessionState(database=database, user=user, budget=self.memory)
         ACCOUNT.set(state.memory)
         session = Session(self.slots, self, self.limits, session_id=self._next_session_id, state=state)
         state.product = self.server_version
-        state.pid = self.node_id * PIDS_OF_NODE + session.session_id
-        state.use_defaults(self.default_settings)
-        _set_defaults(state, defaults)
-        for name, value in settings.items():
-            state.change_setting(name, value)
+        state.node_id, state.pid = self.node_id, process_id(self.node_id, session.session_id)
+        begin_settings(state, role, catalog, of_cluster=self.default_settings, of_client=settings)
         self._next_session_id += 1
-        self._sessions[session] = None
+        self._sessions[session], self._by_pid[state.pid] = None, session
         return session
 
     def refuse_new(self, reason: str | None) -> None:
@@ -296,14 +308,3 @@ class SessionServer:
         while self._sessions:
             self._session_ended = trio.Event()
             await self._session_ended.wait()
-
-
-def _set_defaults(state: SessionState, defaults: Iterable[tuple[str, str]]) -> None:
-    """Make settings of a role the defaults of its session, to which RESET returns.  One that is no longer valid is left out."""
-    for name, value in defaults:
-        try:
-            state.change_setting(name, value)
-        except SqlError as error:
-            _LOG.warning("a setting of role %s is left out: %s", state.user, error)
-    if defaults:
-        state.use_defaults(state.settings)

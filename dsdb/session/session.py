@@ -94,8 +94,8 @@ class Admission(Protocol):
     def remove(self, session: "Session") -> None:
         """Forget a session that has ended."""
 
-    def cancel_by_key(self, pid: int, secret: int) -> None:
-        """Cancel the statement of the session with this process id (its lowest 32 bits) and secret, if there is one."""
+    async def cancel_by_key(self, pid: int, secret: int) -> None:
+        """Cancel the statement of the session with this process id and secret, at any node, if there is one."""
 
     def statistics(self) -> SessionStatistics:
         """Return the number of sessions and statements."""
@@ -207,7 +207,7 @@ class Session:
         return SessionInfo(
             node_id=node_id,
             session_id=self.session_id,
-            user=self.state.user,
+            user=self.state.login_user,
             database=self.state.database,
             application=self.state.settings["application_name"],
             opened_us=now_us - int((now - self._opened) * 1_000_000),
@@ -240,7 +240,7 @@ class Session:
             read_timestamp=None if done is None else done.read_timestamp,
             writes=0 if done is None else done.writes,
             bytes=0 if done is None else done.bytes,
-            user=self.state.user,
+            user=self.state.login_user,
         )
 
     # Called by the connection.
@@ -269,7 +269,7 @@ class Session:
         self._idle_since = self._now()
         if is_recorded:
             self._running_statements.statement_statistics.record(
-                user=self.state.user,
+                user=self.state.login_user,
                 database=self.state.database,
                 text=self._text,
                 seconds=self._idle_since - self._began,
@@ -279,7 +279,7 @@ class Session:
             )
         if self._idle_since - self._began > SLOW_S and is_recorded:
             self._running_statements.slow_statements.record(
-                user=self.state.user,
+                user=self.state.login_user,
                 database=self.state.database,
                 text=self._text,
                 parameters=self.parameters,

@@ -382,6 +382,8 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Rights on objects that will be created."""
     type_owners: tuple[TypeOwner, ...] = ()
     """Not part of the types, because columns have copies of these.  Types of released versions have no owner."""
+    settings: tuple[tuple[str, str], ...] = ()
+    """Settings of its new sessions, by ALTER DATABASE … SET."""
 
     def owner_of_type(self, type_id: int) -> int | None:
         """Return the id of the role that owns a type; None if none does."""

@@ -94,6 +94,12 @@ class RoleDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     comment: str | None = None
     has_outlived_role: bool = False
     """Of root: whether a role has been dropped.  Then users without a role stay refused, even if root is the only role left."""
+    database_settings: tuple[tuple[int, str, str], ...] = ()
+    """Settings of its new sessions in one database, each with the database's id.  Those of a dropped database have no effect."""
+
+    def settings_in(self, database_id: int) -> tuple[tuple[str, str], ...]:
+        """Return the settings of ALTER ROLE … IN DATABASE."""
+        return tuple([(name, value) for place, name, value in self.database_settings if place == database_id])
 
 
 ROOT = RoleDescriptor(

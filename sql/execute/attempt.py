@@ -14,6 +14,7 @@ from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, check_unfenced, finish_error, translate_errors
 from dsdb.sql.execute.result import Parameter, Result, value_of_parameter
 from dsdb.sql.execute.services import Execution, Plan
+from dsdb.sql.execute.setting_changes import MissingRoleError
 from dsdb.sql.execute.transactions.as_of import check_rows_stayed, is_of_past
 from dsdb.sql.functions.arrays import forget_hashed_arrays
 from dsdb.sql.memory_budget import hold_items
@@ -106,5 +107,5 @@ async def _is_of_old_catalog(error: SqlError, execution: Execution, catalog: Cat
 
     If the statement has released the catalogue, the lease covered all that it read.
     """
-    is_of_catalog = execution.holds_catalog and error.sqlstate[:2] in CATALOG_ERROR_CLASSES
+    is_of_catalog = execution.holds_catalog and (error.sqlstate[:2] in CATALOG_ERROR_CLASSES or isinstance(error, MissingRoleError))
     return is_of_catalog and await execution.services.catalogs.has_expired(catalog)

@@ -41,6 +41,6 @@ def _note(audit: AuditSink, execution: Execution, kind: str, outcome: str) -> No
     session = execution.session
     if session.transaction is not None and session.transaction.job is not None:
         return  # the statement that has begun the job is noted
-    user = session.user if session.current_user == session.user else f"{session.user} as {session.current_user}"
+    user = session.login_user if session.current_user == session.login_user else f"{session.login_user} as {session.current_user}"
     what = without_passwords(execution.text[:TEXT_CHARS_MAX])
     audit.note(user=user, database=session.database, host=session.host, kind=kind, what=what, outcome=outcome)

@@ -50,7 +50,7 @@ class DiscardPlan:
             )
         if what is Discarded.ALL:
             await session.cursors.close_all()
-            session.reset_settings()
+            session.reset_settings(with_identity=True)
             session.prepared.clear()
         if what in (Discarded.ALL, Discarded.SEQUENCES):
             session.sequence_values.clear()

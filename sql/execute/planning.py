@@ -60,8 +60,9 @@ from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_creat
 from dsdb.sql.execute.sequences.row_calls import select_with_calls
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
+from dsdb.sql.execute.setting_changes import SetPlan
 from dsdb.sql.execute.show.backend_calls import BackendPlan, has_backend_calls
-from dsdb.sql.execute.show.show import SetPlan, ShowPlan, SplitPlan
+from dsdb.sql.execute.show.show import ShowPlan, SplitPlan
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.execute.statement_kinds import catalog_change, lock_words
 from dsdb.sql.memory_budget import hold_items

@@ -21,7 +21,7 @@ from dsdb.sql.parse.word_reader import Words, keyword
 _TEXTS = frozenset({"DELIMITER", "NULL", "QUOTE", "ESCAPE", "ENCODING"})
 _LISTS = frozenset({"FORCE_QUOTE", "FORCE_NULL", "FORCE_NOT_NULL"})
 _SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
-_ENCODINGS = {
+ENCODINGS = {
     **dict.fromkeys(("utf8", "unicode", "sqlascii"), "utf-8"),
     **{f"latin{number}": f"iso8859-{part}" for number, part in enumerate((1, 2, 3, 4, 9, 10, 13, 14, 15, 16), start=1)},
     **{f"iso8859{part}": f"iso8859-{part}" for part in (*range(1, 11), *range(13, 17))},
@@ -202,7 +202,7 @@ def _format(options: _Options, *, is_from: bool) -> CopyFormat:
     name = str(options.get("FORMAT", "text")).lower()
     if name not in ("text", "csv", "binary"):
         raise InvalidParameterError(f'COPY format "{name}" not recognized', hint="Use csv, text or binary.")
-    encoding = _ENCODINGS.get("".join(filter(str.isalnum, str(options.get("ENCODING", "utf8")).lower())))
+    encoding = ENCODINGS.get("".join(filter(str.isalnum, str(options.get("ENCODING", "utf8")).lower())))
     if encoding is None:
         raise InvalidParameterError('argument to option "encoding" must be a valid encoding name')
     if name == "binary":

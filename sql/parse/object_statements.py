@@ -206,7 +206,7 @@ def _parse_alter_database(words: Words) -> RenameDatabaseStatement:
     words.expect("DATABASE")
     name = words.word()
     if words.peek() not in ("RENAME", "OWNER"):
-        raise FeatureNotSupportedError("ALTER DATABASE only supports RENAME TO and OWNER TO")
+        raise FeatureNotSupportedError("ALTER DATABASE only supports RENAME TO, OWNER TO, SET and RESET")
     if words.take("OWNER", "TO"):
         altered = RenameDatabaseStatement(name=name, owner=words.word())
     else:

@@ -6,6 +6,7 @@ import io
 import json
 import os
 import shutil
+import socket
 import ssl
 import subprocess
 import threading
@@ -153,6 +154,22 @@ def test_clients_of_postgresql_log_in_with_a_password(node: Secure) -> None:
             command, env={"PGPASSWORD": PASSWORD, "PATH": "/usr/bin"}, capture_output=True, text=True, timeout=CLIENT_S, check=False
         )
         assert (done.stdout, done.stderr) == ("ann\n", "")
+
+
+def test_a_zero_width_space_counts_as_in_postgresql_and_in_earlier_versions(node: Secure) -> None:
+    # Earlier versions stored for "zero\u200bwidth" what is stored for "zerowidth".
+    node.run("CREATE ROLE new LOGIN PASSWORD 'zero\u200bwidth'", "CREATE ROLE old LOGIN PASSWORD 'zerowidth'")
+    psycopg.connect(f"host=127.0.0.1 port={node.port} user=new dbname=defaultdb sslmode=require", password="zero\u200bwidth").close()
+    for user in ("new", "old"):
+        dsdb.connect(node.url(user), password="zero\u200bwidth").close()
+    node.run("DROP ROLE new, old")
+
+
+def test_clients_that_begin_with_tls_find_their_protocol(node: Secure) -> None:
+    context = ssl.create_default_context(cafile=str(node.certs / "ca.crt"))
+    context.set_alpn_protocols(["postgresql"])
+    with socket.create_connection(("127.0.0.1", node.port)) as plain, context.wrap_socket(plain, server_hostname="127.0.0.1") as secure:
+        assert secure.selected_alpn_protocol() == "postgresql"
 
 
 def test_roles_decide_who_may_log_in(node: Secure) -> None:

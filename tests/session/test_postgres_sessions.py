@@ -65,7 +65,7 @@ def test_a_client_that_asks_for_encryption_goes_on_without_it() -> None:
             assert await client.stream.receive_some(10) == b"N"
         await client.open(client_encoding="'utf-8'", options="-c statement_timeout=5s --application-name=tool")
         assert await client.ask(query("SHOW statement_timeout; SHOW application_name")) == [
-            *("T statement_timeout:25", "D 5000", "C SHOW"),
+            *("T statement_timeout:25", "D 5s", "C SHOW"),
             *("T application_name:25", "D tool", "C SHOW", "Z I"),
         ]
         late = gateway.connect()
@@ -104,8 +104,8 @@ def test_a_statement_is_described_before_it_runs() -> None:
             "INSERT INTO t VALUES ($1, $2) RETURNING id, upper(name) AS u": ["t 23 25", "T id:23 u:25"],
             "DELETE FROM t WHERE name = $1": ["t 25", "n"],
             "SELECT nextval('s'), $1::date": ["t 1082", "T nextval:20 date:1082"],
-            "SELECT pg_backend_pid()": ["t", "T pg_backend_pid:20"],
-            "SHOW timezone": ["t", "T timezone:25"],
+            "SELECT pg_backend_pid()": ["t", "T pg_backend_pid:23"],
+            "SHOW timezone": ["t", "T TimeZone:25"],
             "BEGIN": ["t", "n"],
             "": ["t", "n"],
         }

@@ -110,8 +110,8 @@ def test_transactions_are_shown_with_and_without_an_attempt() -> None:
         )
         cluster.open_transactions = [written, begun]
         assert await rows(database, "SELECT * FROM system.transactions ORDER BY node_id") == [
-            (1, 5, HOLDER.hex(), 1_700_000_000_000_001, "idle", "INSERT …", 1_700_000_000_002_000, 3, 99, 1_000_000_005),
-            (2, 1, None, 5, "running", "", None, 0, 0, 2_000_000_001),
+            (1, 5, HOLDER.hex(), 1_700_000_000_000_001, "idle", "INSERT …", 1_700_000_000_002_000, 3, 99, 100_005),
+            (2, 1, None, 5, "running", "", None, 0, 0, 200_001),
         ]
         query = "SELECT count(*) FROM system.transactions t LEFT JOIN system.locks l ON l.holder = t.attempt WHERE bytes > $1"
         assert await rows(database, query, Parameter(BIGINT, 50)) == [(1,)]

@@ -82,7 +82,8 @@ REPORTED = {
     name.lower(): name
     for name in (
         *("server_version", "server_encoding", "client_encoding", "application_name", "DateStyle", "IntervalStyle", "TimeZone"),
-        *("standard_conforming_strings", "default_transaction_read_only"),
+        *("standard_conforming_strings", "default_transaction_read_only", "integer_datetimes", "is_superuser", "in_hot_standby"),
+        "session_authorization",
     )
 }
 """Settings whose values clients are told, with PostgreSQL's spelling."""
@@ -101,6 +102,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     def __init__(self, stream: trio.abc.Stream, session: Session, limits: SessionLimits, *, reader: MessageReader) -> None:
         super().__init__(stream, session, limits, inbox=deque())
         self._state = session.state
+        self._state.is_postgres_client = True
         self._reader = reader
         self._side = ServerSide()
         self._copying = CopyServer(self, limits)
@@ -119,9 +121,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     def all_settings(self) -> bytes:
         """Encode the settings that a client is told when it connects."""
-        fixed = {"integer_datetimes": "on", "is_superuser": "on", "session_authorization": self._state.user, "in_hot_standby": "off"}
-        told = {REPORTED[name]: value for name, value in self._state.settings.items() if name in REPORTED}
-        return b"".join([parameter_status(name, value) for name, value in (told | fixed).items()])
+        return b"".join([parameter_status(spelled, self._state.settings[name]) for name, spelled in REPORTED.items()])
 
     def begin(self, greeting: bytes, data: bytes) -> None:
         """Queue the answer to the Startup, and take the bytes that followed it."""
@@ -417,6 +417,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         described = prepared.described
         if not message.is_portal:
             self.queue(parameter_description([] if described is None else [type_oid(type_) for type_ in described.types]))
+        prepared.was_told = True
         self.queue(describe_rows(None if described is None else described.columns, binary))
 
     async def _execute(self, message: Execute) -> None:
@@ -465,6 +466,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if portal.is_described:
             form = row_form(result.columns, portal.binary, formats_of(self._state.settings)) if result.has_rows else None
             self.queue(NO_DATA if form is None else form.description)
+        elif prepared.described is not None and prepared.described.columns is None and prepared.was_told:
+            # Only running it tells the columns of BACKUP and the like, and a client cannot read rows that it was told not to expect.
+            result = Result(result.tag) if result.batches is None else result
         elif prepared.described is not None:
             call = PreparedCall(statement=prepared.statement, parameters=portal.parameters, columns=prepared.described.columns)
             result = await check_columns(call, result)

@@ -76,7 +76,7 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
         # The node's port has offered TLS already, if the node has certificates.
         await stream.send_all(REFUSES_ENCRYPTION)
     if isinstance(first, CancelRequest):
-        admission.cancel_by_key(first.pid, first.secret)
+        await admission.cancel_by_key(first.pid, first.secret)
         return None
     if first is None:
         return None
@@ -99,7 +99,7 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
     session.cancel_secret = secrets.randbits(32)
     reader = MessageReader(message_bytes_max=admission.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()))
     connection = PostgresConnection(stream, session, admission.limits, reader=reader)
-    greeting = [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid & 0xFFFFFFFF, session.cancel_secret)]
+    greeting = [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid, session.cancel_secret)]
     connection.begin(b"".join(greeting), b"" if client.needs_password else data)
     return connection
 
@@ -158,7 +158,4 @@ def _settings(parameters: Mapping[str, str]) -> dict[str, str]:
             raise SqlSyntaxError(f"-c {name} requires a value")
         found[name.replace("-", "_").lower()] = value
     found |= {name.lower(): value for name, value in parameters.items() if name not in _NO_SETTINGS and not name.startswith("_pq_.")}
-    if "client_encoding" in found:
-        # PostgreSQL reads only the letters and digits of an encoding, and clients send 'utf-8' with its quotes.
-        found["client_encoding"] = "".join(filter(str.isalnum, found["client_encoding"]))
     return found

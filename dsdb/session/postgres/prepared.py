@@ -32,6 +32,8 @@ class Prepared:
         self.type_ids = type_ids
         self.declared = tuple(map(sql_type, type_ids))
         self.described: PreparedStatement | None = None
+        self.was_told = False
+        """Whether the client has got the description."""
 
     @property
     def parameters(self) -> int:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
-from dsdb.sql.cluster_ports import PIDS_OF_NODE, SessionInfo
+from dsdb.sql.cluster_ports import SessionInfo, process_id
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, Wanted
 from dsdb.sql.execute.result import Notice
@@ -48,7 +48,7 @@ async def open_transactions(shown: Shown) -> Transactions:
     locks, missing = await cluster.locks()
     found, more_missing = await cluster.transactions()
     _warn(shown, [*missing, *more_missing])
-    by_pid = {info.node_id * PIDS_OF_NODE + info.session_id: info for info in found}
+    by_pid = {process_id(info.node_id, info.session_id): info for info in found}
     pids = {info.attempt: pid for pid, info in by_pid.items() if info.attempt is not None}
     return Transactions(
         {pid: info.started_us for pid, info in by_pid.items()},

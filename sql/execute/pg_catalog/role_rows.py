@@ -7,6 +7,7 @@ import msgspec
 from dsdb.sql.catalog.object_ids import role_oid
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.execute.pg_catalog.relation_rows import Rows
+from dsdb.sql.execute.pg_catalog.setting_rows import setting_texts
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, Wanted
 
 _HIDDEN_PASSWORD = "********"
@@ -18,10 +19,6 @@ def _roles(shown: Shown) -> Iterator[tuple[int, RoleDescriptor]]:
         yield role_oid(role.role_id), role
     if shown.catalog.role(shown.user) is None:
         yield USER_OID, msgspec.structs.replace(ROOT, name=shown.user)
-
-
-def _settings(role: RoleDescriptor) -> tuple[str, ...] | None:
-    return tuple([f"{name}={value}" for name, value in role.settings]) or None
 
 
 def role_rows(shown: Shown, _: Wanted) -> Rows:
@@ -40,7 +37,7 @@ def role_rows(shown: Shown, _: Wanted) -> Rows:
             "rolconnlimit": role.connections_max,
             "rolpassword": _HIDDEN_PASSWORD,
             "rolvaliduntil": role.valid_until,
-            "rolconfig": _settings(role),
+            "rolconfig": setting_texts(role.settings),
         }
 
 
@@ -57,7 +54,7 @@ def user_rows(shown: Shown, _: Wanted) -> Rows:
                 "usebypassrls": role.bypasses_policies,
                 "passwd": _HIDDEN_PASSWORD,
                 "valuntil": role.valid_until,
-                "useconfig": _settings(role),
+                "useconfig": setting_texts(role.settings),
             }
 
 

@@ -11,7 +11,6 @@ from dsdb.sql.execute.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, KINDS, OPERATOR_ENTRIES
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
-from dsdb.sql.execute.session_state import DEFAULT_SETTINGS, SETTING_DESCRIPTIONS
 from dsdb.sql.functions import FunctionKind, Volatility
 from dsdb.sql.names import KEYWORDS
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
@@ -161,22 +160,6 @@ def operator_rows(_: Shown, __: Wanted) -> Rows:
 def language_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_language."""
     yield {"oid": 12, "lanname": "internal", "lanowner": ROOT_OID}
-
-
-def setting_rows(shown: Shown, _: Wanted) -> Rows:
-    """Yield pg_settings."""
-    for name, value in shown.execution.session.shown_settings():
-        default = DEFAULT_SETTINGS.get(name)
-        yield {
-            "name": name,
-            "setting": value,
-            "short_desc": SETTING_DESCRIPTIONS.get(name),
-            "context": "user",
-            "vartype": "string",
-            "source": "default" if value == default else "session",
-            "boot_val": default,
-            "reset_val": default,
-        }
 
 
 def time_zone_rows(shown: Shown, wanted: Wanted) -> Rows:

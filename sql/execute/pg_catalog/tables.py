@@ -19,6 +19,7 @@ from dsdb.sql.execute.pg_catalog import (
     role_rows,
     server_rows,
     session_rows,
+    setting_rows,
     type_rows,
 )
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
@@ -61,7 +62,8 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_rewrite": dependency_rows.rule_rows,
     "pg_roles": role_rows.role_rows,
     "pg_sequence": relation_rows.sequence_rows,
-    "pg_settings": server_rows.setting_rows,
+    "pg_db_role_setting": setting_rows.stored_setting_rows,
+    "pg_settings": setting_rows.setting_rows,
     "pg_shadow": role_rows.user_rows,
     "pg_shdepend": dependency_rows.role_dependency_rows,
     "pg_stat_all_indexes": listed_rows.index_statistics_rows,

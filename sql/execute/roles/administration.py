@@ -1,7 +1,7 @@
 """Checks for statements that concern the cluster, or other sessions."""
 
-from dsdb.sql.catalog.rights import Access, acting_role, role_ids
-from dsdb.sql.errors import InsufficientPrivilegeError, UndefinedObjectError
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.execute.services import Execution
 
 
@@ -9,16 +9,6 @@ def check_superuser(access: Access, what: str) -> None:
     """Check that the user is a superuser.  what: for the message, as in `change cluster settings`.  Raises InsufficientPrivilegeError."""
     if not access.role.is_superuser:
         raise InsufficientPrivilegeError(f"permission denied to {what}", hint="It takes a superuser.")
-
-
-def check_may_become(execution: Execution, name: str) -> None:
-    """Check that the user may take over a role by SET ROLE.  Raises UndefinedObjectError, InsufficientPrivilegeError."""
-    catalog = execution.catalog
-    role, user = catalog.role(name), acting_role(catalog, execution.session.user)
-    if role is None:
-        raise UndefinedObjectError(f'role "{name}" does not exist')
-    if not user.is_superuser and role.role_id not in role_ids(catalog, user, is_inherited=False):
-        raise InsufficientPrivilegeError(f'permission denied to set role "{name}"')
 
 
 async def cancel_session(execution: Execution, pid: int, *, is_ended: bool) -> bool:

@@ -15,13 +15,15 @@ import msgspec
 
 from dsdb.sql.catalog.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.rights import acting_role, has_only_root, role_ids
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor
+from dsdb.sql.catalog.rights import Access, acting_role, has_only_root, role_ids
 from dsdb.sql.catalog.roles import ROOT_ID, Membership, RoleDescriptor
 from dsdb.sql.errors import (
     DependentObjectsError,
     DuplicateObjectError,
     FeatureNotSupportedError,
     InsufficientPrivilegeError,
+    InvalidCatalogNameError,
     InvalidGrantError,
     InvalidParameterError,
     ObjectInUseError,
@@ -37,7 +39,7 @@ from dsdb.sql.execute.roles.owners import named_by, plan_owned
 from dsdb.sql.execute.roles.passwords import PASSWORD_CHARS_MIN, make_verifier
 from dsdb.sql.execute.roles.rights_of_everyone import plan_everyone_rights
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.session_state import SessionState, changeable_setting
 from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement, RightsStatement
 from dsdb.sql.parse.roles.rights_of_everyone import EveryoneRightsStatement
 from dsdb.sql.parse.roles.role_statements import (
@@ -48,6 +50,7 @@ from dsdb.sql.parse.roles.role_statements import (
     RoleOptions,
     RoleStatement,
 )
+from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.types.time_format import parse_timestamp
 from dsdb.sql.types.time_zone import time_zone
 
@@ -71,7 +74,7 @@ def plan_role(statement: RoleStatement | RightsStatement) -> DdlPlan:
         case CreateRoleStatement():
             return _planned("CREATE ROLE", lambda change: change.create(statement))
         case AlterRoleStatement():
-            return _planned("ALTER ROLE", lambda change: change.alter(statement))
+            return _planned("ALTER DATABASE" if statement.name is None else "ALTER ROLE", lambda change: change.alter(statement))
         case DropRoleStatement():
             return _planned("DROP ROLE", lambda change: change.drop(statement))
         case GrantRoleStatement():
@@ -129,7 +132,14 @@ class _RoleChange:
         return (_FIRST_ROLE,) if has_only_root(catalog) else ()
 
     def alter(self, statement: AlterRoleStatement) -> Sequence[Notice]:
-        """Change a role."""
+        """Change a role, or the settings of all roles in a database."""
+        if statement.name is None:
+            assert statement.setting is not None, statement
+            database = self._database(statement.database)
+            settings = self._with_setting(database.settings, statement.setting)
+            Access(self._editor.catalog, self._session.current_user).check_owner(database)
+            self._editor.replace_database(database, msgspec.structs.replace(database, settings=settings))
+            return ()
         role = self._role(statement.name)
         options, setting = statement.options, statement.setting
         only_password = options is not None and options == RoleOptions(password=options.password)
@@ -144,8 +154,17 @@ class _RoleChange:
             self._editor.replace_role(role, new)
             for member in options.members:
                 self._join(self._role(member), new, is_admin=False)
+        elif setting is not None and statement.database is None:
+            self._editor.replace_role(role, msgspec.structs.replace(role, settings=self._with_setting(role.settings, setting)))
         elif setting is not None:
-            self._editor.replace_role(role, self._with_setting(role, setting.name.lower(), setting.value, is_reset=setting.is_reset))
+            database = self._database(statement.database)
+            place = database.database_id
+            others = [each for each in role.database_settings if each[0] != place and self._editor.catalog.descriptor("database", each[0])]
+            own = [(place, *each) for each in self._with_setting(role.settings_in(place), setting)]
+            self._editor.replace_role(role, msgspec.structs.replace(role, database_settings=(*others, *own)))
+            if database is self._editor.catalog.implicit_database:
+                self._editor.replace_database(database, database)
+                self._editor.excused.add(("database", place))
         return ()
 
     def _rename(self, role: RoleDescriptor, name: str) -> Sequence[Notice]:
@@ -158,15 +177,26 @@ class _RoleChange:
         self._editor.replace_role(role, msgspec.structs.replace(role, name=name))
         return ()
 
-    def _with_setting(self, role: RoleDescriptor, name: str, value: str | None, *, is_reset: bool) -> RoleDescriptor:
-        if name == "all" and is_reset:
-            return msgspec.structs.replace(role, settings=())
-        kept = {known: old for known, old in role.settings if known != name}
-        if value is not None:
-            trial = SessionState(database=self._session.database, user=role.name)
-            trial.change_setting(name, value)
+    def _with_setting(self, settings: Sequence[tuple[str, str]], change: SetStatement) -> tuple[tuple[str, str], ...]:
+        """Return stored settings after SET or RESET.  Each new session checks whether its user may take a `role` among them."""
+        name = change.name.lower()
+        if name == "all" and change.is_reset:
+            return ()
+        kept, value = dict(settings), self._session.setting(name) if change.is_current else change.value
+        if value is None:
+            kept.pop(name, None)
+        elif name in ("session_authorization", "transaction_read_only"):
+            raise FeatureNotSupportedError(f'parameter "{name}" cannot be stored for new sessions')
+        else:
+            changeable_setting(name).checked(name, value)
             kept[name] = value
-        return msgspec.structs.replace(role, settings=tuple(sorted(kept.items())))
+        return tuple(kept.items())
+
+    def _database(self, name: str | None) -> DatabaseDescriptor:
+        found = self._editor.catalog.database(name or "")
+        if found is None:
+            raise InvalidCatalogNameError(f'database "{name}" does not exist')
+        return found
 
     def drop(self, statement: DropRoleStatement) -> Sequence[Notice]:
         """Drop roles, and end their memberships."""

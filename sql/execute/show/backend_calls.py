@@ -24,27 +24,27 @@ from dsdb.sql.errors import FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.roles.administration import cancel_session
 from dsdb.sql.execute.services import Execution, Plan
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.setting_changes import change_setting
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT
+from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, INT, TEXT
 from dsdb.storage.datum import Datum
 
 _SLEEP = "pg_sleep"
 _TIMESTAMP = "system_timestamp"
 _CALLS = {
     _TIMESTAMP: (BIGINT, 0, ()),
-    "pg_backend_pid": (BIGINT, 0, ()),
+    "pg_backend_pid": (INT, 0, ()),
     "current_setting": (TEXT, 1, (TEXT, BOOL)),
     "set_config": (TEXT, 3, (TEXT, TEXT, BOOL)),
     "pg_advisory_unlock_all": (TEXT, 0, ()),
     _SLEEP: (TEXT, 1, (DOUBLE,)),
 }
 """Functions that run once for each statement: type of the result, least number of arguments, and their types."""
-_DATA_TYPES = {BIGINT: exp.DType.BIGINT, BOOL: exp.DType.BOOLEAN, DOUBLE: exp.DType.DOUBLE, TEXT: exp.DType.TEXT}
+_DATA_TYPES = {BIGINT: exp.DType.BIGINT, BOOL: exp.DType.BOOLEAN, DOUBLE: exp.DType.DOUBLE, INT: exp.DType.INT, TEXT: exp.DType.TEXT}
 _ENDS = {"pg_cancel_backend": False, "pg_terminate_backend": True}
 """Whether the function ends the session, or only cancels its statement."""
 
@@ -87,6 +87,13 @@ class BackendPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Run the query, then cancel the sessions that it returns."""
+        try:
+            return await self._run(execution)
+        finally:
+            if not execution.is_in_block:
+                execution.session.end_local_settings()
+
+    async def _run(self, execution: Execution) -> Result:
         assert isinstance(self._statement.tree, exp.Expr), self._statement
         tree, binder = self._statement.tree.copy(), self._binder.for_catalog(execution.catalog)
         ends = _take_calls(tree)
@@ -95,7 +102,7 @@ class BackendPlan:
                 name = call.name.lower()
                 if name == _SLEEP:
                     await _sleep(call, _arguments(call, binder, execution), execution)
-                value = _value(name, _arguments(call, binder, execution), execution.session, is_in_block=execution.is_in_block)
+                value = _value(name, _arguments(call, binder, execution), execution)
                 if name == _TIMESTAMP:
                     value = await execution.txn.read_timestamp()
                 _replace(call, exp.Null() if value is None else exp.Literal.string(str(value)))
@@ -135,8 +142,9 @@ async def _sleep(call: exp.Anonymous, arguments: Sequence[Datum], execution: Exe
         await trio.sleep(max(seconds, 0))
 
 
-def _value(name: str, arguments: Sequence[Datum], session: SessionState, *, is_in_block: bool) -> Datum:
+def _value(name: str, arguments: Sequence[Datum], execution: Execution) -> Datum:
     """Run a function, and return its value."""
+    session = execution.session
     match name, arguments:
         case "pg_backend_pid", _:
             return session.pid
@@ -147,8 +155,7 @@ def _value(name: str, arguments: Sequence[Datum], session: SessionState, *, is_i
         case "current_setting", [str(setting), *missing_ok]:
             return None if missing_ok == [True] and not session.has_setting(setting) else session.setting(setting)
         case "set_config", [str(setting), None | str() as value, is_local]:
-            if is_in_block or not is_local:
-                session.change_setting(setting, value, is_local=bool(is_local))
+            change_setting(execution, setting, value, is_local=bool(is_local))
             return session.setting(setting)
     return None
 

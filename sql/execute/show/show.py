@@ -9,15 +9,14 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.system_tables import STATISTICS_COLUMNS, SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
 from dsdb.sql.cluster_ports import ProblemInfo, RangeInfo
-from dsdb.sql.errors import DatatypeMismatchError, InvalidColumnReferenceError, NoActiveTransactionError, SqlSyntaxError
+from dsdb.sql.errors import DatatypeMismatchError, InvalidColumnReferenceError, SqlSyntaxError
 from dsdb.sql.execute.ddl.index_comparison import compare_indexes
 from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.roles.administration import check_may_become, check_superuser
+from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.sequences.show_sequences import SEQUENCE_COLUMNS, sequence_rows
 from dsdb.sql.execute.services import Execution, current_database, find_table, find_table_or_view
-from dsdb.sql.execute.session_state import SETTING_DESCRIPTIONS
-from dsdb.sql.execute.setting_values import WITHOUT_EFFECT
+from dsdb.sql.execute.setting_kinds import OWN_SETTING, SETTINGS, SPELLINGS
 from dsdb.sql.execute.show.cluster_rows import job_rows
 from dsdb.sql.execute.show.create_database import STATEMENT_COLUMNS, statement_rows
 from dsdb.sql.execute.show.definitions import constraints_of, create_index_text, create_table_text
@@ -27,7 +26,7 @@ from dsdb.sql.execute.show.statistics_rows import statistics_of_table
 from dsdb.sql.execute.show.system_rows import node_rows, replicas_text
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.parse.parser import SplitAtStatement
-from dsdb.sql.parse.session.settings import SetStatement, ShowStatement
+from dsdb.sql.parse.session.settings import ShowStatement
 from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.index_table import index_tables
@@ -147,12 +146,19 @@ def _chosen_tables(statement: ShowStatement, execution: Execution) -> Sequence[T
 
 
 def _all_settings(statement: ShowStatement, execution: Execution) -> _Table:
-    rows: list[Row] = [(name, value, SETTING_DESCRIPTIONS.get(name)) for name, value in execution.session.shown_settings()]
+    rows: list[Row] = [
+        (_spelled(name, execution), value, SETTINGS.get(name, OWN_SETTING).description or None)
+        for name, value in execution.session.shown_settings()
+    ]
     return [("name", TEXT), ("setting", TEXT), ("description", TEXT)], rows
 
 
 def _setting(statement: ShowStatement, execution: Execution) -> _Table:
-    return [(statement.subject.lower(), TEXT)], [(execution.session.setting(statement.subject),)]
+    return [(_spelled(statement.subject.lower(), execution), TEXT)], [(execution.session.setting(statement.subject),)]
+
+
+def _spelled(name: str, execution: Execution) -> str:
+    return SPELLINGS.get(name, name) if execution.session.is_postgres_client else name
 
 
 _SUBJECTS: dict[str, Callable[[ShowStatement, Execution], _Table]] = {
@@ -268,37 +274,6 @@ _CLUSTER_SUBJECTS: dict[str, Callable[[ShowStatement, Execution], Awaitable[_Tab
 }
 
 
-_LOCAL_OUTSIDE = Notice("SET LOCAL can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
-
-
-class SetPlan:
-    """A planned SET or RESET."""
-
-    is_writing = False
-    is_reading = False
-
-    def __init__(self, statement: SetStatement) -> None:
-        self._statement = statement
-
-    async def run(self, execution: Execution) -> Result:
-        """Change the setting."""
-        name, value = self._statement.name, self._statement.value
-        if self._statement.is_local and not execution.is_in_block:
-            return Result("SET", notices=(_LOCAL_OUTSIDE,))
-        if name == "all" and value is None:
-            execution.session.reset_settings()
-        elif name == "role":
-            role = None if value is None or value.lower() == "none" else value
-            if role is not None:
-                check_may_become(execution, role)
-            execution.session.change_setting(name, role, is_local=self._statement.is_local, is_allowed=True)
-        else:
-            execution.session.change_setting(name, value, is_local=self._statement.is_local)
-            if name.lower() in WITHOUT_EFFECT and value is not None:
-                return Result("SET", notices=(Notice(f'parameter "{name}" has no effect in dsdb'),))
-        return Result("RESET" if self._statement.is_reset else "SET")
-
-
 class SplitPlan:
     """A planned ALTER TABLE … SPLIT AT VALUES.  Each row becomes the start of a range."""
 
@@ -330,4 +305,4 @@ class SplitPlan:
         return Result("ALTER TABLE", row_count=None)
 
 
-__all__ = ["SetPlan", "ShowPlan", "SplitPlan"]
+__all__ = ["ShowPlan", "SplitPlan"]

@@ -19,14 +19,14 @@ from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.placement_constraints import constraints_text
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, virtual_schema
-from dsdb.sql.cluster_ports import PIDS_OF_NODE, RangeInfo
+from dsdb.sql.cluster_ports import RangeInfo, process_id
 from dsdb.sql.execute.pg_catalog.shown import Wanted
 from dsdb.sql.execute.pg_catalog.tables import catalog_rows
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.sequences.show_sequences import position_of_sequence
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.session_state import DEFAULT_SETTINGS, SETTING_DESCRIPTIONS
+from dsdb.sql.execute.setting_kinds import SETTINGS
 from dsdb.sql.execute.show.cluster_rows import cluster_setting_rows, job_rows, store_rows
 from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
 from dsdb.sql.execute.show.information_rows import information_rows
@@ -152,8 +152,9 @@ async def _range_settings(execution: Execution) -> list[Row]:
 
 async def _settings(execution: Execution) -> list[Row]:
     own: list[Row] = [
-        (name, value, SETTING_DESCRIPTIONS.get(name), "session", DEFAULT_SETTINGS.get(name))
+        (name, value, kind and kind.description, "session", kind and kind.shown(kind.default))
         for name, value in execution.session.shown_settings()
+        for kind in (SETTINGS.get(name),)
     ]
     try:
         shared = await cluster_setting_rows(execution)
@@ -186,7 +187,7 @@ async def _transactions(execution: Execution) -> list[Row]:
             None if info.read_timestamp is None else to_milliseconds(info.read_timestamp) * 1000,
             info.writes,
             info.bytes,
-            info.node_id * PIDS_OF_NODE + info.session_id,
+            process_id(info.node_id, info.session_id),
         )
         for info in found
     ]

@@ -6,7 +6,6 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, empty_draft
 from dsdb.sql.catalog.temporary import split_draft, write_own
-from dsdb.sql.cluster_ports import PIDS_OF_NODE
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.ddl.alter.rewrite import with_new_indexes
 from dsdb.sql.execute.services import Services
@@ -47,7 +46,7 @@ class OwnCommit:
             for sequence in self._sequences:
                 transaction.own_sequences.store(sequence, transaction.txn)
             self._services.temporary_schemas.add(draft.catalog.temporary_schema_id)
-            self._changed = write_own(transaction.txn, own, session.temporary, session.pid // PIDS_OF_NODE)
+            self._changed = write_own(transaction.txn, own, session.temporary, session.node_id)
             transaction.has_written = True
         return None if shared.is_empty else shared
 

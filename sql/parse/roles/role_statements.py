@@ -49,12 +49,16 @@ class CreateRoleStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AlterRoleStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER ROLE name [WITH] options, RENAME TO new_name, or SET and RESET of a setting, which is `all` for RESET ALL."""
+    """ALTER ROLE name [WITH] options, RENAME TO new_name, or SET and RESET of a setting, which is `all` for RESET ALL.
 
-    name: str
+    database: the setting holds only there.  Then name is None for all roles, as in ALTER DATABASE … SET.
+    """
+
+    name: str | None
     options: RoleOptions | None = None
     new_name: str | None = None
     setting: SetStatement | None = None
+    database: str | None = None
 
 
 class DropRoleStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,6 +84,9 @@ def parse_role(words: Words, verb: str) -> RoleStatement | None:
     """Parse a statement of this module; None if the statement is another one.  Raises SqlSyntaxError, FeatureNotSupportedError."""
     if verb in ("GRANT", "REVOKE"):
         return None if any(keyword(token) == "ON" for token in words.tokens) else _parse_membership(words, verb)
+    if verb == "ALTER" and words.peek() == "DATABASE" and words.after(2) in ("SET", "RESET") and words.after(3) != "TABLESPACE":
+        words.take("DATABASE")
+        return _parse_stored_setting(words, None, words.word())
     if verb not in ("CREATE", "ALTER", "DROP") or words.peek() not in KINDS or words.after(1) == "MAPPING":
         return None
     kind = words.word()
@@ -98,17 +105,26 @@ def parse_role(words: Words, verb: str) -> RoleStatement | None:
 
 
 def _parse_alter(words: Words) -> AlterRoleStatement:
+    if words.take("ALL"):
+        if not words.take("IN", "DATABASE"):
+            raise FeatureNotSupportedError("ALTER ROLE ALL needs IN DATABASE", hint="Change each database, or a cluster setting.")
+        return _parse_stored_setting(words, None, words.word())
     name = words.word()
     if words.take("RENAME", "TO"):
         new_name = words.word()
         words.end()
         return AlterRoleStatement(name=name, new_name=new_name)
-    if words.peek() == "IN":
-        raise FeatureNotSupportedError("ALTER ROLE … IN DATABASE is not supported", hint="Leave it out.")
-    for verb in ("SET", "RESET"):
-        if words.take(verb):
-            return AlterRoleStatement(name=name, setting=parse_setting(words, verb))
+    if words.take("IN", "DATABASE"):
+        return _parse_stored_setting(words, name, words.word())
+    if words.peek() in ("SET", "RESET"):
+        return _parse_stored_setting(words, name, None)
     return AlterRoleStatement(name=name, options=_parse_options(words))
+
+
+def _parse_stored_setting(words: Words, name: str | None, database: str | None) -> AlterRoleStatement:
+    verb = "RESET" if words.peek() == "RESET" else "SET"
+    words.expect(verb)
+    return AlterRoleStatement(name=name, database=database, setting=parse_setting(words, verb))
 
 
 def _parse_names(words: Words) -> tuple[str, ...]:

@@ -3,13 +3,26 @@
 from enum import Enum
 
 import msgspec
-from sqlglot.tokenizer_core import Token, TokenType
+from sqlglot.tokenizer_core import TokenType
 
+from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.constraint_words import SetConstraints, parse_set_constraints
 from dsdb.sql.parse.transaction_statements import TransactionStatement, parse_set_transaction
-from dsdb.sql.parse.word_reader import TableName, Words, keyword
+from dsdb.sql.parse.word_reader import TableName, Words
 from dsdb.sql.types.calendar import HOUR_MICROSECONDS
 from dsdb.sql.types.time_format import parse_interval
+
+_PHRASES = {
+    ("TIME", "ZONE"): "timezone",
+    ("SESSION", "AUTHORIZATION"): "session_authorization",
+    ("ROLE",): "role",
+    ("SCHEMA",): "search_path",
+    ("NAMES",): "client_encoding",
+}
+"""Words that name a setting, and take its value without TO."""
+_LISTS = frozenset({"datestyle", "search_path"})
+"""Settings that take several values."""
 
 
 class ShowStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -26,12 +39,13 @@ class ShowStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SetStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """SET [LOCAL] name = value, or RESET name.  value: the text of the value; None for the default."""
+    """SET [LOCAL] name = value, or RESET name.  value: its text, None for the default; is_current: FROM CURRENT."""
 
     name: str
     value: str | None
     is_reset: bool = False
     is_local: bool = False
+    is_current: bool = False
 
 
 class Discarded(Enum):
@@ -99,6 +113,9 @@ def parse_show(words: Words) -> ShowStatement:
     elif subject == "transaction":
         words.take("ISOLATION", "LEVEL")
         subject = "transaction_isolation"
+    elif subject == "session":
+        words.expect("AUTHORIZATION")
+        subject = "session_authorization"
     elif subject == "time":
         words.expect("ZONE")
         subject = "timezone"
@@ -117,38 +134,42 @@ def parse_set(words: Words, verb: str) -> SetStatement | SetConstraints | Transa
         return set_transaction
     if verb == "SET" and (set_constraints := parse_set_constraints(words)) is not None:
         return set_constraints
-    words.take("SESSION")
+    if words.after(1) != "AUTHORIZATION":
+        words.take("SESSION")
     return parse_setting(words, verb)
 
 
 def parse_setting(words: Words, verb: str) -> SetStatement:
     """Parse the words after SET or RESET that name a setting, and after SET its value.  Raises SqlSyntaxError."""
-    if words.take("TIME", "ZONE"):
-        name = "timezone"
-    elif words.peek() == "ROLE" and words.after(1) not in ("=", "TO"):
-        words.take("ROLE")
-        name = "role"
-    else:
-        name = ".".join(words.name())
-        if verb == "SET" and not (words.take("=") or words.take("TO")):
-            raise words.error()
-    if verb == "RESET":
+    phrase = next((each for each in _PHRASES if words.after(len(each)) not in ("=", "TO", ".", "FROM") and words.take(*each)), None)
+    name = ".".join(words.name()) if phrase is None else _PHRASES[phrase]
+    if verb == "RESET" or words.take("FROM", "CURRENT"):
         words.end()
-        return SetStatement(name=name, value=None, is_reset=True)
-    rest = words.tokens[words.index :]
-    if not rest:
+        return SetStatement(name=name, value=None, is_reset=verb == "RESET", is_current=verb != "RESET")
+    if phrase is None and not (words.take("=") or words.take("TO")):
         raise words.error()
-    word = "" if len(rest) > 1 else keyword(rest[0])
-    if word == "DEFAULT" or (word == "LOCAL" and name == "timezone"):
+    key = name.lower()
+    if not words.after(1) and (words.peek() == "DEFAULT" or (words.peek() == "LOCAL" and key == "timezone")):
         return SetStatement(name=name, value=None)
-    if name == "search_path":
-        # The names are quoted again, because 'a, b' is one schema.
-        return SetStatement(name=name, value="".join(", " if keyword(token) == "," else _path_part(token) for token in rest))
-    if name == "timezone" and words.take("INTERVAL"):
+    if key == "timezone" and words.take("INTERVAL"):
         return SetStatement(name=name, value=str(parse_interval(words.string())[2] / HOUR_MICROSECONDS))
-    return SetStatement(name=name, value="".join(token.text if keyword(token) != "," else ", " for token in rest))
+    values = [_value(words)]
+    while words.take(","):
+        values.append(_value(words))
+    if len(values) > 1 and key not in _LISTS and "." not in key:
+        raise InvalidParameterError(f"SET {name} takes only one argument")
+    # The names of schemas are quoted again, because 'a, b' is one.
+    return SetStatement(name=name, value=", ".join(map(quoted_name, values) if key == "search_path" else values))
 
 
-def _path_part(token: Token) -> str:
-    is_quoted = token.token_type in (TokenType.STRING, TokenType.IDENTIFIER)
-    return '"' + token.text.replace('"', '""') + '"' if is_quoted else token.text
+def _value(words: Words) -> str:
+    """Take the tokens up to a comma, such as `-1`, `5s` or `Europe/Berlin`.  A single word is in lower case unless it is quoted."""
+    begin = words.index
+    while words.peek() not in (",", ""):
+        words.index += 1
+    tokens = words.tokens[begin : words.index]
+    if not tokens:
+        raise words.error()
+    if len(tokens) == 1 and tokens[0].token_type not in (TokenType.STRING, TokenType.IDENTIFIER):
+        return tokens[0].text.lower()
+    return "".join([token.text for token in tokens])

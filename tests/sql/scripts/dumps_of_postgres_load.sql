@@ -1,8 +1,8 @@
 # As pg_dump writes them.
-SELECT pg_catalog.set_config('search_path', '', false);
+SELECT pg_catalog.set_config('search_path', '', false) = '' AS is_empty;
 ---
-set_config
-""
+is_empty
+t
 SELECT 1
 
 SET check_function_bodies = false;

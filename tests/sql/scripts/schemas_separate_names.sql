@@ -120,8 +120,7 @@ SELECT 1
 
 SET search_path TO a,,b;
 ---
-22023 invalid value for parameter "search_path": "a, , b"
-detail: List syntax is invalid.
+42601 syntax error at or near ","
 
 RESET search_path; SHOW search_path;
 ---

@@ -174,7 +174,7 @@ SELECT 1
 SET bytea_output = nothing;
 ---
 22023 invalid value for parameter "bytea_output": "nothing"
-hint: Available values: hex, escape.
+hint: Available values: escape, hex.
 
 # to_char prints the zone, and make_timestamptz reads it.
 

@@ -207,9 +207,9 @@ ALTER DATABASE defaultdb RENAME TO f;
 ---
 55006 cannot rename "defaultdb": it is the session's database
 
-ALTER DATABASE d SET work_mem = 1;
+ALTER DATABASE d CONNECTION LIMIT 1;
 ---
-0A000 ALTER DATABASE only supports RENAME TO and OWNER TO
+0A000 ALTER DATABASE only supports RENAME TO, OWNER TO, SET and RESET
 
 DROP DATABASE d;
 ---

@@ -119,10 +119,10 @@ CREATE TEMPORARY TABLE w (id INT PRIMARY KEY);
 ---
 CREATE TABLE
 
-SET synchronous_commit = off;
+SET standard_conforming_strings = off;
 ---
-22023 invalid value for parameter "synchronous_commit": "off"
-hint: The only value of "synchronous_commit" is "on".
+0A000 parameter "standard_conforming_strings" does not support the value "off"
+hint: Supported values: 'on'.
 
 SET session_replication_role = replica;
 ---

@@ -1,0 +1,132 @@
+"""SET, RESET and set_config(), and the settings with which a session begins.
+
+    dsdb ◂ the cluster ◂ ALTER DATABASE ◂ ALTER ROLE ◂ ALTER ROLE … IN DATABASE ◂ the client        each overrides those before it
+
+Invariants:
+- RESET, RESET ALL and DISCARD ALL return to the settings with which the session began.
+- A session acts only as a role that its user is a member of, and changes its user only if a superuser has logged in.
+"""
+
+import logging
+from collections.abc import Mapping
+
+from dsdb.sql.catalog.rights import acting_role, role_ids
+from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.errors import ActiveTransactionError, InsufficientPrivilegeError, InvalidParameterError, NoActiveTransactionError, SqlError
+from dsdb.sql.execute.result import Notice, Result
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.setting_kinds import OWN_SETTING, SETTINGS
+from dsdb.sql.parse.session.settings import SetStatement
+from dsdb.sql.ports import CatalogSnapshot
+
+_LOG = logging.getLogger(__name__)
+_LOCAL_OUTSIDE = Notice("SET LOCAL can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
+
+
+class MissingRoleError(InvalidParameterError):
+    """The role that a setting names does not exist, at least in this version of the catalogue."""
+
+
+class SetPlan:
+    """A planned SET or RESET."""
+
+    is_writing = is_reading = False
+
+    def __init__(self, statement: SetStatement) -> None:
+        self._statement = statement
+
+    async def run(self, execution: Execution) -> Result:
+        """Change the setting."""
+        statement, session = self._statement, execution.session
+        name, value = statement.name, session.setting(statement.name) if statement.is_current else statement.value
+        if statement.is_local and not execution.is_in_block:
+            return Result("SET", notices=(_LOCAL_OUTSIDE,))
+        if name == "all" and value is None:
+            session.reset_settings()
+        else:
+            change_setting(execution, name, value, is_local=statement.is_local)
+            if SETTINGS.get(name.lower(), OWN_SETTING).is_tuning and value is not None:
+                return Result("SET", notices=(Notice(f'parameter "{name}" has no effect in dsdb'),))
+        return Result("RESET" if statement.is_reset else "SET")
+
+
+def change_setting(execution: Execution, name: str, value: str | None, *, is_local: bool) -> None:
+    """Change any setting; None resets it.  Raises InsufficientPrivilegeError, and as `SessionState.change_setting` does."""
+    session, catalog, key = execution.session, execution.catalog, name.lower()
+    if key == "role":
+        # The role with which the session began was checked for the user who logged in.
+        first = session.defaults["role"] if session.user == session.login_user else "none"
+        role = first if value is None else value
+        session.act_as(session.user, role, is_superuser=_taken_role(catalog, session.user, role).is_superuser, is_local=is_local)
+    elif key == "session_authorization":
+        user = session.login_user if value is None else value
+        found = acting_role(catalog, user) if user == session.login_user else _role_named(catalog, user)
+        if user != session.login_user and not acting_role(catalog, session.login_user).is_superuser:
+            raise InsufficientPrivilegeError(f'permission denied to set session authorization "{user}"', hint="It takes a superuser.")
+        session.act_as(user, "none", is_superuser=found.is_superuser, is_local=is_local)
+    elif key == "transaction_read_only":
+        _change_read_only(session, SETTINGS[key].checked(key, value or session.settings["default_transaction_read_only"]) == "on")
+    else:
+        session.change_setting(name, value, is_local=is_local)
+
+
+def _change_read_only(session: SessionState, is_read_only: bool) -> None:
+    transaction = session.transaction
+    if transaction is not None:
+        if transaction.read_only and not is_read_only and transaction.has_queried:
+            raise ActiveTransactionError("transaction read-write mode must be set before any query")
+        transaction.read_only = is_read_only
+
+
+def _role_named(catalog: CatalogSnapshot, name: str) -> RoleDescriptor:
+    role = catalog.role(name)
+    if role is None:
+        raise MissingRoleError(f'role "{name}" does not exist')
+    return role
+
+
+def _taken_role(catalog: CatalogSnapshot, user: str, name: str) -> RoleDescriptor:
+    """Return the role that a user has after SET ROLE.  Raises InvalidParameterError, InsufficientPrivilegeError."""
+    own = acting_role(catalog, user)
+    role = own if name == "none" else _role_named(catalog, name)
+    if not own.is_superuser and role.role_id not in role_ids(catalog, own, is_inherited=False):
+        raise InsufficientPrivilegeError(f'permission denied to set role "{name}"')
+    return role
+
+
+def begin_settings(
+    session: SessionState,
+    role: RoleDescriptor,
+    catalog: CatalogSnapshot | None,
+    *,
+    of_cluster: Mapping[str, str],
+    of_client: Mapping[str, str],
+) -> None:
+    """Give a new session its settings.  A stored one that is no longer valid is left out.  Raises SqlErrors about those of the client.
+
+    catalog: None if it cannot be read now.
+    """
+    database = None if catalog is None else catalog.database(session.database)
+    stored = {
+        "configuration file": tuple(of_cluster.items()),
+        "database": () if database is None else database.settings,
+        "user": role.settings,
+        "database user": () if database is None else role.settings_in(database.database_id),
+    }
+    session.begin_as("none", is_superuser=role.is_superuser)
+    for source, settings in stored.items():
+        for name, value in settings:
+            try:
+                _begin_with(session, catalog, name, value, source)
+            except SqlError as error:
+                _LOG.warning("a stored setting of role %s in database %s is left out: %s", session.user, session.database, error)
+    for name, value in of_client.items():
+        _begin_with(session, catalog, name, value, "client")
+
+
+def _begin_with(session: SessionState, catalog: CatalogSnapshot | None, name: str, value: str, source: str) -> None:
+    if name.lower() == "role" and catalog is not None:
+        session.begin_as(value, is_superuser=_taken_role(catalog, session.user, value).is_superuser)
+    else:
+        session.begin_with(name, value, source)

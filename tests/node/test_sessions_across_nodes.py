@@ -1,0 +1,58 @@
+"""What a session begins with, and how others find it, at any node of a cluster."""
+
+import struct
+
+import trio
+
+from dsdb.env import Address
+from dsdb.sql.cluster_ports import process_id
+from tests.node.hosts import Host, Hosts, simulate
+from tests.session.postgres_client import Client, query
+
+
+async def values(client: Client, text: str) -> list[str]:
+    return [answer.removeprefix("D ") for answer in await client.ask(query(text)) if answer[0] in "DE"]
+
+
+def test_process_ids_have_31_bits() -> None:
+    assert all(0 <= process_id(node_id, 10**12 - 1) < 2**31 for node_id in (3, 19_999, 21_475, 2**40))
+
+
+def test_settings_and_cancel_requests_pass_between_nodes() -> None:
+    async def body(hosts: Hosts) -> None:
+        first = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        await hosts.start(Host("b", Address("10.0.0.2", 7432)), first)
+        third = await hosts.start(Host("c", Address("10.0.0.3", 7432)), first)
+        network = hosts.network.host("client")
+        root, ann = Client(await network.connect(first.address)), Client(await network.connect(third.address))
+        await root.open(user="root", database="postgres")
+        assert not await values(
+            root,
+            "CREATE ROLE staff; CREATE ROLE ann LOGIN IN ROLE staff; ALTER ROLE ann IN DATABASE defaultdb SET role = staff;"
+            "ALTER DATABASE defaultdb SET app.a = 'database'; ALTER DATABASE defaultdb SET app.b = 'database';"
+            "ALTER ROLE ann SET app.b = 'role'; ALTER ROLE ann SET app.c = 'role'; ALTER ROLE ann SET app.d = 'role';"
+            "ALTER ROLE ann IN DATABASE defaultdb SET app.c = 'both'; ALTER ROLE ann IN DATABASE postgres SET app.c = 'other'",
+        )
+        pid, secret = await ann.open(user="ann", options="-c app.d=client -c statement_timeout=120000")
+        shown = "SHOW app.a; SHOW app.b; SHOW app.c; SHOW app.d; SHOW statement_timeout; SELECT current_user; SHOW is_superuser"
+        for reset in ("RESET ALL; RESET ROLE", "DISCARD ALL", "RESET app.d; SET ROLE DEFAULT"):
+            await ann.ask(query("SET app.d = 'later'; SET ROLE NONE"))
+            await ann.ask(query(reset))
+            assert await values(ann, shown) == ["database", "role", "both", "client", "2min", "staff", "off"]
+
+        assert await values(ann, "SELECT pg_backend_pid()") == [str(pid)] == ["300001"]
+        assert await values(root, "SELECT pid FROM pg_stat_activity WHERE usename = 'ann'") == [str(pid)]
+
+        async def cancel(key: int) -> None:
+            await (await network.connect(first.address)).send_all(struct.pack(">iiiI", 16, 80877102, pid, key))
+
+        async def sleeping(stop: object) -> list[str]:
+            await ann.stream.send_all(query("SELECT pg_sleep(5)"))
+            await trio.sleep(1)
+            await (cancel(stop) if isinstance(stop, int) else root.ask(query(f"SELECT pg_cancel_backend({pid})")))
+            return [answer for answer in await ann.ask() if answer[0] in "CE"]
+
+        assert await sleeping(secret ^ 1) == ["C SELECT 1"]
+        assert await sleeping(secret) == await sleeping(None) == ["E 57014"]
+
+    simulate(body)
