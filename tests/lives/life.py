@@ -145,7 +145,8 @@ class Life:
             outcome, difference = "FAULT", DifferenceError(NO_ANSWER, f"no answer within {ANSWER_S:.0f} s", ends_life=True)
         if difference is not None:
             verb = f"\\{step.name}" if isinstance(step, Command) else _verb(step.sql)
-            self.findings.append(Finding(f"{verb}: {difference.title}", difference.detail, tuple(self.script)))
+            detail = difference.detail + (f"\n{self.servers.last_traceback()}" if "XX00" in difference.title else "")
+            self.findings.append(Finding(f"{verb}: {difference.title}", detail, tuple(self.script)))
             self.is_over |= difference.ends_life
         self.outcomes.append(outcome)
         return outcome

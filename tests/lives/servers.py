@@ -8,6 +8,7 @@ Invariants:
 """
 
 import contextlib
+import re
 import shutil
 import subprocess
 import sys
@@ -85,6 +86,12 @@ class Servers:
         finally:
             timer.cancel()
             timer.join()
+
+    def last_traceback(self) -> str:
+        """Return the end of the newest traceback in the nodes' logs."""
+        logs = [(node.store / "dsdb.log").read_text(errors="replace") for node in self.cluster.nodes]
+        found = [entry for log in logs for entry in re.split(r"\n(?=\d{4}-)", log) if "Traceback" in entry]
+        return "\n".join([line for line in max(found, default="").splitlines() if line.strip(" ^~")][-7:])
 
     def renew(self) -> None:
         """Remove what the last life has left, and create its database again."""
