@@ -62,7 +62,7 @@ class PsycopgClient:
                 cursor.execute(sql, parameters or None, binary=self._driver == "binary")
                 return self._answer(cursor)
         except psycopg.Error as error:
-            return Answer(error.sqlstate or NO_ANSWER, error.diag.message_primary or str(error))
+            return Answer(error.sqlstate or NO_ANSWER, f"{error.diag.message_primary or error}  {error.diag.internal_query or ''}".strip())
 
     def _copy(self, cursor: Any, sql: str, parameters: Row) -> Answer:
         lines: list[bytes] = []

@@ -49,6 +49,18 @@ KNOWN = (
         "PREPARE|CREATE (OR REPLACE )?VIEW", "42501 permission denied", "ok",
         "dsdb checks the rights of a query whenever it binds it; PostgreSQL does only when the query runs.",
     ),
+    Known(
+        "INSERT", "23503", "23505",
+        "dsdb checks a row's foreign keys before its unique keys, which it checks with the write.",
+    ),
+    Known(
+        "", "", "42501 permission denied for schema .*SELECT .* FROM ONLY",
+        "PostgreSQL checks foreign keys by queries of the table's owner, which fail if that role lacks USAGE on the schema.",
+    ),
+    Known(
+        "(CREATE|ALTER).* DEFAULT", "22001", "ok",
+        "dsdb refuses a default that is too long for its column at once; PostgreSQL does at each INSERT.",
+    ),
 )  # fmt: skip
 
 

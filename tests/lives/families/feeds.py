@@ -149,11 +149,16 @@ def _wait_for(life: Life, receiver: Receiver, table: Relation, columns: list[Col
     return True
 
 
+def _value(value: Any, column: Column) -> Any:
+    """Return a value of a change.  As in files of JSON lines, a string in a JSONB column is the text of a document."""
+    return json.loads(value) if column.sort == "jsonb" and isinstance(value, str) else value
+
+
 def _compare(life: Life, receiver: Receiver, table: Relation, columns: list[Column]) -> None:
     copy: dict[str, dict[str, Any]] = {}
     for change in list(receiver.changes):
         key = repr([change.get(column.name) for column in table.key])
-        copy[key] = {column.name: change.get(column.name) for column in columns}
+        copy[key] = {column.name: _value(change.get(column.name), column) for column in columns}
         if change["_change"] == "delete":
             del copy[key]
     # PostgreSQL converts the documents, so that both sides have its spelling of each value.
