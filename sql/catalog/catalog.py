@@ -164,6 +164,11 @@ class Catalog:
         """Find a table by id."""
         return self._by_id["table"].get(table_id)
 
+    def children(self, table: TableDescriptor) -> list[TableDescriptor]:
+        """Return the tables whose foreign keys refer to a table.  `referenced_by` also lists those whose ADD FOREIGN KEY has failed."""
+        listed = [child for child in map(self.table_by_id, table.referenced_by) if child is not None]
+        return [child for child in listed if any(key.parent_id == table.table_id for key in child.foreign_keys)]
+
     def sequence(self, schema_id: int, name: str) -> SequenceDescriptor | None:
         """Find a sequence by its exact name.  schema_id: as of `table`."""
         return self._by_name.get(("sequence", schema_id), _NOTHING).get(name)

@@ -173,6 +173,12 @@ class Names:
             refuse_system(parts)
         return self.schema(name)
 
+    def place_to_move(self, relation: TableDescriptor | SequenceDescriptor, name: str) -> SchemaDescriptor | None:
+        """Return the schema of a SET SCHEMA, None for `public`.  Raises InvalidSchemaNameError, FeatureNotSupportedError."""
+        if name == TEMPORARY_SCHEMA or relation.schema_id == self.catalog.temporary_schema_id:
+            raise FeatureNotSupportedError("cannot move objects into or out of temporary schemas")
+        return self.schema(name)
+
     def schema(self, name: str) -> SchemaDescriptor | None:
         """Find a schema, None for `public`.  Raises InvalidSchemaNameError."""
         if name == PUBLIC_SCHEMA:

@@ -7,10 +7,13 @@ Invariants:
 
 import re
 from collections.abc import Sequence
+from functools import partial
+from itertools import count
 
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -25,6 +28,7 @@ from dsdb.sql.errors import (
     InvalidParameterError,
     UndefinedColumnError,
 )
+from dsdb.sql.execute.ddl.default_names import default_name
 from dsdb.sql.execute.ddl.stored_definitions import key_type, stored_expression
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
 from dsdb.sql.execute.result import Notice
@@ -53,7 +57,7 @@ def plan_create_index(node: exp.Create, binder: StatementBinder) -> TableChangeP
     async def edit(editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
         table = find_table(parts, editor.catalog, binder.session)
         keys, expressions = _keys(parameters, table, binder)
-        name = index.name or _free_name(editor.catalog, table, [_name_of(table, key, expressions) for key in keys], "idx")
+        name = index.name or _free_name(editor.catalog, table, _words(parameters, keys, expressions))
         if editor.catalog.is_relation(schema_of(table), name):
             if node.args.get("exists"):
                 return (Notice(f'relation "{name}" already exists, skipping', DuplicateTableError.sqlstate),)
@@ -190,19 +194,20 @@ def _column_id(table: TableDescriptor, node: exp.Expr) -> int:
     return column.column_id
 
 
-def _name_of(table: TableDescriptor, key: IndexColumn, expressions: Sequence[IndexExpression]) -> str:
-    expression = next((found for found in expressions if found.column_id == key.column_id), None)
-    return table.column_by_id(key.column_id).name if expression is None else expression.word
+def _words(parameters: exp.IndexParameters, keys: Sequence[IndexColumn], expressions: Sequence[IndexExpression]) -> list[str]:
+    """Return the words for the keys and included columns in the default name of an index: those that a query would call them."""
+    types = {expression.column_id: expression.type.name for expression in expressions}
+    parts = [_without_order(part.this if isinstance(part, exp.Ordered) else part) for part in parameters.args["columns"]]
+    names = [output_name(part, types.get(key.column_id)) for part, key in zip(parts, keys)]
+    words: list[str] = []
+    for name in (*names, *(column.name for column in parameters.args.get("include") or ())):
+        base = "expr" if name == UNNAMED else name
+        words.append(next(word for number in count() if (word := f"{base}{number or ''}") not in words))
+    return words
 
 
-def _free_name(catalog: Catalog, table: TableDescriptor, parts: Sequence[str], suffix: str) -> str:
-    """Return PostgreSQL's default name of an index: table_column_suffix, with a number if that is taken."""
-    base = "_".join([table.name, *parts, suffix])
-    number, name = 0, base
-    while catalog.is_relation(schema_of(table), name):
-        number += 1
-        name = f"{base}{number}"
-    return name
+def _free_name(catalog: Catalog, table: TableDescriptor, words: Sequence[str]) -> str:
+    return default_name(table.name, words, "idx", partial(catalog.is_relation, schema_of(table)))
 
 
 def is_relation(catalog: Catalog, schema_id: int, name: str) -> bool:

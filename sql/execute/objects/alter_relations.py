@@ -108,7 +108,7 @@ def _change(editor: CatalogEditor, old: TableDescriptor | SequenceDescriptor, ne
 
 def _move(found: TableDescriptor | SequenceDescriptor, schema_name: str, editor: CatalogEditor, names: Names) -> None:
     """Move a view or sequence to another schema."""
-    schema = names.schema(schema_name)
+    schema = names.place_to_move(found, schema_name)
     schema_id, parent = (0, found.database_id) if schema is None else (schema.schema_id, schema.schema_id)
     if found.schema_id == schema_id:
         return

@@ -53,9 +53,8 @@ def _add_children(tables: dict[TableDescriptor, None], editor: CatalogEditor, *,
     notices: list[Notice] = []
     queue = list(tables)
     for table in queue:
-        for child_id in table.referenced_by:
-            child = editor.catalog.table_by_id(child_id)
-            if child is None or child in tables:
+        for child in editor.catalog.children(table):
+            if child in tables:
                 continue
             if not cascade:
                 raise FeatureNotSupportedError(

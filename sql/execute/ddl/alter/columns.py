@@ -141,10 +141,10 @@ async def _remove_column(column: ColumnDescriptor, alteration: Alteration, *, ca
     is_in_key = any(part.column_id == column_id for part in table.primary.columns)
     indexes = [index for index in table.indexes if uses_column(table, index, column_id)]
     dropped = [*([table.primary] if is_in_key else []), *indexes]
-    drop_key_users(alteration, dropped, f"column {column.name} of table {table.name}", cascade=cascade)
     for key in alteration.table.foreign_keys:
         if column_id in key.columns:
             drop_foreign_key(alteration, alteration.table, key)
+    drop_key_users(alteration, dropped, f"column {column.name} of table {table.name}", cascade=cascade)
     if is_in_key:
         await drop_primary_key(alteration)
     table = alteration.table

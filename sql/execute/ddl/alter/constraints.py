@@ -72,7 +72,7 @@ def alter_constraint(action: AlterConstraint, alteration: Alteration) -> None:
 
 def disable_triggers(alteration: Alteration) -> None:
     """Refuse DISABLE TRIGGER ALL where it would have an effect: tables have no other triggers than foreign keys."""
-    if alteration.table.foreign_keys or alteration.table.referenced_by:
+    if alteration.table.foreign_keys or alteration.editor.catalog.children(alteration.table):
         raise FeatureNotSupportedError(
             f'the foreign keys of table "{alteration.table.name}" cannot be disabled',
             hint="Make them DEFERRABLE and use SET CONSTRAINTS ALL DEFERRED, or drop them and add them again.",

@@ -15,7 +15,7 @@ _replace = msgspec.structs.replace
 def set_schema(action: SetSchema, alteration: Alteration) -> None:
     """Move a table to another schema, with its indexes and sequences.  Raises InvalidSchemaNameError, DuplicateTableError."""
     table, editor = alteration.table, alteration.editor
-    schema = names_of(editor.catalog, alteration.binder.session).schema(action.name)
+    schema = names_of(editor.catalog, alteration.binder.session).place_to_move(table, action.name)
     schema_id = 0 if schema is None else schema.schema_id
     if schema_id == table.schema_id:
         return
