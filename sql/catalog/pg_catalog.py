@@ -281,6 +281,8 @@ def _tables() -> Iterator[TableDescriptor]:
 
 FUNCTION_TABLES = frozenset({"pg_get_keywords"})
 """The tables that are written as calls of a function without arguments."""
+CALLABLE_TABLES = FUNCTION_TABLES | {"pg_available_extensions", "pg_timezone_names"}
+"""These, and the tables that can also be written so."""
 CATALOG_TABLES = {table.name: table for table in _tables()}
 """By name."""
 

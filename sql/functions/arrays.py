@@ -412,6 +412,8 @@ _FROM_TEXT = {name: define_udf(f"text to {type_}", [TEXT], type_, partial(_parse
 
 def engine_array_to_text(text: str, type_: SqlType) -> str:
     """Print the cast of an array to text."""
+    if type_.name in VECTORS:
+        return f"array_to_string({text}, ' ')"
     return f"{_TO_TEXT[_item(type_).name]}({_without_precision(text, type_)})"
 
 

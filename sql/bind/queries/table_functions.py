@@ -22,7 +22,7 @@ from dsdb.sql.bind.queries.scope import FromItem, QueryScope, Relation, Relation
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.session_formats import session_zone, to_local, to_moment
-from dsdb.sql.catalog.pg_catalog import FUNCTION_TABLES, PG_CATALOG
+from dsdb.sql.catalog.pg_catalog import CALLABLE_TABLES, PG_CATALOG
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, InvalidParameterError, UndefinedFunctionError
 from dsdb.sql.functions import is_aggregate_name, is_window_name
 from dsdb.sql.functions.casts import CastContext
@@ -36,7 +36,7 @@ from dsdb.storage.datum import INT64_MAX
 def named_table(node: exp.Expr) -> exp.Table | None:
     """Return the virtual table that a call in FROM stands for, as pg_get_keywords() does; None for other functions."""
     call = node.this
-    if not isinstance(call, exp.Anonymous) or call.name not in FUNCTION_TABLES or call.expressions:
+    if not isinstance(call, exp.Anonymous) or call.name not in CALLABLE_TABLES or call.expressions:
         return None
     return exp.Table(this=exp.to_identifier(call.name), db=exp.to_identifier(PG_CATALOG), alias=node.args.get("alias"))
 

@@ -33,6 +33,11 @@ _PLACES = {"schema": "regnamespace", "type": "regtype", "function": "regproc"}
 """The type that reads the name of each kind of object, if not regclass."""
 _Wanted: TypeAlias = list[tuple[Right, bool]]
 """Rights, each with whether it must be grantable."""
+_PREDEFINED_ROLES = (
+    *("pg_checkpoint", "pg_execute_server_program", "pg_monitor", "pg_read_all_data", "pg_read_all_settings", "pg_read_all_stats"),
+    *("pg_read_server_files", "pg_signal_backend", "pg_stat_scan_tables", "pg_write_all_data", "pg_write_server_files"),
+)
+"""Roles of PostgreSQL that clients ask about.  dsdb cannot grant them, so only superusers have their rights."""
 _OPTION = " WITH GRANT OPTION"
 
 
@@ -70,8 +75,10 @@ def _database(shown: Shown, found: int | str) -> DatabaseDescriptor | None:
 def has_role(shown: Shown, *arguments: int | str) -> bool:
     """Answer pg_has_role(): MEMBER also counts rights that need SET ROLE, USAGE only those that the user has at once."""
     *users, found, wanted = arguments
-    role = _role(shown, found)
     user = _role(shown, users[0]) if users else shown.access.role
+    if found in _PREDEFINED_ROLES:
+        return user.is_superuser
+    role = _role(shown, found)
     is_inherited = str(wanted).upper().startswith("USAGE")
     return user.is_superuser or role.role_id in role_ids(shown.catalog, user, is_inherited=is_inherited)
 

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, policy_oid, role_oid
 from dsdb.sql.catalog.policies import ALL, DELETE, INSERT, SELECT, UPDATE, PolicyDescriptor
-from dsdb.sql.catalog.roles import PUBLIC_ID
 from dsdb.sql.execute.pg_catalog.relation_rows import Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted
 
@@ -40,7 +39,7 @@ def listed_policy_rows(shown: Shown, wanted: Wanted) -> Rows:
             "tablename": table.name,
             "policyname": policy.name,
             "permissive": "PERMISSIVE" if policy.is_permissive else "RESTRICTIVE",
-            "roles": tuple(["public" if role_id == PUBLIC_ID else shown.role_text(role_id) for role_id in policy.role_ids]),
+            "roles": tuple(sorted([shown.role_name(role_oid(role_id)) or "public" for role_id in policy.role_ids])),
             "cmd": policy.command.upper(),
             "qual": shown.display().policy(table, policy, of_new_rows=False),
             "with_check": shown.display().policy(table, policy, of_new_rows=True),

@@ -214,3 +214,26 @@ mood | f
 size | t
 text | t
 SELECT 3
+
+# What psql 18 asks for \l+ and \dx.
+
+SELECT pg_has_role('pg_read_all_stats', 'USAGE'), count(*) FROM pg_extension e LEFT JOIN pg_available_extensions() ae(name, default_version, comment) ON ae.name = e.extname;
+---
+pg_has_role | count
+t | 0
+SELECT 1
+
+# Vectors are written with blanks, and roles of policies without quotes of their own.
+
+CREATE TABLE pairs (a INT, b INT, PRIMARY KEY (a, b)); CREATE ROLE "Bob B"; CREATE POLICY p ON pairs TO "Bob B" USING (true);
+---
+CREATE TABLE
+warning: 00000 this is the first role: from now on, users without a role cannot connect or run statements. Create one for each
+CREATE ROLE
+CREATE POLICY
+
+SELECT indkey::text, indoption::text, roles FROM pg_index, pg_policies WHERE indrelid = 'pairs'::regclass;
+---
+indkey | indoption | roles
+1 2 | 0 0 | {"Bob B"}
+SELECT 1
