@@ -48,7 +48,7 @@ async def run_attempt(
         if catalog.fences:
             check_unfenced(cached.tables, catalog, execution.txn)
         if cached.tables and session.reads_past:
-            await check_rows_stayed(cached.tables, execution)
+            await check_rows_stayed(cached.tables, execution, cached.dependencies.read_columns)
         is_heavy, number = cached.is_long or are_heavy(list(map(value_of_parameter, parameters))), session.caller.number
         mark_statement(is_heavy=is_heavy)
         session.caller.reader = StatementReader(execution)

@@ -63,9 +63,7 @@ def is_of_past(session: SessionState, statement: ParsedStatement) -> bool:
     return statement.as_of is not None or (session.transaction is not None and session.transaction.is_historical)
 
 
-async def check_rows_stayed(
-    table_ids: Iterable[int], execution: Execution, read_columns: Mapping[int, Collection[int]] | None = None
-) -> None:
+async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read_columns: Mapping[int, Collection[int]]) -> None:
     """Check that the rows of tables were then where they are now, and had the columns that a statement reads.
 
     read_columns: ids of columns by table id.  Raises ObjectNotInStateError.
@@ -82,7 +80,7 @@ async def check_rows_stayed(
                 f'the rows that table "{present.name}" had then cannot be queried: it was emptied by TRUNCATE or written anew since',
                 hint="BACKUP … AS OF SYSTEM TIME still reads them.",
             )
-        if lacking := lacking_columns(before, present, (read_columns or {}).get(table_id, ())):
+        if lacking := lacking_columns(before, present, read_columns.get(table_id, ())):
             then = await execution.txn.read_timestamp()
             found = await table_versions(execution.services.begin, table_id, then, execution.catalog.known_from)
             versions = [*(table for _, table in found if table is not None), present]
