@@ -22,12 +22,13 @@ from dsdb.driver.parameters.names import with_numbers
 from dsdb.driver.statement_text import first_word, is_pipelined, is_read_only
 from dsdb.session.statement_statistics import form_of
 from dsdb.sql import parse
+from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.hidden_passwords import without_passwords
 from dsdb.sql.names import name_parts, quoted_text
 from dsdb.sql.parse.copy_command import split_copies
-from dsdb.sql.parse.parser import parse_expression, parse_statements
+from dsdb.sql.parse.parser import parse_expression, parse_statements, parse_type
 from dsdb.sql.parse.statement_tokens import tokenize_statements
 from dsdb.sql.scanner import unquoted
 from tests.sql.conformance import LocalDatabase
@@ -245,6 +246,11 @@ def test_escapes_that_a_released_version_stored_keep_their_values() -> None:
 @pytest.mark.parametrize("type_name", ["Date", "map", "array", "text x", "int[]"])
 def test_a_quoted_type_is_the_users_unless_it_is_spelled_as_a_built_in_one(type_name: str) -> None:
     assert parse_expression(f'NULL::"{type_name}"').args["to"].args["kind"].name == type_name
+
+
+def test_a_built_in_type_in_quotes_may_have_any_case_if_no_type_of_the_user_has_that_name() -> None:
+    names = ('"INTEGER"', '"double precision"', '"VARCHAR"(3)')
+    assert [type_from(parse_type(name)) for name in names] == [type_from(parse_type(name.replace('"', ""))) for name in names]
 
 
 def test_names_are_not_taken_for_marks_or_split_at_blanks() -> None:

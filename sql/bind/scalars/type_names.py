@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from sqlglot import exp
+from sqlglot.dialects.postgres import Postgres
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, UndefinedObjectError
 from dsdb.sql.parse.parser import position_of
@@ -121,6 +122,8 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
         return found
     if name in _OF_CATALOG:
         return _OF_CATALOG[name]
+    if isinstance(qualified, exp.Identifier) and qualified.quoted and (built_in := _built_in(qualified.name, node)) is not None:
+        return type_from(built_in)
     if kind in (exp.DType.USERDEFINED, exp.DType.BIT) and (bits := _BITS.get(name.split("(")[0])) is not None:
         return _string(bits, arguments or ([1] if bits is TypeName.BIT else []), position)
     if kind is exp.DType.USERDEFINED and name[:1] == "_":
@@ -129,6 +132,14 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     if kind is exp.DType.USERDEFINED and name.split("(")[0] not in _KNOWN_ELSEWHERE:
         raise UndefinedObjectError(f'type "{name}" does not exist', position=position)
     raise FeatureNotSupportedError(f"the type {name} is not supported", position=position)
+
+
+def _built_in(name: str, node: exp.DataType) -> exp.DataType | None:
+    """Return the built-in type that a quoted name spells, such as "INTEGER", with the arguments of a parsed type; or None."""
+    kind = Postgres.Tokenizer.KEYWORDS.get(name.upper())
+    if kind is None or kind.name not in exp.DType.__members__:
+        return None
+    return exp.DataType(this=exp.DType[kind.name], expressions=[argument.copy() for argument in node.expressions])
 
 
 def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | None]) -> SqlType | None:
