@@ -65,7 +65,7 @@ class CopyText(msgspec.Struct, frozen=True, kw_only=True):
     """A parsed COPY.
 
     table: as written in the statement.  query: the SELECT to copy, if there is no table.  file: None for STDIN and STDOUT.
-    options: by name in lower case.  postgres_options: instead, their text, if some are PostgreSQL's alone (`postgres_copy`).
+    options: by name in lower case.  postgres_options: instead, their text, if some are PostgreSQL's alone (`files.postgres_copy`).
     """
 
     table: str
@@ -242,7 +242,7 @@ def _without_generated(connection: CopyConnection, table: str) -> tuple[str, ...
 def _copy_as_postgres(
     connection: CopyConnection, copy: CopyText, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None
 ) -> int:
-    from dsdb.driver.postgres_copy import PostgresRows, format_of, write_rows
+    from dsdb.driver.files.postgres_copy import PostgresRows, format_of, write_rows
 
     form = format_of(copy.postgres_options, is_from=copy.is_from)
     with contextlib.ExitStack() as stack:

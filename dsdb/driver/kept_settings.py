@@ -16,7 +16,7 @@ class KeptSettings:
         """Those of the open transaction, which a rollback undoes."""
 
     def keep(self, sql: str, types: bytes, values: list[Any], *, in_transaction: bool) -> None:
-        """Keep a statement that has run, if it is a single SET or RESET."""
+        """Keep a statement that has run, if it is a single SET, RESET or DISCARD."""
         kept = self.uncommitted if in_transaction else self.committed
         if is_setting(sql) and len(kept) < SETTINGS_MAX:
             kept.pop(sql, None)

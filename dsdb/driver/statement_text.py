@@ -68,8 +68,8 @@ def is_read_only(sql: str) -> bool:
 
 
 def is_setting(sql: str) -> bool:
-    """Return whether a text is a single SET or RESET statement."""
-    return first_word(sql) in ("set", "reset") and not has_several(sql)
+    """Return whether a text is a single SET, RESET or DISCARD statement."""
+    return first_word(sql) in ("set", "reset", "discard") and not has_several(sql)
 
 
 _COMMITTING = frozenset({"commit", "end", "alter", ""})

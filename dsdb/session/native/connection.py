@@ -53,6 +53,7 @@ from dsdb.sql.execute.result import Result
 from dsdb.sql.memory_budget import FREE_BYTES
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.worker_thread import are_heavy, run_in_thread
 
 
 class NativeConnection(ClientConnection[ClientMessage]):
@@ -180,7 +181,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         await send_last(self._link.stream, final_error(error), self._limits)
 
     async def _run_text(self, message: Execute) -> None:
-        parameters = parameters_of(message)
+        parameters = await run_in_thread(parameters_of, message) if are_heavy(message.values) else parameters_of(message)
         self.session.parameters = parameters
         statements = await self.session.executor.prepare_in_thread(message.sql)
         if self._input_reader is not None:

@@ -151,11 +151,11 @@ async def _range_settings(execution: Execution) -> list[Row]:
 
 
 async def _settings(execution: Execution) -> list[Row]:
-    own: list[Row] = [
-        (name, value, kind and kind.description, "session", kind and kind.shown(kind.default))
-        for name, value in execution.session.shown_settings()
-        for kind in (SETTINGS.get(name),)
-    ]
+    own: list[Row] = []
+    for name, value in execution.session.shown_settings():
+        kind = SETTINGS.get(name)
+        description, default = (None, None) if kind is None else (kind.description, kind.shown(kind.default))
+        own.append((name, value, description, "session", default))
     try:
         shared = await cluster_setting_rows(execution)
     except PortError as error:

@@ -7,12 +7,11 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import pyarrow as pa
 
-from dsdb.driver.errors import NotSupportedError
+from dsdb.driver.errors import DatabaseError, NotSupportedError, error_of
 from dsdb.driver.files.batch_pieces import cut
 from dsdb.driver.files.containers import text_of
 from dsdb.driver.files.locations import Location
 from dsdb.driver.files.writing import Sink
-from dsdb.driver.tables import driver_error
 from dsdb.protocol.messages import Column
 from dsdb.protocol.postgres.copy_rows import PART_BYTES, RowReader, RowWriter
 from dsdb.sql.errors import SqlError
@@ -23,12 +22,16 @@ from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.text_format import format_text
 
 
+def _for_client(error: SqlError) -> DatabaseError:
+    return error_of(error.sqlstate, error.message, detail=error.detail, hint=error.hint)
+
+
 def format_of(options: str, *, is_from: bool) -> CopyFormat:
     """Parse the options of a COPY.  Raises DatabaseError."""
     try:
         form = parse_format(options, is_from=is_from)
     except SqlError as error:
-        raise driver_error(error) from None
+        raise _for_client(error) from None
     if form.is_binary:
         raise NotSupportedError("COPY does not know PostgreSQL's format binary here", sqlstate="0A000", hint="Use csv.")
     return form
@@ -55,7 +58,7 @@ class PostgresRows:
                     yield from cut(batch.rename_columns(list(self._names)))
                     self.rows_sent += batch.num_rows
         except SqlError as error:
-            raise driver_error(error) from None
+            raise _for_client(error) from None
 
     def _batches(self) -> Iterator[pa.RecordBatch | None]:
         for file in self._files:
@@ -80,5 +83,5 @@ def write_rows(out: Sink, form: CopyFormat, columns: Sequence[Column], batches: 
             out.write(b"".join(map(writer.line, texts)))
             count += len(rows)
     except SqlError as error:
-        raise driver_error(error) from None
+        raise _for_client(error) from None
     return count
