@@ -1,0 +1,49 @@
+"""Django's site and pgbench run unchanged on a node process.  `make applications` runs the other programs."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from dsdb.cli.processes import NodeProcess
+from tests.applications import run
+from tests.differential.postgres import NoPostgresError, find_programs
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    """Yield the URL of a node, without a database."""
+    try:
+        find_programs()
+    except NoPostgresError as error:
+        pytest.skip(str(error))
+    node = NodeProcess(tmp_path_factory.mktemp("applications") / "store")
+    try:
+        node.start()
+        yield f"postgresql://root@{node.address}"
+    finally:
+        node.terminate()
+
+
+def test_a_django_site_migrates_and_serves(server):
+    outcome = run.run_script("django_site", Path(sys.executable), server)
+    assert outcome.has_passed, outcome.output
+
+
+def test_pgbench_fills_its_tables_and_keeps_their_sums_equal(server):
+    url = f"{server}/defaultdb"
+    for options in (["--initialize", "--quiet"], ["--transactions", "20"]):
+        done = subprocess.run([find_programs() / "pgbench", *options, url], capture_output=True, text=True, timeout=300, check=False)
+        assert done.returncode == 0, done.stderr
+    with psycopg.connect(url) as connection:
+        accounts, balance = connection.execute("SELECT count(*), sum(abalance) FROM pgbench_accounts").fetchone()
+        assert accounts == 100_000
+        assert connection.execute("SELECT count(*), sum(delta) FROM pgbench_history").fetchone() == (20, balance)
+        assert connection.execute("SELECT sum(tbalance) FROM pgbench_tellers").fetchone() == (balance,)
+
+
+def test_the_runner_names_a_missing_script(capsys):
+    assert run.main(["rails"]) == 2
+    assert "There is no script rails" in capsys.readouterr().err
