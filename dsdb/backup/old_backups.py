@@ -50,6 +50,8 @@ class OldBackup:
         self.notices: list[Notice] = []
         self._statements = list(saved.statements) if only is None else self._of_tables([table.path for table in only])
         self._session = OwnSession(execution, execution.session.database)
+        # Released versions allowed indexes and generated columns that depend on the time zone.
+        self._session.state.change_setting("check_immutability", "off")
         self._schemas = [each.name for each in self._statements if each.kind == "schema"]
 
     def _of_tables(self, paths: Sequence[str]) -> list[CreateStatement]:
