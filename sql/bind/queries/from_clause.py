@@ -20,6 +20,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, constant_of, is_constant
 from dsdb.sql.bind.queries.array_rows import as_table
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
+from dsdb.sql.bind.queries.reads import check_catalog_table
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases
@@ -254,6 +255,7 @@ def _named_relation(
     name = "" if isinstance(node.this, exp.Parameter) else node.name
     columns = tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name) for each in columns])
     ids = {found.engine_name: column.column_id for found, column in zip(columns, table.columns)}
+    check_catalog_table(table, state.row_access)
     if reference is not None:
         columns, schema = as_referenced(columns, table, reference), reference.schema
         # A whole row also has the columns that were added later.

@@ -9,7 +9,21 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import QueryState
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
+from dsdb.sql.errors import InsufficientPrivilegeError
+
+_OF_SUPERUSERS = {"pg_authid": "table", "pg_shadow": "view"}
+"""Relations of pg_catalog that PostgreSQL shows to superusers only."""
+
+
+def check_catalog_table(table: TableDescriptor, access: Access | None) -> None:
+    """Check that a reader may name a table, if it is one of pg_catalog.  Raises InsufficientPrivilegeError."""
+    is_closed = table.name in _OF_SUPERUSERS and is_virtual(table) and virtual_schema(table) == "pg_catalog"
+    if is_closed and access is not None and not access.role.is_superuser:
+        raise InsufficientPrivilegeError(f"permission denied for {_OF_SUPERUSERS[table.name]} {table.name}")
 
 
 def used_columns(state: QueryState, bound: BoundQuery) -> set[str]:
