@@ -208,7 +208,14 @@ def load(
         for statement in manifest.rights if with_rights else ():
             _grant(connection, statement)
     yield from [(table.name, table.rows) for table in manifest.tables]
-    _finish(connection, manifest.last, warn)
+    if manifest.last:
+        [[search_path]] = connection.execute("SHOW search_path").fetchall()
+        connection.execute(f"SET search_path = {_PUBLIC}")
+        try:
+            _finish(connection, manifest.last, warn)
+        finally:
+            with contextlib.suppress(DatabaseError):
+                connection.execute("SELECT set_config('search_path', ?, false)", [search_path])
 
 
 def _mended(manifest: Manifest, warn: Callable[[str], None]) -> Manifest:

@@ -1,25 +1,29 @@
-"""SHOW CREATE DATABASE: the statements that make an equal database, in an order that works.  Dumps and backups have them and the rows.
+"""SHOW CREATE DATABASE: the statements that make an equal database, in an order that works.  Dumps have them and the rows.
 
-    schema ▸ sequence ▸ table ▸ [rows] ▸ position ▸ constraint ▸ view ▸ comment ▸ policy ▸ rights ▸ [commit] ▸ validation
+    schema ▸ sequence ▸ table ▸ [rows] ▸ position ▸ view ▸ default ▸ constraint ▸ comment ▸ policy ▸ rights ▸ [commit] ▸ validation
 
 Invariants:
 - Foreign keys come after all rows, so tables may refer to each other.  They are added NOT VALID, which reads no rows, and validated last.
-- A view comes after those that it reads.
+- A default or a CHECK that names another relation comes after all tables and views, and so does OWNED BY.
+- A view comes after those that it names.
+- Default privileges come after all objects, which must not get them.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
+from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
-from dsdb.sql.execute.sequences.options import options_text
+from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.execute.sequences.show_sequences import owner_of, position_of_sequence
 from dsdb.sql.execute.services import Execution, current_database
+from dsdb.sql.execute.show.column_sequences import create_sequence_text, declared_sequence, separate_sequences
 from dsdb.sql.execute.show.definitions import comment_texts, constraints_of, create_table_text, index_texts, is_later, type_name
-from dsdb.sql.execute.show.rights_text import policy_texts, rights_texts
+from dsdb.sql.execute.show.rights_text import default_rights_texts, policy_texts, rights_texts
 from dsdb.sql.execute.show.view_text import create_view_text, relation_name
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.ports import Transaction
@@ -61,7 +65,7 @@ def of_tables(statements: Sequence[CreateStatement], tables: Collection[str]) ->
     for statement in statements:
         if statement.object in made:
             made.update(statement.needs)
-    parts = ("position", "constraint", "comment", "policy", "rights", "validation")
+    parts = ("position", "default", "constraint", "comment", "policy", "rights", "validation")
     return [each for each in statements if each.object in made or (each.kind in parts and _is_of(each, made))]
 
 
@@ -90,26 +94,29 @@ async def create_statements(
     views = _in_order(catalog.views(database_id))
     made = [_schema(each.name) for each in catalog.schemas(database_id)]
     made += [_type(labels, catalog) for labels in database.types]
+    hidden = {each.identity.sequence_id for table in catalog.tables(database_id) for each in table.columns if each.hidden and each.identity}
+    declared = {
+        sequence.sequence_id: table for table in tables for each in table.columns if (sequence := declared_sequence(table, each, catalog))
+    }
     positions: list[CreateStatement] = []
     for sequence in catalog.sequences(database_id):
-        owner, column = owner_of(catalog, sequence)
-        if column is not None and column.hidden:
+        if sequence.sequence_id in hidden:
             continue
-        if owner is None:
-            create = f"CREATE SEQUENCE {relation_name(sequence, catalog)} {options_text(sequence)}".rstrip()
-            made.append(_made("sequence", sequence, create, catalog, _needed_schema(sequence, catalog)))
+        if sequence.sequence_id not in declared:
+            made.append(_made("sequence", sequence, create_sequence_text(sequence, catalog), catalog, _needed_schema(sequence, catalog)))
         if past is None:
             execution.access.check(sequence, Right.SELECT)
         last_value, is_called = await position_of_sequence(execution, sequence, past)
-        name = quoted_text(relation_name(sequence, catalog))
-        text = f"SELECT setval({name}, {last_value}, {str(is_called).lower()})"
-        positions.append(_made("position", sequence, text, catalog, (_object(sequence if owner is None else owner, catalog),)))
-    made += [_made("table", table, create_table_text(table, catalog, is_first=True), catalog, _needs(table, catalog)) for table in tables]
+        text = f"SELECT setval({quoted_text(relation_name(sequence, catalog))}, {last_value}, {str(is_called).lower()})"
+        positions.append(_made("position", sequence, text, catalog, (_object(declared.get(sequence.sequence_id, sequence), catalog),)))
+    firsts = [_first_form(table, declared, catalog) for table in tables]
+    made += [_made("table", table, create_table_text(table, catalog, is_first=True), catalog, _needs(table, catalog)) for table in firsts]
     made += positions
     validations: list[CreateStatement] = []
-    for table in tables:
-        for text, validation, needs in _later_constraints(table, catalog):
-            made.append(_made("constraint", table, text, catalog, needs))
+    constraints: list[CreateStatement] = []
+    for table, first in zip(tables, firsts):
+        for text, validation, needs in _later_constraints(table, first, catalog):
+            constraints.append(_made("constraint", table, text, catalog, needs))
             validations += [_made("validation", table, validation, catalog, needs)] if validation is not None else []
     for view in views:
         # REFRESH fills it after the commit, when its tables can be read as blocks.
@@ -119,9 +126,12 @@ async def create_statements(
         made += [_made("view", view, text, catalog, needs) for text in index_texts(view, catalog)]
         if view.is_materialized and view.is_populated:
             validations.append(_made("validation", view, f"REFRESH MATERIALIZED VIEW {relation_name(view, catalog)}", catalog, needs))
+    for table, first in zip(tables, firsts):
+        made += [_made("default", table, text, catalog, (_object(table, catalog),)) for text in _later_defaults(table, first, catalog)]
+    made += constraints
     for table in (*tables, *views):
         needs = (_object(table, catalog),)
-        made += [_made("comment", table, text, catalog, needs) for text in comment_texts(table, relation_name(table, catalog))]
+        made += [_made("comment", table, text, catalog, needs) for text in comment_texts(table, catalog)]
     for table in tables:
         for text, role_names in policy_texts(table, catalog):
             needs = (_object(table, catalog), *[f"role {name}" for name in role_names])
@@ -136,6 +146,8 @@ def _rights(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[CreateSt
             owner = owner_of(catalog, relation)[0] if isinstance(relation, SequenceDescriptor) else None
             needs.append(_object(owner or relation, catalog))
         yield CreateStatement(kind="rights", schema=schema, name="", text=text, needs=tuple(needs))
+    for schema, roles, text in default_rights_texts(catalog, database):
+        yield CreateStatement(kind="rights", schema=schema, name="", text=text, needs=tuple([f"role {name}" for name in roles]))
 
 
 def _schema(name: str) -> CreateStatement:
@@ -172,23 +184,50 @@ def _needed_schema(relation: TableDescriptor | SequenceDescriptor, catalog: Cata
 
 
 def _needs(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
-    """Yield the schema, types and sequences that a table needs, except the sequences that it owns."""
+    """Yield the schema, types and sequences that a table needs, except the sequences that it creates."""
     yield from _needed_schema(table, catalog)
     for column in table.columns:
         labels = (column.type.element or column.type).labels
         if labels is not None:
             yield f"type {_type_schema(labels, catalog)}.{labels.name}"
         sequence = None if column.identity is None else catalog.sequence_by_id(column.identity.sequence_id)
-        if sequence is not None and owner_of(catalog, sequence)[0] is None:
+        if sequence is not None and not column.hidden and declared_sequence(table, column, catalog) is None:
             yield _object(sequence, catalog)
+    yield from (_object(sequence, catalog) for sequence, _ in separate_sequences(table, catalog))
 
 
-def _later_constraints(table: TableDescriptor, catalog: Catalog) -> Iterator[tuple[str, str | None, tuple[str, ...]]]:
+def _first_form(table: TableDescriptor, declared: Mapping[int, TableDescriptor], catalog: Catalog) -> TableDescriptor:
+    """Return a table without what needs other relations.  declared: the sequences that CREATE TABLE makes, by id."""
+
+    def names_relation(text: str | None) -> bool:
+        return text is not None and any(catalog.table_by_id(each) or each in declared for each in ids_in(text))
+
+    def column(each: ColumnDescriptor) -> ColumnDescriptor:
+        is_borrowed = each.identity is not None and each.identity.sequence_id in declared and not declared_sequence(table, each, catalog)
+        must_wait = not each.hidden and (is_borrowed or names_relation(each.default))
+        return msgspec.structs.replace(each, default=None, identity=None) if must_wait else each
+
+    checks = [msgspec.structs.replace(each, is_valid=False) if names_relation(each.expression) else each for each in table.checks]
+    return msgspec.structs.replace(table, columns=tuple(map(column, table.columns)), checks=tuple(checks))
+
+
+def _later_defaults(table: TableDescriptor, first: TableDescriptor, catalog: Catalog) -> Iterator[str]:
+    """Yield the statements for the defaults that the first form of a table lacks, and for the sequences that its columns own."""
+    for column, before in zip(table.columns, first.columns):
+        if column != before:
+            default = display_for_dumps(catalog, table).default(column, table)
+            yield f"ALTER TABLE {relation_name(table, catalog)} ALTER {quoted_name(column.name)} SET DEFAULT {default}"
+    yield from (text for _, text in separate_sequences(table, catalog))
+
+
+def _later_constraints(
+    table: TableDescriptor, first: TableDescriptor, catalog: Catalog
+) -> Iterator[tuple[str, str | None, tuple[str, ...]]]:
     """Yield the statements that add constraints after the rows, each with the one that validates it, if it is valid, and its tables."""
     name = relation_name(table, catalog)
     parents = {key.name: catalog.table_by_id(key.parent_id) for key in table.foreign_keys}
-    for found in constraints_of(table, catalog):
-        if is_later(found):
+    for found, before in zip(constraints_of(table, catalog), constraints_of(first, catalog)):
+        if is_later(before):
             quoted = quoted_name(found.name)
             validation = f"ALTER TABLE {name} VALIDATE CONSTRAINT {quoted}" if found.is_valid else None
             needs = tuple([_object(each, catalog) for each in (table, parents.get(found.name)) if each is not None])
@@ -199,11 +238,13 @@ def _in_order(views: Sequence[TableDescriptor]) -> list[TableDescriptor]:
     """Return views after those that they read."""
     by_id = {view.table_id: view for view in views}
     ordered: dict[int, TableDescriptor] = {}
+    begun: set[int] = set()
 
     def add(view: TableDescriptor) -> None:
-        for reference in view.references:
-            if reference.table_id in by_id and reference.table_id not in ordered:
-                add(by_id[reference.table_id])
+        begun.add(view.table_id)
+        for number in (*[reference.table_id for reference in view.references], *sorted(ids_in(view.query or ""))):
+            if number in by_id and number not in begun:
+                add(by_id[number])
         ordered[view.table_id] = view
 
     for view in views:

@@ -20,11 +20,11 @@ from dsdb.sql.catalog.descriptors import (
     IndexColumn,
     IndexDescriptor,
     IndexState,
-    SequenceDescriptor,
     TableDescriptor,
 )
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.execute.sequences.options import options_text
+from dsdb.sql.execute.show.column_sequences import SERIALS, create_sequence_text, declared_sequence, has_default_name, separate_sequences
 from dsdb.sql.execute.show.view_text import create_view_text, relation_name
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
@@ -42,7 +42,7 @@ class Constraint(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: bool = False) -> str:
-    """Return the CREATE statement for an equal table or view, and those for its indexes and comments, separated by semicolons.
+    """Return the CREATE statement for an equal table or view, and those for its sequences, indexes and comments, separated by semicolons.
 
     is_first: only what can precede the rows of all tables, for a dump.
     """
@@ -58,8 +58,12 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
         body = ",\n".join(f"    {line}" for line in lines)
         kind = "UNLOGGED TABLE" if table.is_unlogged else "TABLE"
         first = f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){with_clause(table.parameters)}"
-    comments = () if is_first else comment_texts(table, relation_name(table, catalog))
-    return ";\n".join([first, *index_texts(table, catalog), *storage_texts(table, catalog), *comments])
+    texts = [first, *index_texts(table, catalog), *storage_texts(table, catalog)]
+    if not is_first:
+        separate = separate_sequences(table, catalog)
+        texts = [*[create_sequence_text(each, catalog) for each, _ in separate], *texts, *[owned_by for _, owned_by in separate]]
+        texts += comment_texts(table, catalog)
+    return ";\n".join(texts)
 
 
 def is_later(constraint: Constraint) -> bool:
@@ -88,13 +92,17 @@ def storage_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     return [f"ALTER TABLE {relation_name(table, catalog)} {', '.join(actions)}"] if actions else []
 
 
-def comment_texts(table: TableDescriptor, name: str) -> Iterator[str]:
-    """Yield the COMMENT statements of a table and its parts.  name: of the table, as SQL."""
-    found = [(f"{'TABLE' if table.query is None else 'VIEW'} {name}", table.comment)]
+def comment_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
+    """Yield the COMMENT statements of a table and its parts."""
+    name, schema = relation_name(table, catalog), catalog.schema_by_id(table.schema_id)
+    place = "" if schema is None else f"{quoted_name(schema.name)}."
+    kind = "TABLE" if table.query is None else "MATERIALIZED VIEW" if table.is_materialized else "VIEW"
+    found = [(f"{kind} {name}", table.comment)]
     found += [(f"COLUMN {name}.{quoted_name(column.name)}", column.comment) for column in table.columns]
     for index in (table.primary, *table.indexes):
         is_index = index is not table.primary and not index.is_constraint
-        found.append((f"INDEX {quoted_name(index.name)}" if is_index else f"CONSTRAINT {quoted_name(index.name)} ON {name}", index.comment))
+        own = quoted_name(index.name)
+        found.append((f"INDEX {place}{own}" if is_index else f"CONSTRAINT {own} ON {name}", index.comment))
     found += [(f"CONSTRAINT {quoted_name(each.name)} ON {name}", each.comment) for each in table.row_constraints]
     yield from (f"COMMENT ON {what} IS {quoted_text(text)}" for what, text in found if text is not None)
 
@@ -113,27 +121,24 @@ def type_name(type_: SqlType, catalog: Catalog) -> str:
 
 
 def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Catalog) -> str:
-    words = [quoted_name(column.name), type_name(column.type, catalog)]
+    sequence = declared_sequence(table, column, catalog)
+    is_serial = sequence is not None and column.identity is not None and column.identity.is_default
+    words = [quoted_name(column.name), SERIALS[column.type.name] if is_serial else type_name(column.type, catalog)]
     if not column.nullable:
         words.append("NOT NULL")
     display = display_for_dumps(catalog, table)
     default = display.default(column, table)
-    if (sequence := _own_sequence(table, column, catalog)) is not None:
+    if sequence is not None and not is_serial:
         always = column.identity is not None and column.identity.always
         options = options_text(sequence, column.type)
-        if sequence.name != f"{table.name}_{column.name}_seq":
+        if not has_default_name(table, column, sequence):
             options = f"SEQUENCE NAME {quoted_name(sequence.name)} {options}".rstrip()
         words.append(f"GENERATED {'ALWAYS' if always else 'BY DEFAULT'} AS IDENTITY{f' ({options})' if options else ''}")
-    elif default is not None:
+    elif default is not None and not is_serial:
         words.append(f"DEFAULT {default}")
     if column.generated is not None:
         words.append(f"GENERATED ALWAYS AS ({display.expression(column.generated, table)}) STORED")
     return " ".join(words)
-
-
-def _own_sequence(table: TableDescriptor, column: ColumnDescriptor, catalog: Catalog) -> SequenceDescriptor | None:
-    sequence = catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
-    return sequence if sequence is not None and sequence.owner_table_id == table.table_id else None
 
 
 # ---- Indexes ----

@@ -46,17 +46,16 @@ def rights_texts(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[Rig
         yield from ((place, held, role, text) for role, text in grant_texts(named, held.grants, catalog, columns))
 
 
-def database_texts(name: str, database: DatabaseDescriptor, catalog: Catalog) -> Iterator[tuple[str | None, str]]:
-    """Yield the statements that give a database the owner and rights of another one, each with the role that it names.
-
-    name: of the new database, as SQL.
-    """
-    named = f"DATABASE {name}"
-    if database.owner_id != ROOT_ID:
-        yield _role(database.owner_id, catalog), owner_text(named, database.owner_id, catalog)
-    if database.grants != _DEFAULT.grants:
-        yield None, f"REVOKE ALL ON {named} FROM PUBLIC"
-        yield from grant_texts(named, database.grants, catalog)
+def default_rights_texts(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[tuple[str, list[str], str]]:
+    """Yield ALTER DEFAULT PRIVILEGES, each with its schema (`public` if it holds for all) and the roles that it names."""
+    for each in database.default_grants:
+        schema, creator = catalog.schema_by_id(each.schema_id or 0), _role(each.creator_id, catalog) or ""
+        if schema is None and each.schema_id:
+            continue  # of a schema that was dropped
+        name = PUBLIC_SCHEMA if schema is None else schema.name
+        place = "" if each.schema_id is None else f" IN SCHEMA {quoted_name(name)}"
+        for role, text in grant_texts(f"{each.kind.upper()}S", [each.grant], catalog):
+            yield name, [creator, *filter(None, [role])], f"ALTER DEFAULT PRIVILEGES FOR ROLE {quoted_name(creator)}{place} {text}"
 
 
 def owner_text(named: str, owner_id: int, catalog: Catalog) -> str:

@@ -293,7 +293,8 @@ ALTER TABLE
 SHOW CREATE TABLE n;
 ---
 table_name | create_statement
-n | CREATE TABLE n (
+n | CREATE SEQUENCE n_s_seq MINVALUE 1 MAXVALUE 2147483647 CACHE 256;
+CREATE TABLE n (
     id integer NOT NULL,
     b integer DEFAULT 5,
     s integer NOT NULL,
@@ -302,7 +303,8 @@ n | CREATE TABLE n (
     CONSTRAINT n_pkey PRIMARY KEY (id),
     CONSTRAINT n_b_id_key UNIQUE (b, id),
     CONSTRAINT n_b_check CHECK (b > 3)
-)
+);
+ALTER SEQUENCE n_s_seq OWNED BY n.s
 SHOW
 
 CREATE SCHEMA other;

@@ -294,4 +294,6 @@ rights | public | NULL | GRANT SELECT, DELETE ON TABLE people TO "Ann B" WITH GR
 rights | public | NULL | GRANT SELECT (id) ON TABLE people TO bob
 rights | public | NULL | GRANT SELECT (name) ON TABLE people TO bob
 rights | public | NULL | GRANT USAGE ON SEQUENCE sq TO bob
+rights | app | NULL | ALTER DEFAULT PRIVILEGES FOR ROLE root IN SCHEMA app GRANT SELECT ON TABLES TO bob
+rights | public | NULL | ALTER DEFAULT PRIVILEGES FOR ROLE root GRANT INSERT ON TABLES TO bob
 SHOW
