@@ -94,7 +94,8 @@ def test_a_dump_orders_and_qualifies_its_statements_so_that_they_load(node: Conn
             each.execute("REFRESH MATERIALIZED VIEW counted; REFRESH MATERIALIZED VIEW recounted")
             each.execute("INSERT INTO a DEFAULT VALUES; INSERT INTO z DEFAULT VALUES")
         assert state(copy) == state(source)
-        assert [rows(copy, text) for text in SHOWN] == [rows(source, text) for text in SHOWN]
+        for text in SHOWN:
+            assert sorted(rows(copy, text), key=repr) == sorted(rows(source, text), key=repr)
         assert "ALTER DEFAULT PRIVILEGES FOR ROLE root IN SCHEMA app GRANT SELECT ON TABLES TO porter" in str(state(copy))
         assert rows(copy, "SELECT pg_get_serial_sequence('owners', 'unused'), nextval('idle')") == [("public.idle", 3)]
 

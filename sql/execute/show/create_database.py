@@ -90,7 +90,7 @@ async def create_statements(
     past: reads the positions of sequences at its time, for their owner; None for the present ones, if the user may read them.
     """
     database_id = database.database_id
-    tables = [table for table in catalog.tables(database_id) if table.query is None]
+    tables = [_with_sorted_checks(table) for table in catalog.tables(database_id) if table.query is None]
     views = _in_order(catalog.views(database_id))
     made = [_schema(each.name) for each in catalog.schemas(database_id)]
     made += [_type(labels, catalog) for labels in database.types]
@@ -194,6 +194,11 @@ def _needs(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
         if sequence is not None and not column.hidden and declared_sequence(table, column, catalog) is None:
             yield _object(sequence, catalog)
     yield from (_object(sequence, catalog) for sequence, _ in separate_sequences(table, catalog))
+
+
+def _with_sorted_checks(table: TableDescriptor) -> TableDescriptor:
+    """Order checks by name, as pg_dump does.  A load adds some after the rows, and its result must give the same dump."""
+    return msgspec.structs.replace(table, checks=tuple(sorted(table.checks, key=lambda check: check.name)))
 
 
 def _first_form(table: TableDescriptor, declared: Mapping[int, TableDescriptor], catalog: Catalog) -> TableDescriptor:
