@@ -18,8 +18,7 @@ class OwnSession:
         user = execution.session
         self._executor = StatementExecutor(execution.services)
         self.state = SessionState(database=database, user=user.user)
-        if user.current_user != user.user:
-            self.state.act_as(user.user, user.current_user, is_superuser=user.settings["is_superuser"] == "on")
+        self.state.act_as(user.user, user.settings["role"], user.settings.role_ids, is_superuser=user.settings["is_superuser"] == "on")
 
     def parse(self, text: str) -> tuple[ParsedStatement, ...]:
         """Return the statements of a text.  Raises SqlErrors."""

@@ -18,7 +18,13 @@ from dsdb.sql.bind.scalars.session_formats import Formats, formats_of, in_format
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.rights import acting_role
-from dsdb.sql.errors import FeatureNotSupportedError, IndeterminateTypeError, UndefinedParameterError, UndefinedPreparedStatementError
+from dsdb.sql.errors import (
+    FeatureNotSupportedError,
+    IndeterminateTypeError,
+    InvalidAuthorizationError,
+    UndefinedParameterError,
+    UndefinedPreparedStatementError,
+)
 from dsdb.sql.execute.changes.feed_commands import FeedPlan
 from dsdb.sql.execute.copy.copy_from import CopyPlan
 from dsdb.sql.execute.copy.import_parts import ImportPlan
@@ -54,6 +60,7 @@ from dsdb.sql.execute.result import Parameter, Result, type_of_parameter
 from dsdb.sql.execute.roles.named_objects import check_named_objects
 from dsdb.sql.execute.roles.policies import plan_policy
 from dsdb.sql.execute.roles.policy_queries import PolicyQueriesPlan
+from dsdb.sql.execute.roles.session_roles import follow_roles
 from dsdb.sql.execute.roles.statements import plan_role
 from dsdb.sql.execute.sequences.calls import has_sequence_calls, replace_sequence_calls, without_sequence_calls
 from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_create_sequence
@@ -149,6 +156,7 @@ class StatementPlanner:
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan:
         """Do the same as `plan`, but plan a long text in a worker thread."""
+        follow_roles(session, statement, catalog)
         key = _key_of(session, statement, parameters)
         cached = self._cached_plan(key, catalog)
         if cached is not None:
@@ -159,6 +167,7 @@ class StatementPlanner:
 
     def plan(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
         """Return the plan of a statement for a version of the catalogue.  Raises SqlErrors about the statement."""
+        follow_roles(session, statement, catalog)
         key = _key_of(session, statement, parameters)
         return self._cached_plan(key, catalog) or self._store_plan(key, statement, _make_plan(session, statement, parameters, catalog))
 
@@ -166,6 +175,11 @@ class StatementPlanner:
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan | None:
         """Return the plan of a statement if it is in the cache."""
+        if session.settings.roles_version != catalog.version:
+            try:
+                follow_roles(session, statement, catalog)
+            except InvalidAuthorizationError:
+                return None  # planning reports it
         return self._cached_plan(_key_of(session, statement, parameters), catalog)
 
     def may_run_directly(self, statement: ParsedStatement, is_in_block: bool) -> bool:
@@ -185,6 +199,7 @@ class StatementPlanner:
 
         types: of the first parameters, UNKNOWN for those that the context decides.
         """
+        follow_roles(session, statement, catalog)
         count = statement.parameters
         if len(types) > count:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
@@ -224,7 +239,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
     types = tuple([parameter.type for parameter in parameters])
     recording = RecordingCatalog(catalog)
-    acting_role(recording, session.user)  # the role may have been dropped since the log-in
+    acting_role(recording, session.user)  # a user without a role is refused once there are roles
     binder = StatementBinder(recording, session, types, statement.parameters)
     plan = _plan_statement(statement, binder)
     converters = parameter_converters(types, binder)

@@ -14,8 +14,9 @@ from dsdb.sql.catalog.temporary import NO_OBJECTS
 from dsdb.sql.errors import UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.execute.cursors.open_cursors import OpenCursors
+from dsdb.sql.execute.roles.memory_limits import check_within
 from dsdb.sql.execute.setting_kinds import DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
-from dsdb.sql.execute.setting_values import Settings
+from dsdb.sql.execute.setting_values import RoleIds, Settings
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.functions.catalog_functions import Caller
 from dsdb.sql.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
@@ -54,6 +55,10 @@ class SessionState:
         """The session's user: who has logged in, unless SET SESSION AUTHORIZATION has named another."""
         self.login_user = user
         """Who has logged in."""
+        self.login_id: int | None = None
+        """Id of that user's role; None if there is none, or it is not known yet."""
+        self.memory_limits: Mapping[str, int] = {}
+        """The most that the memory settings may be, in kB."""
         self.is_postgres_client = False
         """Whether the client speaks PostgreSQL's protocol.  SHOW gives other clients timeouts as numbers of milliseconds."""
         self.node_id = 0
@@ -72,6 +77,7 @@ class SessionState:
         """Process id, by which other sessions cancel this one."""
         self.defaults = {**DEFAULT_SETTINGS, "session_authorization": user, "is_superuser": "on" if user == "root" else "off"}
         """The settings with which the session began, to which RESET returns."""
+        self._default_ids = RoleIds()
         self.sources: dict[str, str] = {}
         """Who gave a default, if dsdb did not, in the words of `pg_settings.source`."""
         self.settings = Settings(self.defaults)
@@ -119,9 +125,10 @@ class SessionState:
         self.change_setting(name, value)
         self.defaults[name.lower()], self.sources[name.lower()] = self.settings[name.lower()], source
 
-    def begin_as(self, role: str, *, is_superuser: bool) -> None:
+    def begin_as(self, role: str, ids: RoleIds, *, is_superuser: bool) -> None:
         """Take a role, or "none", before the first statement, and make that the default."""
-        self.act_as(self.user, role, is_superuser=is_superuser)
+        self.act_as(self.user, role, ids, is_superuser=is_superuser)
+        self.login_id, self._default_ids = ids.user, ids
         self.defaults |= {name: self.settings[name] for name in IDENTITY_SETTINGS}
 
     def note_commit(self) -> None:
@@ -200,29 +207,32 @@ class SessionState:
     def change_setting(self, name: str, value: str | None, *, is_local: bool = False) -> None:
         """Change a setting; None resets it.  is_local: until the end of the transaction.
 
-        Raises UndefinedObjectError, InvalidParameterError, UnchangeableSettingError.
+        Raises UndefinedObjectError, InvalidParameterError, UnchangeableSettingError, InsufficientPrivilegeError.
         """
         key, kind = name.lower(), changeable_setting(name)
         if key in IDENTITY_SETTINGS:
             raise UnchangeableSettingError(f'parameter "{key}" cannot be changed like this', hint="Use SET ROLE.")
-        self._change({key: self.defaults.get(key, "") if value is None else kind.checked(key, value)}, is_local=is_local)
+        checked = self.defaults.get(key, "") if value is None else kind.checked(key, value)
+        if key in self.memory_limits:
+            check_within(self.memory_limits, key, int(checked))
+        self._change({key: checked}, None, is_local=is_local)
 
-    def act_as(self, user: str, role: str, *, is_superuser: bool, is_local: bool = False) -> None:
+    def act_as(self, user: str, role: str, ids: RoleIds, *, is_superuser: bool, is_local: bool = False) -> None:
         """Change the session's user and its role, or "none".  The caller has checked that it may.  is_superuser: of `current_user`."""
-        self._change(dict(zip(IDENTITY_SETTINGS, (user, role, "on" if is_superuser else "off"))), is_local=is_local)
+        self._change(dict(zip(IDENTITY_SETTINGS, (user, role, "on" if is_superuser else "off"))), ids, is_local=is_local)
 
-    def _change(self, values: Mapping[str, str], *, is_local: bool) -> None:
-        changed, lasting = Settings({**self.settings, **values}), self.settings.lasting
+    def _change(self, values: Mapping[str, str], ids: RoleIds | None, *, is_local: bool) -> None:
+        changed, lasting = self.settings.with_values(values, ids), self.settings.lasting
         if is_local:
             changed.lasting = self.settings if lasting is None else lasting
         elif lasting is not None:
-            changed.lasting = Settings({**lasting, **values})
+            changed.lasting = lasting.with_values(values, ids)
         self.restore_settings(changed)
 
     def reset_settings(self, *, with_identity: bool = False) -> None:
         """Return to the settings with which the session began, as RESET ALL does.  with_identity: also to its user and role."""
         names = [name for name in self.settings if with_identity or name not in IDENTITY_SETTINGS]
-        self._change({name: self.defaults.get(name, "") for name in names}, is_local=False)
+        self._change({name: self.defaults.get(name, "") for name in names}, self._default_ids if with_identity else None, is_local=False)
 
     def end_local_settings(self) -> None:
         """Undo SET LOCAL at the end of the transaction."""

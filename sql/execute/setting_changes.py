@@ -14,11 +14,13 @@ from dsdb.sql.catalog.rights import acting_role, role_ids
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import ActiveTransactionError, InsufficientPrivilegeError, InvalidParameterError, NoActiveTransactionError, SqlError
 from dsdb.sql.execute.result import Notice, Result
+from dsdb.sql.execute.roles.memory_limits import memory_limits
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.setting_kinds import OWN_SETTING, SETTINGS
+from dsdb.sql.execute.setting_values import RoleIds
 from dsdb.sql.parse.session.settings import SetStatement
-from dsdb.sql.ports import CatalogSnapshot
+from dsdb.sql.ports import CatalogSnapshot, DeadlineExceededError
 
 _LOG = logging.getLogger(__name__)
 _LOCAL_OUTSIDE = Notice("SET LOCAL can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
@@ -42,6 +44,11 @@ class SetPlan:
         name, value = statement.name, session.setting(statement.name) if statement.is_current else statement.value
         if statement.is_local and not execution.is_in_block:
             return Result("SET", notices=(_LOCAL_OUTSIDE,))
+        if name.lower() in ("role", "session_authorization") and execution.holds_catalog:
+            # The catalogue of an idle node may have a role or a membership that is gone.
+            catalogs = execution.services.catalogs
+            if catalogs.is_old and await catalogs.has_expired(execution.catalog):
+                raise DeadlineExceededError("the catalogue's lease has run out")
         if name == "all" and value is None:
             session.reset_settings()
         else:
@@ -58,17 +65,27 @@ def change_setting(execution: Execution, name: str, value: str | None, *, is_loc
         # The role with which the session began was checked for the user who logged in.
         first = session.defaults["role"] if session.user == session.login_user else "none"
         role = first if value is None else value
-        session.act_as(session.user, role, is_superuser=_taken_role(catalog, session.user, role).is_superuser, is_local=is_local)
+        found = _taken_role(catalog, session.user, role)
+        session.act_as(session.user, role, _ids_with(session, role, found), is_superuser=found.is_superuser, is_local=is_local)
     elif key == "session_authorization":
         user = session.login_user if value is None else value
         found = acting_role(catalog, user) if user == session.login_user else _role_named(catalog, user)
         if user != session.login_user and not acting_role(catalog, session.login_user).is_superuser:
             raise InsufficientPrivilegeError(f'permission denied to set session authorization "{user}"', hint="It takes a superuser.")
-        session.act_as(user, "none", is_superuser=found.is_superuser, is_local=is_local)
+        session.act_as(user, "none", _ids_of(user, found), is_superuser=found.is_superuser, is_local=is_local)
     elif key == "transaction_read_only":
         _change_read_only(session, SETTINGS[key].checked(key, value or session.settings["default_transaction_read_only"]) == "on")
     else:
         session.change_setting(name, value, is_local=is_local)
+
+
+def _ids_of(user: str, found: RoleDescriptor) -> RoleIds:
+    """Return the ids of a user without SET ROLE.  found: the role that the user acts as, which is root if the user has none."""
+    return RoleIds(found.role_id if found.name == user else None)
+
+
+def _ids_with(session: SessionState, role: str, found: RoleDescriptor) -> RoleIds:
+    return RoleIds(session.settings.role_ids.user, None if role == "none" else found.role_id)
 
 
 def _change_read_only(session: SessionState, is_read_only: bool) -> None:
@@ -114,19 +131,21 @@ def begin_settings(
         "user": role.settings,
         "database user": () if database is None else role.settings_in(database.database_id),
     }
-    session.begin_as("none", is_superuser=role.is_superuser)
+    session.begin_as("none", _ids_of(session.user, role), is_superuser=role.is_superuser)
     for source, settings in stored.items():
         for name, value in settings:
             try:
                 _begin_with(session, catalog, name, value, source)
             except SqlError as error:
                 _LOG.warning("a stored setting of role %s in database %s is left out: %s", session.user, session.database, error)
+    session.memory_limits = memory_limits(role, None if database is None else database.database_id)
     for name, value in of_client.items():
         _begin_with(session, catalog, name, value, "client")
 
 
 def _begin_with(session: SessionState, catalog: CatalogSnapshot | None, name: str, value: str, source: str) -> None:
     if name.lower() == "role" and catalog is not None:
-        session.begin_as(value, is_superuser=_taken_role(catalog, session.user, value).is_superuser)
+        found = _taken_role(catalog, session.user, value)
+        session.begin_as(value, _ids_with(session, value, found), is_superuser=found.is_superuser)
     else:
         session.begin_with(name, value, source)

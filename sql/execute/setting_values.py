@@ -1,15 +1,39 @@
 """The values of a session's settings, with and without those of SET LOCAL."""
 
+from collections.abc import Mapping
 from functools import cached_property
+from typing import NamedTuple
+
+
+class RoleIds(NamedTuple):
+    """Ids of the roles that the settings `session_authorization` and `role` name; None if there is no such role, or it is not known yet."""
+
+    user: int | None = None
+    role: int | None = None
 
 
 class Settings(dict[str, str]):
     """Values of a session's settings, as text, by lower-case name.  Never changed in place.
 
-    lasting: the values after the transaction, without its SET LOCAL; None if they are the same.
+    lasting: the values after the transaction, without its SET LOCAL; None if they are the same; roles_version: of the catalogue in which
+    its roles have these names.
     """
 
     lasting: "Settings | None" = None
+    role_ids = RoleIds()
+    roles_version: int | None = None
+
+    def with_values(self, values: Mapping[str, str], role_ids: RoleIds | None) -> "Settings":
+        """Return changed settings without SET LOCAL.  role_ids: None if the roles stay."""
+        changed = Settings({**self, **values})
+        changed.role_ids, changed.roles_version = (self.role_ids, self.roles_version) if role_ids is None else (role_ids, None)
+        return changed
+
+    def with_roles(self, user: str, role: str, role_ids: RoleIds, version: int) -> "Settings":
+        """Return the settings with the names that the same roles have in a version of the catalogue."""
+        changed = self.with_values({"session_authorization": user, "role": role}, role_ids)
+        changed.lasting, changed.roles_version = self.lasting, version
+        return changed
 
     @cached_property
     def of_plans(self) -> tuple[str, ...]:

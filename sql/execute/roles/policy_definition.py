@@ -68,6 +68,7 @@ def _independent(place: exp.Expr, binder: StatementBinder) -> exp.Expr:
         or "where" not in clauses
     ):
         raise _refused()
+
     def is_own(expression: exp.Expr) -> bool:
         alone = query.copy()
         alone.set("where", None)

@@ -35,6 +35,7 @@ from dsdb.sql.execute.objects.removal import SHOWN_MAX
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.default_privileges import plan_default_privileges
 from dsdb.sql.execute.roles.grants import PRESENT_USER, plan_grant
+from dsdb.sql.execute.roles.memory_limits import check_not_raised
 from dsdb.sql.execute.roles.owners import named_by, plan_owned
 from dsdb.sql.execute.roles.passwords import PASSWORD_CHARS_MIN, make_verifier
 from dsdb.sql.execute.roles.rights_of_everyone import plan_everyone_rights
@@ -155,17 +156,22 @@ class _RoleChange:
             for member in options.members:
                 self._join(self._role(member), new, is_admin=False)
         elif setting is not None and statement.database is None:
-            self._editor.replace_role(role, msgspec.structs.replace(role, settings=self._with_setting(role.settings, setting)))
+            self._store_settings(role, msgspec.structs.replace(role, settings=self._with_setting(role.settings, setting)))
         elif setting is not None:
             database = self._database(statement.database)
             place = database.database_id
             others = [each for each in role.database_settings if each[0] != place and self._editor.catalog.descriptor("database", each[0])]
             own = [(place, *each) for each in self._with_setting(role.settings_in(place), setting)]
-            self._editor.replace_role(role, msgspec.structs.replace(role, database_settings=(*others, *own)))
+            self._store_settings(role, msgspec.structs.replace(role, database_settings=(*others, *own)))
             if database is self._editor.catalog.implicit_database:
                 self._editor.replace_database(database, database)
                 self._editor.excused.add(("database", place))
         return ()
+
+    def _store_settings(self, role: RoleDescriptor, new: RoleDescriptor) -> None:
+        if not self._present.is_superuser and not self._present.creates_roles:
+            check_not_raised(role, new)
+        self._editor.replace_role(role, new)
 
     def _rename(self, role: RoleDescriptor, name: str) -> Sequence[Notice]:
         if role.role_id == ROOT_ID or role == self._present:
