@@ -173,7 +173,8 @@ DROP ROLE
 SELECT 1;
 ---
 28000 role "ann" does not exist
-hint: CREATE ROLE … LOGIN makes one.
+detail: It was dropped while this session used it.
+hint: Connect again.
 
 -- session ann
 COMMIT;
