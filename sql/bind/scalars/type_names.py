@@ -151,11 +151,18 @@ def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | N
 
 def type_node(type_: SqlType) -> exp.DataType:
     """Return the parsed name of a type, for `type_from`."""
+    if type_.element is not None and type_.element.labels is not None:
+        return exp.DataType(this=exp.DType.ARRAY, expressions=[type_node(type_.element)], nested=True)
     if type_.labels is None:
         return exp.DataType.build("varbit" if type_.is_bits else str(type_), dialect="postgres", udt=type_.is_bits)
     node = exp.DataType(this=exp.DType.USERDEFINED, kind=exp.to_identifier(type_.labels.name, quoted=True))
     node.meta[_KNOWN_TYPE] = type_  # whatever the search_path is
     return node
+
+
+def is_resolved(node: exp.DataType) -> bool:
+    """Tell whether `type_node` made a node for a user's type.  Its name may stand for another type in the search_path."""
+    return _KNOWN_TYPE in node.meta
 
 
 _KNOWN_TYPE = "sql_type"

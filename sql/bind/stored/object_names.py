@@ -16,7 +16,7 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.scalars.type_names import type_from, type_node
+from dsdb.sql.bind.scalars.type_names import is_resolved, type_from, type_node
 from dsdb.sql.bind.stored.expression_printer import without_parentheses
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id
@@ -38,7 +38,7 @@ def resolve_types(tree: exp.Expr, find_type: FindType) -> None:
 
     Raises UndefinedObjectError for an id or a number that the catalogue lacks.
     """
-    for node in _named_types(tree):
+    for node in [node for node in _named_types(tree) if not is_resolved(node)]:
         parts = [part.name for part in node.args["kind"].find_all(exp.Identifier, bfs=False)]
         found = find_type(parts)
         if found is None or found.labels is None:

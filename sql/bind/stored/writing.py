@@ -22,7 +22,7 @@ from dsdb.sql.bind.queries.state import NamedTable
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.type_names import type_node
+from dsdb.sql.bind.scalars.type_names import is_resolved, type_node
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.notes import Notes, noting
 from dsdb.sql.bind.stored.object_names import put_ids, put_type_names, resolve_types
@@ -124,9 +124,7 @@ def _put_type(literal: exp.Expr, type_: SqlType, names: Names, now: int | None) 
 
 
 def _type_node(type_: SqlType) -> exp.DataType:
-    if type_.element is not None and type_.element.labels is not None:
-        return exp.DataType(this=exp.DType.ARRAY, expressions=[type_node(type_.element)], nested=True)
-    return parse_type(str(type_)) if type_.labels is None else type_node(type_)
+    return parse_type(str(type_)) if (type_.element or type_).labels is None else type_node(type_)
 
 
 def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str:
@@ -179,7 +177,8 @@ def _qualify_row_types(tree: exp.Expr, names: Names) -> None:
     """Give their schemas to the tables that stand for types, as in jsonb_populate_record(NULL::t, …)."""
     for cast in tree.find_all(exp.Cast):
         kind = cast.to.args.get("kind")
-        if isinstance(cast.this, exp.Null) and isinstance(kind, exp.Identifier) and (table := names.find_table((kind.name,))) is not None:
+        is_named = isinstance(cast.this, exp.Null) and isinstance(kind, exp.Identifier) and not is_resolved(cast.to)
+        if is_named and (table := names.find_table((kind.name,))) is not None:
             cast.to.set("kind", exp.Dot(this=identifier(names.schema_of(table)), expression=kind))
 
 

@@ -198,13 +198,13 @@ def _retype_sequence(column: ColumnDescriptor, new_type: SqlType, alteration: Al
 def _check_expressions(alteration: Alteration, name: str) -> None:
     """Bind all expressions of the table once, because they may not fit the new type of a column."""
     target, binder = Target(alteration.table, alteration.binder.database.name), alteration.binder
-    RowRules(target, binder)
-    bind_writer(target, binder)
     for column in alteration.table.columns:
         try:
             compile_default(target, column, binder)
         except DatatypeMismatchError:
             raise DatatypeMismatchError(f'default for column "{column.name}" cannot be cast automatically to type {column.type}') from None
+    RowRules(target, binder)
+    bind_writer(target, binder)
     for stored in texts_of(alteration.table):
         if (stored.use is Use.GENERATED and stored.holder.name == name) or (stored.use in _OF_INDEXES and name in columns_in(stored.text)):
             check_immutable(stored, alteration.table, binder)
