@@ -72,7 +72,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     table = execution.catalog.table_by_id(old.table_id)
     assert table is not None, "replaced above"
     binder = binder.for_catalog(execution.catalog).as_root()
-    target = Target(_for_old_rows(table, alteration.added), binder.database.name)
+    target = Target(_for_old_rows(table, alteration), binder.database.name)
     whole = WholeRows(target, [new.columns.index(column) for column in copied], types, binder, binder.sequence)
     try:
         await write_new(found, whole, bind_writer(target, binder), execution)
@@ -81,14 +81,18 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     execution.note_changed(table, found.num_rows)
 
 
-def _for_old_rows(table: TableDescriptor, added: Mapping[int, ColumnDescriptor]) -> TableDescriptor:
-    """Return a table with the rules for rows that were stored before: no NOT VALID constraints, and the first defaults of new columns."""
-    first = [added.get(column.column_id, column) for column in table.columns]
+def _for_old_rows(table: TableDescriptor, alteration: Alteration) -> TableDescriptor:
+    """Return a table with the rules for rows that were stored before.
+
+    These leave out NOT VALID constraints, defer no new ones, and have the first defaults of new columns.
+    """
+    first = [alteration.added.get(column.column_id, column) for column in table.columns]
+    keys = [key if key in alteration.first.foreign_keys else _replace(key, is_deferrable=False) for key in table.foreign_keys]
     return _replace(
         table,
         columns=tuple([_replace(column, default=was.default, identity=was.identity) for column, was in zip(table.columns, first)]),
         checks=tuple([check for check in table.checks if check.is_valid]),
-        foreign_keys=tuple([key for key in table.foreign_keys if key.is_valid]),
+        foreign_keys=tuple([key for key in keys if key.is_valid]),
     )
 
 
