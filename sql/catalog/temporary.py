@@ -25,6 +25,7 @@ from dsdb.sql.catalog.catalog import Catalog, Changes, IndexGarbage
 from dsdb.sql.catalog.catalog_rows import garbage_key, sequence_value_key
 from dsdb.sql.catalog.descriptors import SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
+from dsdb.sql.catalog.type_copies import with_types
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
 from dsdb.storage.timestamp import Timestamp
@@ -47,6 +48,10 @@ class SessionCatalog(Catalog):
     """A version of the catalogue with the temporary objects of a session, under the lease of the shared one."""
 
     def __init__(self, shared: Catalog, objects: Mapping[tuple[str, int], Any]) -> None:
+        # ALTER TYPE in other sessions cannot reach these tables.
+        types = {labels.type_id: labels for database in shared.databases() for labels in database.types}
+        if types:
+            objects = {key: with_types(each, types) if isinstance(each, TableDescriptor) else each for key, each in objects.items()}
         self.__dict__.update(shared.with_objects(objects).__dict__)
         self._shared = shared
 

@@ -33,3 +33,13 @@ def test_a_temporary_table_ends_with_its_session() -> None:
             assert version == []
         with pytest.raises(dsdb.ProgrammingError, match='"t" does not exist'):
             staying.execute("SELECT * FROM t")
+
+
+def test_a_temporary_table_follows_a_type_that_another_session_alters() -> None:
+    with dsdb.connect(autocommit=True) as mine, mine.clone() as other:
+        mine.execute("CREATE TYPE mood AS ENUM ('calm')")
+        mine.execute("CREATE TEMP TABLE t AS SELECT 'calm'::mood AS m")
+        other.execute("ALTER TYPE mood RENAME VALUE 'calm' TO 'quiet'")
+        other.execute("ALTER TYPE mood ADD VALUE 'sad' BEFORE 'quiet'")
+        mine.execute("INSERT INTO t VALUES ('sad')")
+        assert mine.execute("SELECT m FROM t ORDER BY m").fetchall() == [("sad",), ("quiet",)]

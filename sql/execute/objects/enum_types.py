@@ -18,6 +18,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.type_copies import with_types
 from dsdb.sql.errors import (
     DuplicateObjectError,
     UndefinedObjectError,
@@ -34,7 +35,6 @@ from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.object_statements import AddLabel, AlterTypeStatement, CreateTypeStatement, DropTypeStatement, MoveType, RenameLabel
 from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.types.enum_labels import EnumLabels, numbered
-from dsdb.sql.types.sql_type import SqlType
 
 _replace = msgspec.structs.replace
 
@@ -154,12 +154,6 @@ def _edit_of(statement: AlterTypeStatement, binder: StatementBinder, change: Cal
 
 def _replace_type(editor: CatalogEditor, database: DatabaseDescriptor, old: EnumLabels, new: EnumLabels, binder: StatementBinder) -> None:
     """Replace a type in the database and in all columns.  Raises ObjectInUseError."""
-
-    def changed(type_: SqlType) -> SqlType:
-        if type_.element is not None:
-            return _replace(type_, element=changed(type_.element))
-        return _replace(type_, labels=new) if type_.labels == old else type_
-
     _replace_database(editor, database, tuple([new if known == old else known for known in database.types]))
     renamed = [label for number, label in old.values if (number, label) not in new.values]
     has_new_label = bool(renamed)
@@ -170,12 +164,7 @@ def _replace_type(editor: CatalogEditor, database: DatabaseDescriptor, old: Enum
         if has_new_label:
             check_indexes(before, old, binder)
         table = with_type_ids(before, renamed, binder) if renamed else before
-        columns = tuple([_replace(column, type=changed(column.type)) for column in table.columns])
-        indexes = [
-            _replace(index, expressions=tuple([_replace(part, type=changed(part.type)) for part in index.expressions]))
-            for index in table.indexes
-        ]
-        replace_idle(editor, before, _replace(table, columns=columns, indexes=tuple(indexes)))
+        replace_idle(editor, before, with_types(table, {new.type_id: new}))
         editor.excused.add(("table", before.table_id))
 
 
