@@ -21,7 +21,7 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
-from dsdb.sql.catalog.rights import EVERY_RIGHT
+from dsdb.sql.catalog.rights import EVERY_RIGHT, role_ids
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
@@ -334,6 +334,9 @@ def _rights(
     for (grantor_id, role_id), (rights, grantable) in held.items():
         if role_id == PUBLIC_ID or shown.access.owns(role_id) or shown.access.owns(grantor_id):
             names = shown.role_name(grantor_id), shown.role_name(role_id)
+            grantee = shown.catalog.role_by_id(role_id)
+            if grantee is not None and (grantee.is_superuser or table.owner_id in role_ids(shown.catalog, grantee)):
+                grantable = EVERY_RIGHT
             yield from ((*names, right, bool(grantable & right)) for right in known if rights & right)
 
 
