@@ -130,6 +130,7 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     null_suffix: tuple[IndexColumn, ...] = ()
     """Columns that follow in keys with a NULL, so that several rows can have one.  Only `index_table` sets it."""
     comment: str | None = None
+    """On its constraint if it has one, else on itself."""
     rows_id: int = 0
     """Id of the index that holds the table's rows.  Only `index_table` sets it."""
     hashed: int = 0
@@ -144,6 +145,8 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether REPLICA IDENTITY USING INDEX names it."""
     has_corrected_entries: bool = False
     """Whether it calls a function whose results were corrected, and was filled since (`stored.corrected_functions`)."""
+    index_comment: str | None = None
+    """COMMENT ON INDEX, if it belongs to a primary key or a UNIQUE constraint."""
 
 
 class CheckDescriptor(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.execute.ddl.constraints import is_relation
@@ -109,11 +109,36 @@ def with_copies(table: TableDescriptor, sources: Sequence[LikeSource], catalog: 
                 copied = {column.name: {field: getattr(column, field)} for column in source.table.columns}
                 table = _replace(table, columns=tuple([_replace(column, **copied.get(column.name, {})) for column in table.columns]))
         if "indexes" in source.options:
-            table = _with_indexes(table, source.table, catalog)
+            table = _with_indexes(table, source, catalog)
+        if "comments" in source.options:
+            table = _with_constraint_comments(table, source)
     return table
 
 
-def _with_indexes(table: TableDescriptor, source: TableDescriptor, catalog: Catalog) -> TableDescriptor:
+def _with_constraint_comments(table: TableDescriptor, source: LikeSource) -> TableDescriptor:
+    """Copy the comments on CHECK constraints and on the indexes of keys.  PostgreSQL leaves out those on the keys themselves."""
+
+    def key_of(owner: TableDescriptor, index: IndexDescriptor) -> tuple[object, ...]:
+        return (index is owner.primary, *(owner.column_by_id(part.column_id).name for part in index.columns))
+
+    old = source.table
+    if "constraints" in source.options:
+        texts = {check.name: check.comment for check in old.checks}
+        table = _replace(table, checks=tuple([_replace(check, comment=texts.get(check.name, check.comment)) for check in table.checks]))
+    if "indexes" not in source.options:
+        return table
+    of_keys = {key_of(old, index): index.index_comment for index in (old.primary, *old.indexes) if index.index_comment}
+    primary, *indexes = (
+        _replace(index, index_comment=of_keys.get(key_of(table, index), index.index_comment))
+        if index is table.primary or index.is_constraint
+        else index
+        for index in (table.primary, *table.indexes)
+    )
+    return _replace(table, primary=primary, indexes=tuple(indexes))
+
+
+def _with_indexes(table: TableDescriptor, like: LikeSource, catalog: Catalog) -> TableDescriptor:
+    source = like.table
     by_name = {column.name: column.column_id for column in table.columns}
     for index in shown_indexes(source):
         if index.is_constraint:
@@ -128,6 +153,7 @@ def _with_indexes(table: TableDescriptor, source: TableDescriptor, catalog: Cata
             index,
             index_id=table.next_index_id,
             name=name,
+            comment=index.comment if "comments" in like.options else None,
             is_clustered=False,
             is_replica_identity=False,
             columns=tuple([_replace(part, column_id={**ids, **computed}[part.column_id]) for part in index.columns]),

@@ -67,7 +67,7 @@ def comment_of(shown: Shown, oid: int, catalog_id: int, part: int = 0) -> str | 
     found = shown.relation(oid)
     if found is None:
         index = shown.index(oid)
-        return index.index.comment if index is not None and not index.is_constraint else None
+        return None if index is None else index.comment
     if not isinstance(found, TableDescriptor):
         return None
     columns = [column for column in found.columns if not column.hidden]

@@ -336,7 +336,9 @@ def description_rows(shown: Shown, wanted: Wanted) -> Rows:
             for part, each in row_constraint_oids(table):
                 yield from row(part, PG_CONSTRAINT, 0, each.comment)
     for found in shown.indexes(wanted, "objoid", ""):
-        yield from row(found.oid, PG_CONSTRAINT if found.is_constraint else PG_CLASS, 0, found.index.comment)
+        yield from row(found.oid, PG_CLASS, 0, found.comment)
+        if found.is_constraint:
+            yield from row(found.oid, PG_CONSTRAINT, 0, found.index.comment)
     for wish in wanted.get("objoid", ()):
         if isinstance(wish, int) and (constraint := shown.row_constraint(wish)) is not None:
             yield from row(wish, PG_CONSTRAINT, 0, constraint[1].comment)

@@ -76,6 +76,11 @@ class Index:
         """Whether it belongs to a PRIMARY KEY or UNIQUE constraint."""
         return self.is_primary or self.index.is_constraint
 
+    @property
+    def comment(self) -> str | None:
+        """The comment on the index itself."""
+        return self.index.index_comment if self.is_constraint else self.index.comment
+
 
 class Shown:
     """The objects that a statement sees."""

@@ -103,6 +103,7 @@ def comment_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
         is_index = index is not table.primary and not index.is_constraint
         own = quoted_name(index.name)
         found.append((f"INDEX {place}{own}" if is_index else f"CONSTRAINT {own} ON {name}", index.comment))
+        found.append((f"INDEX {place}{own}", index.index_comment))
     found += [(f"CONSTRAINT {quoted_name(each.name)} ON {name}", each.comment) for each in table.row_constraints]
     yield from (f"COMMENT ON {what} IS {quoted_text(text)}" for what, text in found if text is not None)
 

@@ -3,7 +3,7 @@
 import msgspec
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import UndefinedColumnError, UndefinedObjectError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.execute.ddl.alter.indexes import named_index
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
@@ -22,7 +22,10 @@ def plan_comment(statement: CommentStatement, binder: StatementBinder) -> TableC
             found = named_index(statement.name, editor.catalog, binder)
             if found is None:
                 raise UndefinedTableError(f'relation "{statement.name[-1]}" does not exist')
-            return TableChange(found[0], _on_index(found[0], found[1].name, statement.text))
+            table, index = found
+            has_constraint = index is table.primary or index.is_constraint
+            commented = _replace(index, index_comment=statement.text) if has_constraint else _replace(index, comment=statement.text)
+            return TableChange(table, _with_index(table, commented))
         table = find_table_or_view(statement.name, editor.catalog, binder.session)
         if statement.part is None:
             if (statement.kind == "VIEW") != (table.query is not None):
@@ -41,17 +44,18 @@ def _on_column(table: TableDescriptor, name: str, text: str | None) -> TableDesc
     return _replace(table, columns=tuple([_replace(each, comment=text) if each is column else each for each in table.columns]))
 
 
-def _on_index(table: TableDescriptor, name: str, text: str | None) -> TableDescriptor:
+def _with_index(table: TableDescriptor, new: IndexDescriptor) -> TableDescriptor:
     return _replace(
         table,
-        primary=_replace(table.primary, comment=text) if table.primary.name == name else table.primary,
-        indexes=tuple([_replace(index, comment=text) if index.name == name else index for index in table.indexes]),
+        primary=new if table.primary.index_id == new.index_id else table.primary,
+        indexes=tuple([new if index.index_id == new.index_id else index for index in table.indexes]),
     )
 
 
 def _on_constraint(table: TableDescriptor, name: str, text: str | None) -> TableDescriptor:
-    if any(index.name == name for index in (table.primary, *(index for index in table.indexes if index.is_constraint))):
-        return _on_index(table, name, text)
+    for index in (table.primary, *(index for index in table.indexes if index.is_constraint)):
+        if index.name == name:
+            return _with_index(table, _replace(index, comment=text))
     changed = _replace(
         table,
         checks=tuple([_replace(check, comment=text) if check.name == name else check for check in table.checks]),

@@ -102,8 +102,9 @@ def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> 
         message = f'ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index "{index.name}" to "{name}"'
         alteration.notices.append(Notice(message))
     if not action.is_primary:
+        adopted = _replace(index, is_constraint=True, comment=None, index_comment=index.comment)
         alteration.table = with_renamed_index(
-            _replace(table, indexes=tuple([_replace(each, is_constraint=True) if each is index else each for each in table.indexes])),
+            _replace(table, indexes=tuple([adopted if each is index else each for each in table.indexes])),
             index.name,
             name,
         )
@@ -112,6 +113,6 @@ def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> 
         raise InvalidTableDefinitionError(f'multiple primary keys for table "{table.name}" are not allowed')
     alteration.table = _replace(table, indexes=tuple([other for other in table.indexes if other is not index]))
     key = [(table.column_by_id(part.column_id).name, part.descending) for part in index.columns]
-    # The index leaves its name to the key.
-    alteration.table = _replace(alteration.table, primary=_replace(table.primary, name=name))
+    # The index leaves its name and its comment to the key.
+    alteration.table = _replace(alteration.table, primary=_replace(table.primary, name=name, index_comment=index.comment))
     add_primary_key(alteration, name, key, index.buckets, index.parameters)
