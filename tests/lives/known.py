@@ -1,16 +1,18 @@
 """The known differences between dsdb and PostgreSQL, each with its reason.  A fault never belongs here: mend it.
 
-The generator avoids four more, as their results cannot be compared:
+The generator avoids five more, as their results cannot be compared:
 - Values of SERIAL and identity columns: each node takes its own numbers.  Statements give these values themselves.
 - Numbers that a failed write took from a sequence: both databases stop at different rows.  `\\align_sequences` follows.
 - Errors in a WHERE: whether a row is tested depends on the plan.  Conditions cannot fail.
-- Types of computed decimals: dsdb gives `n * 0.5` a precision and a scale, to compute it fast.  Views cast it to plain DECIMAL.
+- Types of computed decimals: dsdb gives `n * 0.5` a precision and a scale, to compute it fast.  Views name a precision.
+- Objects that temporary ones of other sessions use: only its own session knows a temporary object, so it prevents no DROP.
 """
 
 import re
 from typing import NamedTuple
 
 from tests.lives.clients import Answer
+from tests.lives.schema import Schema
 
 
 class Known(NamedTuple):
@@ -61,9 +63,23 @@ KNOWN = (
         "(CREATE|ALTER).* DEFAULT", "22001", "ok",
         "dsdb refuses a default that is too long for its column at once; PostgreSQL does at each INSERT.",
     ),
+    Known(
+        "ALTER SEQUENCE.* OWNED BY", "ok", "55000 sequence must have same owner",
+        "A column may own a sequence of another role, as in released versions.",
+    ),
+    Known(
+        "", "", "55006 .* has pending trigger events",
+        "A transaction may change a table whose deferred foreign keys wait for their check; COMMIT then checks all its rows.",
+    ),
 )  # fmt: skip
 
 
 def known_difference(sql: str, ours: Answer, theirs: Answer) -> Known | None:
     texts = (sql, *(str(answer) if answer.sqlstate else "ok" for answer in (ours, theirs)))
     return next((known for known in KNOWN if all(map(re.match, known[:3], texts))), None)
+
+
+def may_reach_other_sessions(sql: str, schema: Schema) -> bool:
+    """Tell whether a statement may drop or convert something that another session's temporary objects use."""
+    pattern = "DROP|REASSIGN|ALTER TABLE.*(DROP| TYPE )" if "v" in schema.others_temporary else "DROP (TYPE|SCHEMA|ROLE|OWNED|SEQ)|REASSIGN"
+    return bool(schema.others_temporary and re.match(pattern, sql))

@@ -19,6 +19,7 @@ from hypothesis.stateful import RuleBasedStateMachine, rule, run_state_machine_a
 from tests.lives import families
 from tests.lives.clients import DRIVERS
 from tests.lives.draw import HABITS, KINDS, Draw, Kind, Steps, UnfitError
+from tests.lives.known import may_reach_other_sessions
 from tests.lives.life import Life
 from tests.lives.script import Command, Statement, call
 from tests.lives.servers import NODES, Servers
@@ -69,6 +70,8 @@ class Author:
         try:
             steps = function(draw)
             for step in [steps] if isinstance(steps, str | Statement | Command) else steps:
+                if isinstance(step, str) and may_reach_other_sessions(step, draw.schema):
+                    return
                 if isinstance(step, Command) and life.in_transaction:
                     self._count("transactions.end_transaction", Statement("COMMIT"))
                 self._count(name, Statement(step) if isinstance(step, str) else step)

@@ -15,6 +15,7 @@ SELECT json_build_object(
   'schemas', ARRAY(SELECT name FROM spaces WHERE name <> 'pg_temp' ORDER BY 1),
   'roles', ARRAY(SELECT rolname FROM pg_roles WHERE rolname !~ '^(pg_|root$|postgres$)' ORDER BY 1),
   'prepared', ARRAY(SELECT name FROM pg_prepared_statements WHERE from_sql ORDER BY 1),
+  'others_temporary', ARRAY(SELECT relkind FROM pg_class WHERE relpersistence = 't' AND relnamespace <> pg_my_temp_schema()),
   'enums', ARRAY(
     SELECT json_build_object('schema', s.name, 'name', typname, 'is_visible', pg_type_is_visible(t.oid),
                              'labels', ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder))
@@ -120,6 +121,8 @@ class Schema(msgspec.Struct, frozen=True):
     schemas: tuple[str, ...]
     roles: tuple[str, ...]
     prepared: tuple[str, ...]
+    others_temporary: tuple[str, ...]
+    """The kinds of other sessions' temporary relations."""
     enums: tuple[Enum, ...]
     relations: tuple[Relation, ...]
 

@@ -47,6 +47,8 @@ class Servers:
         self.cluster = self._start_cluster()
         with psycopg.connect(postgres, autocommit=True) as connection:
             connection.execute("CREATE ROLE root SUPERUSER LOGIN CREATEDB CREATEROLE BYPASSRLS")
+            # dsdb's default lacks "$user".
+            connection.execute("ALTER ROLE root SET search_path = public")
 
     def _start_cluster(self) -> ProcessCluster:
         shutil.rmtree(self.directory / "nodes", ignore_errors=True)

@@ -16,6 +16,7 @@ COPY = "copied"
 NOT_COVERED = "22023"
 SCHEMA_CHANGES = r"^(CREATE|ALTER|DROP|TRUNCATE|REFRESH|SELECT \* INTO)"
 """Statements after which moments before the next backup may not be restorable."""
+ROLE_CHANGES = r"^DROP ROLE|^(GRANT|REVOKE) (?!.* ON )"
 
 
 class Chain:
@@ -46,7 +47,12 @@ def _copy(life: Life) -> Iterator[None]:
 def _compare_copy(life: Life, moment: Moment, kinds: str) -> None:
     with contextlib.closing(life.servers.connect("psycopg", len(life.script) % 3 + 1, COPY)) as client:
         client.run(SESSION_START)
-        expect_contents(read_contents(life, moment.schema, client, kinds), moment.contents)
+        # Backups have no roles.  Views read with the present rights of their owners, and a dropped role gets nothing back.
+        has_other_roles = life.has_run(ROLE_CHANGES, moment.place)
+        found = read_contents(life, moment.schema, client, kinds.replace("v", "") if has_other_roles else kinds)
+        if life.has_run("^DROP ROLE", moment.place):
+            found = {name: rows for name, rows in found.items() if name not in ("definition", "pg_default_acl", "table_privileges")}
+        expect_contents(found, moment.contents)
 
 
 @kind(3)
