@@ -8,6 +8,7 @@ native    dsdb's driver; values are compared with those that psycopg makes of Po
 import datetime
 import decimal
 import io
+import re
 from typing import Any, NamedTuple
 
 import psycopg
@@ -71,6 +72,8 @@ class PsycopgClient:
                 copy.write(parameters[0])
             else:
                 lines = b"".join(copy).splitlines()
+        if self._driver == "native":
+            lines = [_in_utc(line) for line in lines]
         return Answer(tag=f"COPY {cursor.rowcount}", names=("line",), rows=tuple((line,) for line in lines))
 
     def _answer(self, cursor: Any) -> Answer:
@@ -106,7 +109,7 @@ class NativeClient:
                 if sql.startswith("COPY"):
                     file = io.BytesIO(parameters[0].encode() if parameters else b"")
                     count = cursor.copy(sql, file)
-                    lines = [] if parameters else file.getvalue().splitlines()
+                    lines = [] if parameters else map(_in_utc, file.getvalue().splitlines())
                     return Answer(tag=f"COPY {count}", names=("line",), rows=tuple((line,) for line in lines))
                 cursor.execute(sql, parameters)
                 names = tuple(column[0] for column in cursor.description or ())
@@ -120,6 +123,15 @@ class NativeClient:
 
 
 Client = PsycopgClient | NativeClient
+
+
+def _in_utc(line: bytes) -> bytes:
+    """Convert the times in a line of COPY, because the native driver writes them in UTC."""
+
+    def converted(match: re.Match[bytes]) -> bytes:
+        return datetime.datetime.fromisoformat(match[0].decode()).astimezone(datetime.UTC).isoformat().encode()
+
+    return re.sub(rb"\d{4}-\d\d-\d\d [\d:.]+[+-][\d:]+", converted, line)
 
 
 def _comparable(rows: list[Row]) -> tuple[Row, ...]:

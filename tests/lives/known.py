@@ -25,12 +25,17 @@ class Known(NamedTuple):
 
 
 _BAD_ROW = "2[123]...|42501 new row"
+_BAD_STATEMENT = "42(?!501)|2B|3F"
+_NO_RIGHT = "42501 (permission denied|must be)"
+_TWO_ERRORS = "Of a missing right and another error in one statement, each database reports the one that it checks first."
 
 KNOWN = (
     Known(
         r"UPDATE|DELETE|COPY|ALTER TABLE|INSERT.*(\), \(|SELECT)", _BAD_ROW, _BAD_ROW,
         "Of several bad rows, each database reports the one that it meets first, and tables have no order.",
     ),
+    Known("", _BAD_STATEMENT, _NO_RIGHT, _TWO_ERRORS),
+    Known("", _NO_RIGHT, _BAD_STATEMENT, _TWO_ERRORS),
     Known(
         "UPDATE", "ok", "23505",
         "dsdb checks unique keys at the end of the statement, as the standard says; PostgreSQL does after each row.",

@@ -23,9 +23,13 @@ class AnalyzePlan:
         self._statement = statement
         self._tables: list[tuple[TableDescriptor, frozenset[int]]] = []
         """Tables, with the ids of the columns whose distinct values are counted."""
+        self._skipped: list[Notice] = []
         for name, columns in statement.tables:
             table = find_table(name, binder.catalog, binder.session)
-            binder.access.check_owner(table)
+            if not binder.access.owns(table.owner_id):
+                verb = "vacuum" if statement.is_vacuum else "analyze"
+                self._skipped.append(Notice(f'skipping "{table.name}" --- only its owner can {verb} it', "01000", "WARNING"))
+                continue
             self._tables.append((table, frozenset(_column(table, column).column_id for column in columns) or _all_columns(table)))
         if not statement.tables:
             owned = [table for table in binder.catalog.tables(binder.database.database_id) if binder.access.owns(table.owner_id)]
@@ -35,13 +39,13 @@ class AnalyzePlan:
         """Collect the statistics, one table after the other."""
         tag = "VACUUM" if self._statement.is_vacuum else "ANALYZE"
         if not self._statement.collects:
-            return Result(tag, row_count=None, notices=(_NOTHING_TO_DO,))
+            return Result(tag, row_count=None, notices=(*self._skipped, _NOTHING_TO_DO))
         # This may take long, and must not delay schema changes.
         execution.release_catalog()
         for table, counted in self._tables:
             # A temporary table gets none, and a new one gets them in the background once it is committed.
             await execution.services.statistics.analyze(table, counted)
-        return Result(tag, row_count=None)
+        return Result(tag, row_count=None, notices=tuple(self._skipped))
 
 
 def _all_columns(table: TableDescriptor) -> frozenset[int]:

@@ -18,3 +18,11 @@ ann | YES
 bob | NO
 owners | YES
 SELECT 3
+
+# Others cannot analyze the table, but that is no error.
+SET ROLE bob;
+ANALYZE t;
+---
+SET
+warning: 01000 skipping "t" --- only its owner can analyze it
+ANALYZE

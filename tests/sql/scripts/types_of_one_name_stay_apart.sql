@@ -25,5 +25,4 @@ SELECT 1
 CREATE TABLE u (s TEXT DEFAULT 'new' CHECK (s <> ''));
 ALTER TABLE u ALTER s TYPE app.state USING s::app.state;
 ---
-CREATE TABLE
 42804 default for column "s" cannot be cast automatically to type state
