@@ -245,10 +245,10 @@ _SPANS: dict[str, Callable[[Interval], int]] = {
 """The words that have a meaning for an interval."""
 _SPANS |= {f"FF{count}": partial(lambda unit, span: _whole(_SPANS["US"](span), unit), 10 ** (6 - count)) for count in range(1, 7)}
 _SPANS |= {"Y" * count: partial(lambda end, span: int(math.fmod(_SPANS["YYYY"](span), end)), 10**count) for count in (1, 2, 3)}
-_SPANS |= dict.fromkeys(("HH12", "HH"), lambda span: (abs(_SPANS["HH24"](span)) + 11) % 12 + 1)
+_SPANS |= dict.fromkeys(("HH12", "HH"), lambda span: int(math.fmod(_SPANS["HH24"](span), 12)) or 12)
 
 
-_WIDENED = frozenset({"YYYY", "YYY", "YY", "MM", "HH24", "MI", "SS"})
+_WIDENED = frozenset({"YYYY", "YYY", "YY", "MM", "HH24", "HH12", "HH", "MI", "SS"})
 """The words whose width does not include a minus sign."""
 
 

@@ -79,7 +79,9 @@ class StageLines(msgspec.Struct, kw_only=True):
     """What each node did, by its id."""
 
 
-_OUTDATED = "an older version filled it with other results of a function; REINDEX corrects it"
+def _outdated_indexes(leaf: LeafPlan) -> tuple[tuple[str, str], ...]:
+    reason = "an older version filled it with other results of a function; REINDEX corrects it"
+    return tuple([(index.name, reason) for index in leaf.table.indexes if is_outdated(index)])
 
 
 def _partial_indexes(leaf: LeafPlan) -> tuple[tuple[str, str], ...]:
@@ -140,8 +142,7 @@ async def explain_stages(
         choice = choices.get(leaf.input_name)
         if choice is not None:
             stage.index, stage.unused = choice.name, choice.unused
-        stage.unused += _partial_indexes(leaf)
-        stage.unused += tuple([(index.name, _OUTDATED) for index in leaf.table.indexes if is_outdated(index)])
+        stage.unused += _partial_indexes(leaf) + _outdated_indexes(leaf)
         estimate = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(spans))
         rows_read = estimate.rows_read
         # Each node gives its own groups, or first rows.

@@ -93,7 +93,8 @@ def split_fields(text: str, words: Container[str]) -> list[Field]:
     text = text.strip(BLANKS)
     if not text.isascii() or len(text) > TEXT_LENGTH_MAX:
         raise BadFormatError
-    text, fields, at = text.lower(), [], 0
+    text, at = text.lower(), 0
+    fields: list[Field] = []
     while (at := _end_of_separators(text, at)) < len(text):
         found = _FIELD.match(text, at)
         if found is None or len(fields) == FIELDS_MAX:

@@ -232,11 +232,12 @@ def arithmetic(symbol: str, left: Items, right: Items) -> Items:
     return items
 
 
-class Signed(NamedTuple):
+class Signed:
     """The Items with a sign before each number of `source`."""
 
-    symbol: str
-    source: Items
+    def __init__(self, symbol: str, source: Items) -> None:
+        self.symbol = symbol
+        self.source = source
 
     def __call__(self, run: Run) -> Iterator[Any]:
         """Return the numbers."""
