@@ -357,7 +357,7 @@ def _plan_rows(statement: ParsedStatement, tree: exp.Expr, binder: StatementBind
         case exp.Create():
             return plan_create(tree, binder)
         case exp.Select() if lock_words(tree) is not None:
-            return plan_locking_select(tree, binder)
+            return plan_locking_select(tree, binder, is_cursor=statement.is_cursor)
         case exp.Query() | exp.Values():
             few = plan_constant_select(tree, binder) or plan_point_select(tree, binder)
             return few or _plan_query(statement, binder.plan_query(tree))

@@ -296,3 +296,38 @@ FETCH FORWARD;
 DECLARE c CURSOR WITH HOLD FOR DELETE FROM numbers;
 ---
 42601 syntax error at or near "DELETE"
+
+# A cursor FOR UPDATE leaves out the rows that its transaction has changed or deleted since DECLARE, however it has found them.
+CREATE TABLE seats (id int PRIMARY KEY, price int); INSERT INTO seats VALUES (1, 10), (2, 20), (3, 30);
+---
+CREATE TABLE
+INSERT 0 3
+
+BEGIN;
+DECLARE by_key CURSOR FOR SELECT price FROM seats WHERE id IN (1, 2) FOR UPDATE;
+DECLARE by_scan CURSOR FOR SELECT price FROM seats ORDER BY id FOR UPDATE;
+DECLARE unlocked CURSOR FOR SELECT price FROM seats ORDER BY id;
+UPDATE seats SET price = 21 WHERE id = 2;
+DELETE FROM seats WHERE id = 3;
+---
+BEGIN
+DECLARE CURSOR
+DECLARE CURSOR
+DECLARE CURSOR
+UPDATE 1
+DELETE 1
+
+FETCH ALL by_key; FETCH ALL by_scan; FETCH ALL unlocked; ROLLBACK;
+---
+price
+10
+FETCH 1
+price
+10
+FETCH 1
+price
+10
+20
+30
+FETCH 3
+ROLLBACK
