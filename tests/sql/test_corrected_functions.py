@@ -1,11 +1,13 @@
-"""An index that a released version filled with other results of a function is not read until REINDEX."""
+"""Indexes and views that a released version made with other results of a function stay right."""
 
 import pytest
 import trio
 
+from dsdb.sql.bind.queries import table_functions
 from dsdb.sql.execute.ddl import indexes
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.types import json_text
+from dsdb.sql.types.sql_type import TIMESTAMP
 from tests.sql.conformance import LocalDatabase
 from tests.sql.test_statement_scripts import shown
 
@@ -30,6 +32,23 @@ def test_an_outdated_index_hides_no_row(monkeypatch: pytest.MonkeyPatch) -> None
         plan = await shown(database, session, f"EXPLAIN {QUERY}")
         assert "numbers" in plan
         assert "not by index" not in plan
+        database.close()
+
+    trio.run(run)
+
+
+@pytest.mark.parametrize("kind", ["VIEW", "MATERIALIZED VIEW"])
+def test_a_view_of_a_series_of_dates_keeps_its_type(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run() -> None:
+        database, session = LocalDatabase(), SessionState()
+        await database.found()
+        with monkeypatch.context() as released:
+            released.setattr(table_functions, "TIMESTAMPTZ", TIMESTAMP)
+            await database.run(session, f"CREATE {kind} v AS SELECT d FROM generate_series(date '2020-03-29', '2020-03-29', '1 day') d")
+        await database.run(session, "SET TIME ZONE 'Asia/Tokyo'")
+        if kind != "VIEW":
+            await database.run(session, "REFRESH MATERIALIZED VIEW v")
+        assert await shown(database, session, "SELECT d::text FROM v") == "d\n2020-03-29 00:00:00\nSELECT 1"
         database.close()
 
     trio.run(run)

@@ -28,7 +28,7 @@ from dsdb.sql.functions import is_aggregate_name, is_window_name
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BIGINT, INT, INTERVAL, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import BIGINT, INT, INTERVAL, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.time_zone import TimeZone
 from dsdb.storage.datum import INT64_MAX
 
@@ -274,9 +274,11 @@ def _series(state: QueryState, arguments: list[exp.Expr], node: exp.Expr) -> tup
         element = decimal_of(19, 0)
         cast = [coerce(argument, BIGINT, CastContext.ASSIGNMENT) for argument in arguments]
     elif len(arguments) == 3 and {type_.name.name for type_ in types[:2]} <= {"DATE", "TIMESTAMP", "TIMESTAMPTZ", "UNKNOWN"}:
-        element = TIMESTAMPTZ if TIMESTAMPTZ in types[:2] else TIMESTAMP
+        # Dates become TIMESTAMPTZ, PostgreSQL's preferred type of times.
+        names = {type_.name for type_ in types[:2]}
+        element = TIMESTAMP if TypeName.TIMESTAMP in names and TypeName.TIMESTAMPTZ not in names else TIMESTAMPTZ
         cast = [coerce(argument, wanted) for argument, wanted in zip(arguments, (element, element, INTERVAL))]
-        if element == TIMESTAMPTZ and (zone := _series_zone(cast[2], node)) is not None:
+        if element == TIMESTAMPTZ and (zone := _series_zone(cast[2], node, is_local=TypeName.TIMESTAMPTZ not in names)) is not None:
             cast[:2] = [to_local(moment, zone) for moment in cast[:2]]
     else:
         spelled = ", ".join(str(type_) for type_ in types)
@@ -286,13 +288,16 @@ def _series(state: QueryState, arguments: list[exp.Expr], node: exp.Expr) -> tup
     return exp.Anonymous(this="generate_series", expressions=cast), element, zone
 
 
-def _series_zone(step: exp.Expr, node: exp.Expr) -> TimeZone | None:
-    """Return the session's time zone if the step counts months and days, which are not equally long there; else None."""
+def _series_zone(step: exp.Expr, node: exp.Expr, *, is_local: bool) -> TimeZone | None:
+    """Return the session's time zone if the step counts months and days, which are not equally long there; else None.
+
+    is_local: the bounds are dates or texts, so a step that may also have hours is counted on the zone's clocks instead of refused.
+    """
     zone = session_zone()
     span = constant_of(step) if is_constant(step) else (1, 1, 1)
     if zone is None or not isinstance(span, tuple) or not any(span[:2]):
         return None
-    if span[2]:
+    if span[2] and not is_local:
         raise FeatureNotSupportedError(
             f"in time zone {zone.name}, the step of a series is a literal of either months and days, or hours and less",
             position=position_of(node),

@@ -17,6 +17,7 @@ from dsdb.sql.bind.bound import column, constant
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
+from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import view_query
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_BARRIER, SECURITY_INVOKER, is_on
@@ -24,7 +25,8 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import StatementTooComplexError
-from dsdb.sql.types.sql_type import BIGINT
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.types.sql_type import BIGINT, TIMESTAMP, TIMESTAMPTZ
 
 DEPTH_MAX = 32
 """Views within views.  Each level takes some of the interpreter's stack."""
@@ -50,10 +52,24 @@ def bind_view(state: QueryState, view: TableDescriptor) -> BoundQuery:
     bound = state.bind_query(view_query(view, state.names), Environment())
     state.row_access = outside
     state.view_depth -= 1
+    bound = _with_declared_times(state, bound, view)
     if is_on(view.parameters, SECURITY_BARRIER):
         bound = _behind_barrier(state, bound)
     columns = [msgspec.structs.replace(found, name=each.name) for found, each in zip(bound.columns, view.columns, strict=True)]
     return BoundQuery(tree=bound.tree, columns=tuple(columns), filterable=bound.filterable)
+
+
+def _with_declared_times(state: QueryState, bound: BoundQuery, view: TableDescriptor) -> BoundQuery:
+    """Keep the TIMESTAMP columns of a view from version 86c58855, in which a series of dates had that type and not TIMESTAMPTZ."""
+    pairs = zip(bound.columns, view.columns, strict=True)
+    types = [each.type if (found.type, each.type) == (TIMESTAMPTZ, TIMESTAMP) else found.type for found, each in pairs]
+    if types == [found.type for found in bound.columns]:
+        return bound
+    columns = [msgspec.structs.replace(found, engine_name=state.engine_name(), type=type_) for found, type_ in zip(bound.columns, types)]
+    values = [column(found.engine_name, found.type, nullable=found.nullable, ordinal=0) for found in bound.columns]
+    outputs = [exp.alias_(coerce(value, each.type, CastContext.ASSIGNMENT), each.engine_name) for value, each in zip(values, columns)]
+    source = exp.From(this=bound.tree.subquery(state.query_name(), copy=False))
+    return BoundQuery(tree=exp.Select(expressions=outputs, from_=source), columns=tuple(columns))
 
 
 def _check_reader(state: QueryState, view: TableDescriptor, reader: Access) -> None:

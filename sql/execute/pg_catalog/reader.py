@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Any
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
+from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, rule_oid, type_oid
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.pg_catalog import definitions
@@ -19,11 +19,11 @@ from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, Functi
 from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
 from dsdb.sql.execute.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT
-from dsdb.sql.execute.pg_catalog.shown import Shown
+from dsdb.sql.execute.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.catalog_functions import PRIVILEGES, VISIBLE
-from dsdb.sql.names import name_parts
+from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.type_ids import type_text
 
 FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids"})
@@ -97,6 +97,16 @@ def _view(shown: Shown, view: int | str, pretty: bool | int = False) -> str | No
     if not isinstance(found, TableDescriptor) or found.query is None:
         return None
     return f"{shown.display(is_pretty=pretty is not False).query(found)};"
+
+
+def _rule(shown: Shown, oid: int, is_pretty: bool = False) -> str | None:
+    view = next((table for table in shown.tables({}) if table.query is not None and rule_oid(table) == oid), None)
+    if view is None:
+        return None
+    name = write_object(shown, "regclass", relation_oid(view))
+    if not is_pretty:
+        name = f"{quoted_name(shown.schema_name(view))}.{quoted_name(view.name)}"
+    return f'CREATE RULE "_RETURN" AS\n    ON SELECT TO {name} DO INSTEAD {_view(shown, relation_oid(view), is_pretty)}'
 
 
 def _is_visible(shown: Shown, oid: int) -> bool | None:
@@ -196,6 +206,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_get_function_result": _function_result,
     "pg_get_functiondef": _function_definition,
     "pg_get_indexdef": _index,
+    "pg_get_ruledef": _rule,
     "pg_get_serial_sequence": _serial_sequence,
     "pg_get_userbyid": lambda shown, oid: shown.role_name(oid) or f"unknown (OID={oid})",
     "pg_get_viewdef": _view,
@@ -214,7 +225,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     **{f"has_{kind}_privilege": has_privilege(kind) for kind in PRIVILEGES},
     # dsdb has no objects of these kinds.
     **dict.fromkeys(
-        ("pg_get_partkeydef", "pg_get_ruledef", "pg_get_triggerdef", "pg_get_statisticsobjdef_columns", "pg_get_function_sqlbody"),
+        ("pg_get_partkeydef", "pg_get_triggerdef", "pg_get_statisticsobjdef_columns", "pg_get_function_sqlbody"),
         lambda *_: None,
     ),
     "pg_stat_get_numscans": lambda *_: None,

@@ -85,6 +85,16 @@ parents | parents | NULL |  SELECT p.id
    FROM p; | NULL | root
 SELECT 1
 
+SELECT pg_get_ruledef(oid), pg_get_ruledef(oid, true), pg_get_ruledef(5) FROM pg_rewrite WHERE ev_class = 'v'::regclass;
+---
+pg_get_ruledef | pg_get_ruledef | pg_get_ruledef
+CREATE RULE "_RETURN" AS
+    ON SELECT TO public.v DO INSTEAD  SELECT p.id
+   FROM p; | CREATE RULE "_RETURN" AS
+    ON SELECT TO v DO INSTEAD  SELECT p.id
+   FROM p; | NULL
+SELECT 1
+
 SELECT has_table_privilege('p', 'SELECT'), has_schema_privilege('root', 'other', 'USAGE'), has_table_privilege(99::oid, 'SELECT');
 ---
 has_table_privilege | has_schema_privilege | has_table_privilege

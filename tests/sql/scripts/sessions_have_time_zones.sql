@@ -67,6 +67,28 @@ generate_series
 2020-03-30 00:00:00+02
 SELECT 3
 
+# A series of dates has the type TIMESTAMPTZ.  The first day has 23 hours.
+
+SELECT pg_typeof(day), day::text FROM generate_series('2020-03-29'::date, '2020-03-30'::date, '1 day') day;
+---
+pg_typeof | day
+timestamp with time zone | 2020-03-29 00:00:00+01
+timestamp with time zone | 2020-03-30 00:00:00+02
+SELECT 2
+
+SELECT count(*) FROM generate_series('2020-03-29'::date, '2020-03-30'::date, '1 hour');
+---
+count
+24
+SELECT 1
+
+SELECT day::text FROM (VALUES (interval '1 day')) v(step), generate_series('2020-03-29'::date, '2020-03-30'::date, step) day;
+---
+day
+2020-03-29 00:00:00+01
+2020-03-30 00:00:00+02
+SELECT 2
+
 # A parameter of a prepared statement too is read in the time zone of its EXECUTE.
 
 PREPARE before AS SELECT id FROM moments WHERE moment <= $1;

@@ -155,3 +155,10 @@ SELECT ARRAY[t::timestamp]::time(0)[], ARRAY[t::timestamp]::timestamp(0)[], ARRA
 array | array | array | array
 {10:00:01} | {"2021-03-04 10:00:01"} | {"2021-03-04 10:00:01"} | {10:00:01}
 SELECT 1
+
+# The hours of a negative interval keep their sign on a clock of 12 hours.
+SELECT to_char(interval '-13 hours', 'HH12 HH'), to_char(interval '-1 hour', 'FMHH12');
+---
+to_char | to_char
+-01 -01 | -1
+SELECT 1
