@@ -8,7 +8,7 @@ import duckdb
 import pyarrow as pa
 import pytest
 
-from dsdb.driver.files.text_rows import _in_bulk
+from dsdb.driver.files.text_values import _in_bulk
 from dsdb.sql.bind.engine_casts import engine_cast
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.python_functions import EngineFunctions
