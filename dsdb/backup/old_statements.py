@@ -31,6 +31,7 @@ _SEQUENCE = re.compile(rf"CREATE SEQUENCE ({_NAME}(?:\.{_NAME})?)")
 _SETVAL = re.compile(r"SELECT setval\('(?P<name>.*)', (?P<value>-?\d+), (?P<is_called>true|false)\)", re.DOTALL)
 _INDEX = re.compile(rf"^CREATE (?:UNIQUE )?INDEX ({_NAME}) ON (?:({_NAME})\.)?", re.MULTILINE)
 _INDEX_COMMENT = re.compile(rf"COMMENT ON INDEX ({_NAME})(?= IS )")
+_OF_RELATION = re.compile(rf"(?:CREATE (?:MATERIALIZED )?VIEW|ALTER TABLE|CREATE (?:UNIQUE )?(?:INDEX|POLICY) {_NAME} ON) ({_NAME})\.")
 _CHECK = re.compile(r",\n    CONSTRAINT (?P<name>[^\n]+?) (?P<check>CHECK \([^\n]*\))(?=,\n|\n\))")
 _CHANGING = re.compile(
     r"\b(?:current_\w+|localtime\w*|(?:session_)?user)\b|'(?:now|today|tomorrow|yesterday)'"
@@ -73,6 +74,12 @@ def sql_name(schema: str, name: str) -> str:
 def search_path(schemas: Iterable[str]) -> str:
     """Return the search_path for these statements: they name no schema for `public`, and perhaps none for types of other schemas."""
     return ", ".join(map(quoted_name, dict.fromkeys([PUBLIC, *schemas])))
+
+
+def schema_of(text: str) -> str:
+    """Return the schema of the relation that a statement creates or adds to; `public` for all other statements."""
+    match = _OF_RELATION.match(text)
+    return PUBLIC if match is None else _plain(match[1])
 
 
 def position_of(text: str) -> Position | None:

@@ -47,6 +47,8 @@ _PLAIN = ("sequence", "position", "table")
 _NEXTVAL = re.compile(r"nextval\('(.*)'\)")
 _SCHEMA = re.compile(r"CREATE SCHEMA (.*)", re.DOTALL)
 _CHECK_VIOLATION = "23514"
+_OF_CONDITIONS = ("22", "42704")
+"""SQLSTATEs and classes with which a CHECK fails for the session, as for a setting of the application that it lacks."""
 _OF_QUERIES = ("21", "22", "23", "42", "55")
 """Classes of SQLSTATEs with which a query fails for its rows, its settings, or another view that is empty."""
 
@@ -126,7 +128,7 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
     tables: list[DumpedTable] = []
     try:
         connection.execute("BEGIN READ ONLY")
-        _use_settings(connection, _PUBLIC)
+        _use_settings(connection)
         connection.execute("SET LOCAL row_security = off")  # an error is better than a dump without the rows that policies hide
         statements = [Statement(*row) for row in connection.execute("SHOW CREATE DATABASE").fetchall()]
         for number, table in enumerate([each for each in statements if each.kind == "table"], start=1):
@@ -190,12 +192,13 @@ def load(
     stored = _read_manifest(folder)
     manifest = _mended(stored, warn)
     options = options_of("dump", {"format": manifest.format})
-    schemas = [match[1] for text in manifest.before if (match := _SCHEMA.fullmatch(text))]
+    paths = _SearchPaths(connection, manifest)
     with connection.transaction():
-        _use_settings(connection, ", ".join([_PUBLIC, *schemas]))
+        _use_settings(connection)
         for statement in manifest.before:
             connection.execute(statement)
         for table in manifest.tables:
+            paths.enter(table.schema)
             connection.execute(table.create)
             if table.file:
                 _load_rows(connection, table, folder.file(table.file), options)
@@ -204,8 +207,10 @@ def load(
             if not stored.counters and not stored.after:
                 _advance(connection, table)
         for statement in manifest.after:
+            paths.enter(old_statements.schema_of(statement))
             connection.execute(statement)
         for statement in manifest.rights if with_rights else ():
+            paths.enter(old_statements.schema_of(statement))
             _grant(connection, statement)
     yield from [(table.name, table.rows) for table in manifest.tables]
     if manifest.last:
@@ -216,6 +221,21 @@ def load(
         finally:
             with contextlib.suppress(DatabaseError):
                 connection.execute("SELECT set_config('search_path', ?, false)", [search_path])
+
+
+class _SearchPaths:
+    """Lets a type without a schema, as released versions wrote it, be that of the relation's own schema rather than of another one."""
+
+    def __init__(self, connection: "Connection", manifest: Manifest) -> None:
+        self._connection = connection
+        self._schemas = [match[1] for text in manifest.before if (match := _SCHEMA.fullmatch(text))]
+        self._entered: str | None = None
+
+    def enter(self, schema: str) -> None:
+        """Set the search_path of the transaction for the statements about a schema's relations."""
+        if schema != self._entered:
+            self._entered = schema
+            self._connection.execute(f"SET LOCAL search_path = {', '.join([_PUBLIC, quoted_name(schema), *self._schemas])}")
 
 
 def _mended(manifest: Manifest, warn: Callable[[str], None]) -> Manifest:
@@ -245,9 +265,9 @@ def _mended(manifest: Manifest, warn: Callable[[str], None]) -> Manifest:
     return msgspec.structs.replace(manifest, before=(*before, *mended.before), tables=tuple(tables), after=tuple(after), last=tuple(last))
 
 
-def _use_settings(connection: "Connection", search_path: str) -> None:
+def _use_settings(connection: "Connection") -> None:
     """Let the statements of this transaction mean the same, whatever the role, the database or the connection have set."""
-    connection.execute(f"SET LOCAL search_path = {search_path}")
+    connection.execute(f"SET LOCAL search_path = {_PUBLIC}")
     connection.execute("SET LOCAL TimeZone = 'UTC'")
     # Released versions allowed indexes that depend on the time zone.  Their nodes do not know the setting.
     if connection.execute("SELECT current_setting('check_immutability', true)").fetchall() != [(None,)]:
@@ -263,6 +283,8 @@ def _finish(connection: "Connection", statements: Sequence[str], warn: Callable[
         except DatabaseError as error:
             if error.sqlstate == _CHECK_VIOLATION:
                 warn(f"the constraint stays NOT VALID: {error.message}")
+            elif not statement.startswith("REFRESH") and (error.sqlstate or "").startswith(_OF_CONDITIONS):
+                warn(f"the constraint stays NOT VALID, because {statement} fails: {error.message}")
             elif statement.startswith("REFRESH") and (error.sqlstate or "").startswith(_OF_QUERIES):
                 warn(f"the view stays empty, because {statement} fails: {error.message}")
             else:

@@ -36,6 +36,7 @@ def rows(connection: Connection, text: str) -> list[tuple[object, ...]]:
 def check_faulty_schema(copy: Connection, warnings: str) -> None:
     assert rows(copy, "SELECT id, s::text FROM app.tickets ORDER BY id") == [(1, "open"), (2, "closed")]
     assert rows(copy, "SELECT obj_description('app.i'::regclass)") == [("open ones",)]
+    assert rows(copy, "SELECT s::text FROM shop.sold") == [("sold",)]
     assert rows(copy, "SELECT id, number, maybe FROM owners ORDER BY id") == [(1, 100, 1), (2, None, None)]
     assert rows(copy, "SELECT count(*), (SELECT n FROM recounted), has_table_privilege('clerk', 'owners', 'SELECT') FROM tasks") == [
         (1, 3, True)

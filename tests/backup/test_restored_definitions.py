@@ -87,8 +87,9 @@ def test_a_dump_orders_and_qualifies_its_statements_so_that_they_load(node: Conn
         warnings: list[str] = []
         copy.execute("SET search_path = nowhere; SET TimeZone = 'Asia/Tokyo'")
         list(load(copy, str(tmp_path), warn=warnings.append))
-        assert sorted(re.findall(r"shares|ahead", " ".join(warnings))) == ["ahead", "shares"]
+        assert sorted(re.findall(r"shares|ahead|items_s_check", " ".join(warnings))) == ["ahead", "items_s_check", "shares"]
         copy.execute("RESET ALL; SET app.x = 1; DELETE FROM tasks; ALTER TABLE tasks VALIDATE CONSTRAINT ahead")
+        copy.execute("SET app.hidden = ''; ALTER TABLE shop.items VALIDATE CONSTRAINT items_s_check")
         for each in (source, copy):
             each.execute("DELETE FROM tasks; DELETE FROM divisors WHERE n = 0; REFRESH MATERIALIZED VIEW shares")
             each.execute("REFRESH MATERIALIZED VIEW counted; REFRESH MATERIALIZED VIEW recounted")
