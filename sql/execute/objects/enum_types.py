@@ -137,6 +137,9 @@ def _edit_of(statement: AlterTypeStatement, binder: StatementBinder, change: Cal
         names = names_of(editor.catalog, binder.session)
         old, action = _found(names, statement.name), statement.action
         database, access = _database(editor, names), Access(editor.catalog, binder.session.current_user)
+        owner = editor.catalog.role(action.owner) if isinstance(action, MoveType) and action.owner is not None else None
+        if owner is not None and owner.role_id == database.owner_of_type(old.type_id):
+            return ()
         check_owns_type(old, database, access)
         if isinstance(action, MoveType) and action.owner is not None:
             give_types([old.type_id], new_owner_id(action.owner, editor, binder.session), database, editor)

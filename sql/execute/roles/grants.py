@@ -145,6 +145,8 @@ class _GrantChange:
                 raise DependentObjectsError("dependent privileges exist", hint="Use CASCADE to revoke them too.")
             changed = left
         self._replace(held, {field: changed})
+        if statement.is_revoked and grantor_id == OWNER_ID and held.owner_id in self._role_ids:
+            return (Notice(f'the owner of "{held.name}" keeps all privileges on it', "01006", "WARNING"),)
         return self._shortfall(held, wanted, allowed)
 
     def _grantor_id(self, held: _Granted, grants: tuple[Grant, ...], wanted: Sequence[tuple[int, Right]]) -> int:

@@ -5,6 +5,7 @@ Invariants:
 """
 
 from collections.abc import Iterator
+from typing import TypeVar
 
 import msgspec
 
@@ -14,7 +15,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, S
 from dsdb.sql.catalog.grants.chains import supported
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.rights import Access, Owned, has_only_root, role_ids
-from dsdb.sql.catalog.roles import Grant
+from dsdb.sql.catalog.roles import OWNER_ID, Grant
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.errors import InsufficientPrivilegeError, ObjectInUseError, UndefinedObjectError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
@@ -26,6 +27,8 @@ from dsdb.sql.execute.services import Execution, names_of
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.roles.grant_statements import OwnedStatement
 from dsdb.sql.types.enum_labels import EnumLabels
+
+_OwnedT = TypeVar("_OwnedT", TableDescriptor, SequenceDescriptor, SchemaDescriptor, DatabaseDescriptor)
 
 
 def new_owner_id(name: str | None, editor: CatalogEditor, session: SessionState) -> int:
@@ -49,16 +52,29 @@ def give(held: Owned, owner_id: int, editor: CatalogEditor) -> None:
     """Change the owner of an object, and of the sequences of a table's columns."""
     match held:
         case TableDescriptor():
-            editor.replace_table(held, msgspec.structs.replace(held, version=held.version + 1, owner_id=owner_id))
+            editor.replace_table(held, msgspec.structs.replace(_given(held, owner_id), version=held.version + 1))
             for sequence in editor.catalog.sequences(held.database_id):
                 if sequence.owner_table_id == held.table_id:
-                    editor.replace_sequence(sequence, msgspec.structs.replace(sequence, owner_id=owner_id))
+                    editor.replace_sequence(sequence, _given(sequence, owner_id))
         case SequenceDescriptor():
-            editor.replace_sequence(held, msgspec.structs.replace(held, owner_id=owner_id))
+            editor.replace_sequence(held, _given(held, owner_id))
         case SchemaDescriptor():
-            editor.replace_schema(held, msgspec.structs.replace(held, owner_id=owner_id))
+            editor.replace_schema(held, _given(held, owner_id))
         case DatabaseDescriptor():
-            editor.replace_database(held, msgspec.structs.replace(held, owner_id=owner_id))
+            editor.replace_database(held, _given(held, owner_id))
+
+
+def _given(held: _OwnedT, owner_id: int) -> _OwnedT:
+    """Return an object with another owner.  As in PostgreSQL, the old one keeps no right, even if it had one before it was the owner."""
+    if owner_id == held.owner_id:
+        return held
+    grants: dict[tuple[int, int, int], Grant] = {}
+    for grant in [grant for grant in held.grants if grant.role_id != held.owner_id]:
+        grantor_id = OWNER_ID if grant.grantor_id == held.owner_id else grant.grantor_id
+        place = (grant.column_id, grant.role_id, grantor_id)
+        known = grants.get(place, grant)
+        grants[place] = Grant(grant.role_id, grant.rights | known.rights, grant.grantable | known.grantable, grant.column_id, grantor_id)
+    return msgspec.structs.replace(held, owner_id=owner_id, grants=tuple([grants[place] for place in sorted(grants)]))
 
 
 def objects_of(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[TableDescriptor | SequenceDescriptor | SchemaDescriptor]:

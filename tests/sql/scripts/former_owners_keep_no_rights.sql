@@ -1,0 +1,41 @@
+CREATE ROLE ann;
+CREATE ROLE bob;
+CREATE TABLE t (id INT);
+CREATE TYPE mood AS ENUM ('calm');
+GRANT SELECT ON t TO ann;
+ALTER TABLE t OWNER TO ann;
+---
+warning: 00000 this is the first role: from now on, users without a role cannot connect or run statements. Create one for each
+CREATE ROLE
+CREATE ROLE
+CREATE TABLE
+CREATE TYPE
+GRANT
+ALTER TABLE
+
+# The present owner cannot lose a right.
+REVOKE ALL ON t FROM ann;
+---
+warning: 01006 the owner of "t" keeps all privileges on it
+REVOKE
+
+ALTER TABLE t OWNER TO root;
+GRANT SELECT ON t TO ann;
+ALTER TABLE t OWNER TO ann;
+ALTER TABLE t OWNER TO root;
+SELECT has_table_privilege('ann', 't', 'SELECT') AS ann;
+---
+ALTER TABLE
+GRANT
+ALTER TABLE
+ALTER TABLE
+ann
+f
+SELECT 1
+
+# Anybody may give a type to its present owner.
+SET ROLE bob;
+ALTER TYPE mood OWNER TO root;
+---
+SET
+ALTER TYPE
