@@ -7,6 +7,7 @@ Not here: the definition of a table's columns and constraints (`create_table`).
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 import pyarrow as pa
@@ -15,7 +16,7 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
-from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError, SqlSyntaxError
 from dsdb.sql.execute.copy.ingest import write_new
 from dsdb.sql.execute.ddl.create_table import TablePlan, read_table
 from dsdb.sql.execute.dml.target_table import Target, bind_writer
@@ -54,9 +55,26 @@ def plan_create(node: exp.Create, binder: StatementBinder) -> "DdlPlan | CreateT
         return CreateTableAsPlan(parts, node, if_not_exists, binder, on_commit or "", has_data=has_data)
     if not isinstance(schema, exp.Schema):
         raise SqlSyntaxError("CREATE TABLE takes a list of columns", position=position_of(node))
-    elements, sources = expand_like(schema.expressions, binder)
-    plan = _read_with_storage(node, parts[-1], elements, binder)
+    try:
+        elements, sources = expand_like(schema.expressions, binder)
+        plan = _read_with_storage(node, parts[-1], elements, binder)
+    except SqlError as error:
+        if not if_not_exists:
+            raise
+        return DdlPlan("CREATE TABLE", partial(_skip_table, parts, error))
     return DdlPlan("CREATE TABLE", lambda execution: _create_table(plan, parts, execution, if_not_exists, on_commit or "", sources))
+
+
+def _skip_table(parts: Sequence[str], error: SqlError, execution: Execution) -> Edit:
+    """Raise the error of a definition, unless IF NOT EXISTS skips it."""
+
+    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+        place = new_place(await names_for_new(parts, editor, execution.session), editor.catalog, parts, if_not_exists=True)
+        if not isinstance(place, Notice):
+            raise error
+        return (place,)
+
+    return edit
 
 
 def _read_with_storage(node: exp.Create, name: str, elements: Sequence[exp.Expr], binder: StatementBinder) -> TablePlan:
