@@ -90,6 +90,12 @@ class TemporaryObjects:
             self._shown = SessionCatalog(catalog, self._objects)
         return self._shown
 
+    def is_private_table(self, name: str) -> bool:
+        """Tell whether one of these tables has the name, and no default of it takes numbers from a shared sequence."""
+        table = next((each for each in self._objects.values() if isinstance(each, TableDescriptor) and each.name == name), None)
+        identities = [] if table is None else [column.identity for column in table.columns if column.identity is not None]
+        return table is not None and all(("sequence", identity.sequence_id) in self._objects for identity in identities)
+
     def changed(self, changes: Changes) -> "TemporaryObjects":
         """Return the objects after committed changes."""
         objects = dict(self._objects)

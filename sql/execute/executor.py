@@ -145,7 +145,7 @@ class StatementExecutor:
                 return result
             session.commits_runs_together = False
         if session.read_only:
-            check_reads_only(statement)
+            check_reads_only(statement, session)
         return await self._attempts(session, statement, parameters, None)
 
     async def _attempts(

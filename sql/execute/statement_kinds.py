@@ -1,8 +1,12 @@
 """Classifies parsed statements before they are planned: does one write, does it change the catalogue, must it run alone?"""
 
+from collections.abc import Sequence
+
 from sqlglot import exp
 
+from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
 from dsdb.sql.errors import ReadOnlyTransactionError
+from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.cluster_statements import AlterNodeStatement, CancelJobStatement, ScatterStatement, SetClusterStatement
 from dsdb.sql.parse.copy_statement import CopyStatement
@@ -159,15 +163,17 @@ def words_of(lock: exp.Expr) -> str:
     return "FOR KEY SHARE" if lock.args.get("key") else "FOR SHARE"
 
 
-def check_reads_only(statement: ParsedStatement) -> None:
-    """Raise ReadOnlyTransactionError for a statement that writes."""
+def check_reads_only(statement: ParsedStatement, session: SessionState) -> None:
+    """Raise ReadOnlyTransactionError for a statement that writes, other than to the rows of a temporary table."""
     tree = statement.tree
     if isinstance(tree, DeclareStatement):
-        check_reads_only(tree.query)
+        check_reads_only(tree.query, session)
     name = catalog_change(statement)
     if name is None and isinstance(tree, exp.Insert | exp.Update | exp.Delete):
-        name = tree.key.upper()
-    if name is None and isinstance(tree, CopyStatement):
+        target = tree.this.this if isinstance(tree.this, exp.Schema) else tree.this
+        is_temporary = isinstance(target, exp.Table) and _is_temporary([part.name for part in target.parts], session)
+        name = None if is_temporary else tree.key.upper()
+    if name is None and isinstance(tree, CopyStatement) and not _is_temporary(tree.table, session):
         name = "COPY FROM"
     if name is None and isinstance(tree, ImportStatement):
         name = "IMPORT"
@@ -179,3 +185,12 @@ def check_reads_only(statement: ParsedStatement) -> None:
         name = f"{calls[0]}()" if calls else None
     if name is not None:
         raise ReadOnlyTransactionError(f"cannot execute {name} in a read-only transaction")
+
+
+def _is_temporary(parts: Sequence[str], session: SessionState) -> bool:
+    """Tell whether a name certainly means a temporary table that the session may write to."""
+    transaction = session.transaction
+    if transaction is not None and (transaction.is_historical or transaction.draft is not None):
+        return False
+    is_first = list(parts[:-1]) == [TEMPORARY_SCHEMA] or (len(parts) == 1 and TEMPORARY_SCHEMA not in session.search_path[1:])
+    return is_first and session.temporary.is_private_table(parts[-1])

@@ -191,7 +191,7 @@ class SessionTransactions:
         change = catalog_change(statement)
         if change is not None:
             if transaction.read_only:
-                check_reads_only(statement)
+                check_reads_only(statement, session)
             if must_be_alone(change):
                 _refuse_change(change, transaction)
                 await self._commit(session)
@@ -201,7 +201,7 @@ class SessionTransactions:
                 "AS OF SYSTEM TIME is not supported for one statement of a transaction", hint="Give it to BEGIN, or commit first."
             )
         if transaction.read_only:
-            check_reads_only(statement)
+            check_reads_only(statement, session)
         if session.cursors:
             await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
         transaction.note_statement(statement)
