@@ -1,10 +1,11 @@
 """The known differences between dsdb and PostgreSQL, each with its reason.  A fault never belongs here: mend it.
 
-The generator avoids five more, as their results cannot be compared:
+The generator avoids six more, as their results cannot be compared:
 - Values of SERIAL and identity columns: each node takes its own numbers.  Statements give these values themselves.
 - Numbers that a failed write took from a sequence: both databases stop at different rows.  `\\align_sequences` follows.
 - Errors in a WHERE: whether a row is tested depends on the plan.  Conditions cannot fail.
 - Types of computed decimals: dsdb gives `n * 0.5` a precision and a scale, to compute it fast.  Views name a precision.
+- REVOKE from an owner: dsdb warns that owners keep all rights.
 - Objects that temporary ones of other sessions use: only its own session knows a temporary object, so it prevents no DROP.
 """
 
@@ -25,17 +26,18 @@ class Known(NamedTuple):
 
 
 _BAD_ROW = "2[123]...|42501 new row"
-_BAD_STATEMENT = "42(?!501)|2B|3F"
-_NO_RIGHT = "42501 (permission denied|must be)"
-_TWO_ERRORS = "Of a missing right and another error in one statement, each database reports the one that it checks first."
+_NOT_ALLOWED = "42501 (permission denied|must be)|25006|42P07|42701|42710"
+"""A missing right, a read-only transaction, or a name that is taken."""
+_BAD_STATEMENT = "42(?!501 new row)|0A000|2B|3F|55000|25006"
+_TWO_ERRORS = "Of two errors in one statement, each database reports the one that it checks first."
 
 KNOWN = (
     Known(
         r"UPDATE|DELETE|COPY|ALTER TABLE|INSERT.*(\), \(|SELECT)", _BAD_ROW, _BAD_ROW,
         "Of several bad rows, each database reports the one that it meets first, and tables have no order.",
     ),
-    Known("", _BAD_STATEMENT, _NO_RIGHT, _TWO_ERRORS),
-    Known("", _NO_RIGHT, _BAD_STATEMENT, _TWO_ERRORS),
+    Known("", _BAD_STATEMENT, _NOT_ALLOWED, _TWO_ERRORS),
+    Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
     Known(
         "UPDATE", "ok", "23505",
         "dsdb checks unique keys at the end of the statement, as the standard says; PostgreSQL does after each row.",
@@ -67,6 +69,11 @@ KNOWN = (
     Known(
         "(CREATE|ALTER).* DEFAULT", "22001", "ok",
         "dsdb refuses a default that is too long for its column at once; PostgreSQL does at each INSERT.",
+    ),
+    Known("REINDEX", "25006", "ok", "REINDEX writes entries like any transaction, so it needs one that may write."),
+    Known(
+        "ALTER SEQUENCE.* SET SCHEMA", "ok", "0A000 cannot move an owned sequence",
+        "Moving a column's sequence into the schema that it is in changes nothing.",
     ),
     Known(
         "ALTER SEQUENCE.* OWNED BY", "ok", "55000 sequence must have same owner",

@@ -14,6 +14,8 @@ SELECT json_build_object(
   'is_read_only', current_setting('default_transaction_read_only')::bool,
   'schemas', ARRAY(SELECT name FROM spaces WHERE name <> 'pg_temp' ORDER BY 1),
   'roles', ARRAY(SELECT rolname FROM pg_roles WHERE rolname !~ '^(pg_|root$|postgres$)' ORDER BY 1),
+  'owners', ARRAY(SELECT pg_get_userbyid(relowner) FROM pg_class WHERE oid >= 16384
+                  UNION SELECT pg_get_userbyid(nspowner) FROM pg_namespace),
   'prepared', ARRAY(SELECT name FROM pg_prepared_statements WHERE from_sql ORDER BY 1),
   'others_temporary', ARRAY(SELECT relkind FROM pg_class WHERE relpersistence = 't' AND relnamespace <> pg_my_temp_schema()),
   'enums', ARRAY(
@@ -120,6 +122,8 @@ class Schema(msgspec.Struct, frozen=True):
     is_read_only: bool
     schemas: tuple[str, ...]
     roles: tuple[str, ...]
+    owners: tuple[str, ...]
+    """The roles that own a relation or a schema."""
     prepared: tuple[str, ...]
     others_temporary: tuple[str, ...]
     """The kinds of other sessions' temporary relations."""

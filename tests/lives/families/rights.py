@@ -63,13 +63,15 @@ def grant(draw: Draw) -> str:
 
 @kind(2)
 def revoke(draw: Draw) -> str:
-    return f"REVOKE {_rights(draw)} FROM {_grantee(draw)}"
+    grantee = draw.pick(("PUBLIC", *(quoted(role) for role in draw.schema.roles * 3 if role not in draw.schema.owners)))
+    return f"REVOKE {_rights(draw)} FROM {grantee}"
 
 
 @kind()
 def default_privileges(draw: Draw) -> str:
     schema = draw.maybe(f" IN SCHEMA {quoted(draw.pick(draw.schema.schemas))}", 0.5)
-    return f"ALTER DEFAULT PRIVILEGES{schema} {draw.one('GRANT SELECT ON TABLES TO', 'REVOKE ALL ON TABLES FROM')} {draw.role()}"
+    role = quoted(draw.pick(each for each in draw.schema.roles if each != draw.schema.user))
+    return f"ALTER DEFAULT PRIVILEGES{schema} {draw.one('GRANT SELECT ON TABLES TO', 'REVOKE ALL ON TABLES FROM')} {role}"
 
 
 @kind(2)
