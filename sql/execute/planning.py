@@ -9,6 +9,7 @@ Not here: the sizes of the caches' entries (`plan_cache`).
 
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from copy import copy
 from typing import Any
 
 import msgspec
@@ -240,8 +241,12 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     types = tuple([parameter.type for parameter in parameters])
     recording = RecordingCatalog(catalog)
     acting_role(recording, session.user)  # a user without a role is refused once there are roles
-    binder = StatementBinder(recording, session, types, statement.parameters)
+    # Many plans keep their binder and bind parts later, perhaps for another session.  By then this one may have another role or zone.
+    is_shared = statement.rows is None and not catalog_change(statement)
+    binder = StatementBinder(recording, copy(session) if is_shared else session, types, statement.parameters)
     plan = _plan_statement(statement, binder)
+    if is_shared:
+        binder.session.forget_statement()
     converters = parameter_converters(types, binder)
     recording.release_others()
     tables, is_long = recording.named_tables, len(statement.text) > SYNCHRONOUS_CHARS_MAX
@@ -299,7 +304,7 @@ class SequencePlan:
 
     async def run(self, execution: Execution) -> Result:
         """Make the calls, then run the statement with their values."""
-        binder = self._binder.for_catalog(execution.catalog)
+        binder = self._binder.for_run(execution)
         statement = await replace_sequence_calls(self._statement, binder, execution)
         with in_formats(formats_of(binder.session.settings)):
             if isinstance(statement.tree, exp.Select) and has_sequence_calls(statement.tree):

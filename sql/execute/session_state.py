@@ -145,6 +145,10 @@ class SessionState:
             self._new_chars = 0
         self.prepared[name] = statement
 
+    def forget_statement(self) -> None:
+        """Let go of the running statement's rows and transaction, in a copy that a cached plan keeps for its user and settings."""
+        self.inputs, self.next_runs, self.transaction, self.statement_txn = NO_INPUTS, (), None, None
+
     def end(self) -> None:
         """Free what the session has in memory."""
         self.prepared.clear()

@@ -116,6 +116,12 @@ class StatementBinder:
         binder.context.policy_values = PolicyValues(binder._plan_policy_query, self.parameter_count)
         return binder
 
+    def for_run(self, execution: Execution) -> "StatementBinder":
+        """Return a binder of the same statement for a run's catalogue and session, whose settings the statement may change."""
+        binder = copy(self)
+        binder.session = execution.session
+        return binder.for_catalog(execution.catalog)
+
     def as_root(self) -> "StatementBinder":
         """Return a binder of the same statement for work on all rows of a table, which policies would hide from its owner."""
         binder = copy(self)

@@ -95,7 +95,7 @@ class BackendPlan:
 
     async def _run(self, execution: Execution) -> Result:
         assert isinstance(self._statement.tree, exp.Expr), self._statement
-        tree, binder = self._statement.tree.copy(), self._binder.for_catalog(execution.catalog)
+        tree, binder = self._statement.tree.copy(), self._binder.for_run(execution)
         ends = _take_calls(tree)
         for call in list(tree.find_all(exp.Anonymous)):
             if _runs_once(call):
