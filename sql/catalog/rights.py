@@ -117,15 +117,23 @@ class Access:
         return bool(self.rights(held) & right) and bool(self.schema_rights(held) & Right.USAGE)
 
     def check(self, held: TableDescriptor | SequenceDescriptor, right: Right, column_ids: Collection[int] = ()) -> None:
-        """Check a right on a sequence or table, or on some of its columns.  Without columns, any will do.
+        """Check a right on a sequence or table, or on some of its columns, and USAGE on its schema.  Without columns, any will do.
 
         Raises InsufficientPrivilegeError.
         """
-        if self.may(held, right):
-            return
-        if not self.schema_rights(held) & Right.USAGE:
+        self.check_schema(held)
+        self.check_reached(held, right, column_ids)
+
+    def check_schema(self, held: TableDescriptor | SequenceDescriptor) -> None:
+        """Check that the user may name the objects in the schema of this one.  Raises InsufficientPrivilegeError."""
+        if not self.role.is_superuser and not self.schema_rights(held) & Right.USAGE:
             schema = self._catalog.schema_by_id(held.schema_id)
             raise InsufficientPrivilegeError(f"permission denied for schema {'public' if schema is None else schema.name}")
+
+    def check_reached(self, held: TableDescriptor | SequenceDescriptor, right: Right, column_ids: Collection[int] = ()) -> None:
+        """Do the same as `check` for an object that a view, a policy, a default or a foreign key leads to, which needs no USAGE."""
+        if self.rights(held) & right:
+            return
         if isinstance(held, TableDescriptor):
             allowed = {column.column_id for column in held.columns if self.rights(held, column.column_id) & right}
             if allowed and allowed.issuperset(column_ids):

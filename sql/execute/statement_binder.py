@@ -257,7 +257,7 @@ class StatementBinder:
             reference = reference_of(table)
             found = None if reference is None else self.catalog.table_by_id(reference.table_id)
             if reference is not None and found is not None:
-                access.check(found, Right.SELECT, [column_id for column_id, _ in reference.columns])
+                access.check_reached(found, Right.SELECT, [column_id for column_id, _ in reference.columns])
         context = self.context.within("this clause")
         context.access = access
         with self.formats():

@@ -55,9 +55,14 @@ KNOWN = (
         "Released versions stored and restored SERIAL as an identity BY DEFAULT, so such columns may lose their default or NOT NULL.",
     ),
     Known(
-        "PREPARE|CREATE (OR REPLACE )?VIEW", "42501 permission denied", "ok",
-        "dsdb checks the rights of a query whenever it binds it; PostgreSQL does only when the query runs.",
+        "PREPARE|CREATE (OR REPLACE )?VIEW|CREATE TABLE.*LIKE.*INCLUDING|ALTER.*DEFAULT nextval", "42501 permission denied", "ok",
+        "dsdb checks the rights of a query or a default whenever it binds it; PostgreSQL does only when it runs.",
     ),
+    Known(
+        r'.*(::regclass|has_table_privilege|\.(mood|"State"|level))', "", "42501 permission denied for schema",
+        "Every role may use all types, and find any relation in the catalogue, as in released versions.",
+    ),
+    Known("COPY", "", "0A000 COPY FROM not supported with row-level", "dsdb applies policies to the rows of COPY FROM."),
     Known(
         "INSERT", "23503", "23505",
         "dsdb checks a row's foreign keys before its unique keys, which it checks with the write.",

@@ -37,9 +37,12 @@ def check_reads(state: QueryState, bound: BoundQuery, unchecked: int | None = No
     """Check the user's right to read what a query names.  unchecked: id of a table to leave out.  Raises InsufficientPrivilegeError."""
     used: set[str] | None = None
     own = [(named, state.context.access) for named in state.reads if named.table.table_id != unchecked]
+    for named, access in own:
+        if access is not None:
+            access.check_schema(named.table)
     for named, access in (*own, *state.stored_reads):
         if access is None or access.may(named.table, Right.SELECT):
             continue
         if used is None:
             used = used_columns(state, bound)
-        access.check(named.table, Right.SELECT, [column_id for name, column_id in named.columns.items() if name in used])
+        access.check_reached(named.table, Right.SELECT, [column_id for name, column_id in named.columns.items() if name in used])

@@ -77,7 +77,7 @@ def _check_reader(state: QueryState, view: TableDescriptor, reader: Access) -> N
     for reference in () if reader.role.is_superuser else view.references:
         table = state.catalog.table_by_id(reference.table_id)
         if table is not None:
-            reader.check(table, Right.SELECT, [column_id for column_id, _ in reference.columns])
+            reader.check_reached(table, Right.SELECT, [column_id for column_id, _ in reference.columns])
 
 
 def _behind_barrier(state: QueryState, bound: BoundQuery) -> BoundQuery:

@@ -26,7 +26,7 @@ def check_default(binder: StatementBinder, column: ColumnDescriptor) -> None:
     Raises InsufficientPrivilegeError.
     """
     if column.identity is not None and column.identity.is_default:
-        binder.access.check(binder.sequence(column.identity.sequence_id), Right.USAGE | Right.UPDATE)
+        binder.access.check_reached(binder.sequence(column.identity.sequence_id), Right.USAGE | Right.UPDATE)
 
 
 def check_used(binder: StatementBinder, target: Target, nodes: Sequence[exp.Expr | None]) -> bool:

@@ -83,6 +83,8 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
     used, references = used_columns(state, bound) | notes.used, list[ViewReference]()
     for node in named_tables(stored):
         table, ids = msgspec.structs.astuple(state.named[position_of(node) or 0])
+        if not is_virtual(table):
+            binder.access.check_schema(table)
         columns = tuple([(number, table.column_by_id(number).name) for engine_name, number in ids.items() if engine_name in used])
         references.append(ViewReference(table_id=table.table_id, schema=node.db, name=table.name, columns=columns))
     return StoredQuery(text, tuple(references), bound)

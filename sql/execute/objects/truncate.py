@@ -29,7 +29,7 @@ def plan_truncate(statement: TruncateStatement, binder: StatementBinder) -> DdlP
                 access.check(table, Right.TRUNCATE)
             notices = _add_children(tables, editor, cascade=statement.cascade)
             for table in tables:
-                access.check(table, Right.TRUNCATE)
+                access.check_reached(table, Right.TRUNCATE)
                 editor.excused.add(("table", table.table_id))
                 editor.replace_table(table, _emptied(completed(table)))
                 if statement.restart_identity:

@@ -55,6 +55,7 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
         names = await names_for_new(parts, editor, binder.session)
         old = _replaced(parts, names) if statement.or_replace else None
         if old is not None:
+            binder.access.check_owner(old)
             _check_columns(old, definition)
             _check_recursion(old, definition, editor)
             columns = tuple([_replace(column, comment=known.comment) for column, known in zip(definition.columns, old.columns)])

@@ -49,7 +49,9 @@ def reset(draw: Draw) -> Iterator[str]:
 
 @kind()
 def show_settings(draw: Draw) -> str:
-    return draw.one(_SHOWN, "SHOW search_path", "SHOW TimeZone", "SHOW is_superuser", "SHOW transaction_read_only", "SHOW app.shop")
+    # Released versions tell the native driver the name of the column in lower case.
+    zone = _SHOWN if draw.session.driver == "native" else "SHOW TimeZone"
+    return draw.one(_SHOWN, zone, "SHOW search_path", "SHOW is_superuser", "SHOW transaction_read_only", "SHOW app.shop")
 
 
 @habit
