@@ -109,6 +109,22 @@ def test_rows_too_wide_for_the_terminal_have_a_line_for_each_column(monkeypatch:
     assert "RECORD" not in text_of(result_formats.write_table, rows, is_terminal=True)
 
 
+def test_auto_expands_only_tables_that_are_wider_than_the_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "40")
+    running = Shell(parse_target(":memory:"), output_format="table", out=io.StringIO(), err=io.StringIO())
+    commands = MetaCommands(running)
+
+    def is_listed(chars: int) -> bool:
+        return "RECORD" in text_of(result_formats.write_table, Rows([("c", TEXT)], [("a" * chars,)]), is_terminal=True, view=running.view)
+
+    with running.connection:
+        assert commands.run("\\x auto")
+        assert (running.is_expanded, is_listed(38), is_listed(39)) == (False, False, True)
+        assert not commands.run("\\x sometimes")
+        assert commands.run("\\x")
+        assert (running.is_expanded, is_listed(39)) == (False, False)
+
+
 def test_a_long_table_is_printed_in_parts() -> None:
     text = text_of(result_formats.write_table, Rows([("n", BIGINT)], [(n,) for n in range(2_500)]), is_terminal=False)
     assert text.count("  n\n---") == 3

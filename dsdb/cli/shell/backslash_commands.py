@@ -49,7 +49,7 @@ Tables
   \\l              databases              \\dT [PATTERN]  types
 
 Results
-  \\x              show rows as lists of their columns, or no longer
+  \\x [auto]       show rows as lists of their columns, or no longer; auto: if a table is too wide
   \\short          show only the first and last rows, and the columns that fit, or no longer
   \\timing         show how long statements take, or no longer
   \\o [FILE]       write results to a file, or to a program after |, until the next \\o
@@ -71,6 +71,8 @@ Files and variables
 
 At its start, the prompt runs ~/.dsdbrc ($DSDBRC).
 """
+
+_SWITCHES = dict.fromkeys(("on", "true", "yes", "1"), True) | dict.fromkeys(("off", "false", "no", "0"), False)
 
 
 class _Output(NamedTuple):
@@ -387,8 +389,13 @@ class MetaCommands:
         return self._say(f"Timing is {'on' if self._shell.is_timing else 'off'}.")
 
     def _toggle_expanded(self, argument: str) -> bool:
-        self._shell.is_expanded = _switched(self._shell.is_expanded, argument)
-        return self._say(f"Rows are shown as {'lists' if self._shell.is_expanded else 'tables'}.")
+        shell, is_auto = self._shell, argument.lower() == "auto"
+        if not is_auto and argument and argument.lower() not in _SWITCHES:
+            return self._fail(f"expected on, off or auto, not {argument!r}")
+        shell.is_expanded = not is_auto and _switched(shell.is_expanded or shell.view.expands_wide, argument)
+        shell.view.expands_wide = is_auto
+        shown = "lists if a table is too wide" if is_auto else "lists" if shell.is_expanded else "tables"
+        return self._say(f"Rows are shown as {shown}.")
 
     def _toggle_short(self, argument: str) -> bool:
         view = self._shell.view
@@ -417,4 +424,4 @@ class MetaCommands:
 
 
 def _switched(is_on: bool, argument: str) -> bool:
-    return {"on": True, "off": False}.get(argument.lower(), not is_on)
+    return _SWITCHES.get(argument.lower(), not is_on)

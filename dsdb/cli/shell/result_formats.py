@@ -61,6 +61,8 @@ class TableView(msgspec.Struct):
     """Whether long results go to the pager."""
     is_short: bool = False
     """Whether only the first and last rows are shown, and the columns that fit."""
+    expands_wide: bool = False
+    """Whether rows are shown as lists if their table is wider than the terminal."""
 
 
 class FormatError(Exception):
@@ -78,6 +80,8 @@ def write_table(result: Chunks, out: IO[str], *, is_terminal: bool, view: TableV
         return len(lines)
     pages = _pages(result.rows())
     first = next(pages, [])
+    if is_terminal and view.expands_wide and _is_wide(result.columns, first, view.null):
+        return _write_lists(result.columns, itertools.chain([first], pages), out, view.null)
     if is_terminal and len(first) <= (SHORT_ROWS_MAX if view.is_short else FOLDED_ROWS_MAX):
         texts = [_texts(row, result.columns, null=view.null) for row in first]
         is_foldable = _is_foldable(result.columns, texts, shutil.get_terminal_size().columns)
@@ -127,9 +131,13 @@ def _counted(number: int, what: str) -> str:
 
 def write_expanded(result: Chunks, out: IO[str], *, null: str = "") -> int:
     """Write each row as a list of its columns."""
+    return _write_lists(result.columns, result.rows(), out, null)
+
+
+def _write_lists(columns: Sequence[Column], chunks: Iterable[list[tuple[Any, ...]]], out: IO[str], null: str) -> int:
     total = 0
-    for chunk in result.rows():
-        _write_records(result.columns, [_texts(row, result.columns, null=null) for row in chunk], out, total + 1)
+    for chunk in chunks:
+        _write_records(columns, [_texts(row, columns, null=null) for row in chunk], out, total + 1)
         total += len(chunk)
     return _write_total(total, out)
 
@@ -140,6 +148,22 @@ def _write_records(columns: Sequence[Column], rows: Sequence[Sequence[str]], out
         out.write(f"-[ RECORD {number} ]\n")
         for column, text in zip(columns, row):
             out.write(f"{column.name:<{width}} | {text}\n")
+
+
+def _is_wide(columns: Sequence[Column], rows: Sequence[tuple[Any, ...]], null: str) -> bool:
+    """Tell whether a table with rows is wider than the terminal."""
+    widths = _widths(columns, [_texts(row, columns, null=null) for row in rows])
+    return bool(rows) and sum(widths) + len(" | ") * len(widths) - 1 > shutil.get_terminal_size().columns
+
+
+def _widths(columns: Sequence[Column], rows: Sequence[Sequence[str]]) -> list[int]:
+    from rich.cells import cell_len
+
+    widths = [cell_len(column.name) for column in columns]
+    for row in rows:
+        for at, cell in enumerate(row):
+            widths[at] = max(widths[at], *map(cell_len, cell.split("\n")))
+    return widths
 
 
 def _is_foldable(columns: Sequence[Column], rows: Sequence[Sequence[str]], width: int) -> bool:
@@ -268,10 +292,7 @@ def _write_aligned(columns: Sequence[Column], rows: Sequence[Sequence[str]], out
     from rich.cells import cell_len
 
     lines = [[cell.split("\n") for cell in row] for row in rows]
-    widths = [cell_len(column.name) for column in columns]
-    for row in lines:
-        for at, cell in enumerate(row):
-            widths[at] = max(widths[at], *(cell_len(part) for part in cell))
+    widths = _widths(columns, rows)
 
     def padded(text: str, at: int) -> str:
         space = " " * (widths[at] - cell_len(text))
