@@ -5,7 +5,9 @@ import { chart } from "./chart.js";
 import { csvText } from "./csv.js";
 import { showPlan } from "./plan.js";
 
-const ROWS_MAX = 1000;
+// The node returns no more rows than this.  All of them go into the csv file; the page shows only the first ones.
+const ROWS_MAX = 50000;
+const SHOWN_ROWS_MAX = 1000;
 const DRAFT = "SELECT node_id, leases, ranges FROM system.nodes ORDER BY node_id;";
 
 function resultTable({ columns, rows }) {
@@ -24,16 +26,19 @@ function download(result) {
 function resultCard(result) {
   const notices = result.notices.map((text) => h("div", { class: "body soft" }, text));
   if (!result.columns.length) return h("section", { class: "card" }, h("div", { class: "head" }, h("h2", {}, result.tag || "done")), notices);
-  const body = h("div", {}, resultTable(result));
+  const shown = { ...result, rows: result.rows.slice(0, SHOWN_ROWS_MAX) };
+  const body = h("div", {}, resultTable(shown));
   const views = { Table: resultTable, Chart: chart };
   const switches = h("span", { class: "switch", role: "group", "aria-label": "View" }, Object.entries(views).map(([name, view]) =>
     h("button", { "aria-pressed": String(name === "Table"), onclick: (event) => {
       for (const button of switches.children) button.setAttribute("aria-pressed", String(button === event.target));
-      body.replaceChildren(view(result));
+      body.replaceChildren(view(shown));
     } }, name)));
-  const count = result.is_cut ? `the first ${many(result.rows.length, "row")}; there are more` : many(result.rows.length, "row");
+  const fetched = many(result.rows.length, "row");
+  const count = result.is_cut ? `the first ${many(shown.rows.length, "row")}; there are more`
+    : shown.rows.length < result.rows.length ? `the first ${shown.rows.length} of ${fetched}` : fetched;
   return h("section", { class: "card" }, h("div", { class: "head" }, switches, h("span", { class: "soft" }, count),
-    h("span", { class: "note" }, h("button", { class: "small", onclick: () => download(result) }, "CSV"))), notices, body);
+    h("span", { class: "note" }, h("button", { class: "small", onclick: () => download(result) }, result.is_cut ? `CSV of the first ${fetched}` : "CSV"))), notices, body);
 }
 
 export function sqlPage(place) {
