@@ -61,14 +61,14 @@ SIGNATURES = """
     current_setting(text) -> text
     current_setting(text, bool) -> text
     format_type(oid, int4) -> text
-    getdatabaseencoding() -> text
+    getdatabaseencoding() -> name
     obj_description(oid) -> text
     obj_description(oid, text) -> text
     pg_blocking_pids(int4) -> int4[]
     pg_char_to_encoding(text) -> int4
     pg_database_size(oid) -> int8
     pg_database_size(text) -> int8
-    pg_encoding_to_char(int4) -> text
+    pg_encoding_to_char(int4) -> name
     pg_get_constraintdef(oid) -> text
     pg_get_constraintdef(oid, bool) -> text
     pg_get_expr(text, oid) -> text
@@ -87,7 +87,7 @@ SIGNATURES = """
     pg_get_statisticsobjdef_columns(oid) -> text
     pg_get_triggerdef(oid) -> text
     pg_get_triggerdef(oid, bool) -> text
-    pg_get_userbyid(oid) -> text
+    pg_get_userbyid(oid) -> name
     pg_get_viewdef(oid) -> text
     pg_get_viewdef(oid, bool) -> text
     pg_get_viewdef(oid, int4) -> text

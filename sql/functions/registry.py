@@ -40,6 +40,7 @@ TYPE_CODES: Mapping[str, TypeName] = {
     "numeric": TypeName.DECIMAL,
     "text": TypeName.TEXT,
     "bpchar": TypeName.CHAR,
+    "name": TypeName.NAME,
     "bytea": TypeName.BYTEA,
     "date": TypeName.DATE,
     "time": TypeName.TIME,

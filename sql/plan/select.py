@@ -33,7 +33,7 @@ from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.scalars.binder import BindContext
-from dsdb.sql.bind.scalars.calls import contains_aggregate
+from dsdb.sql.bind.scalars.calls import catalog_calls, contains_aggregate
 from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
@@ -249,6 +249,10 @@ def plan_bound(state: QueryState, bound: BoundQuery) -> SelectPlan:
         _with_origin(state, result_column(found.name, outputs[place]), outputs[place]) if is_plain else ResultColumn(found.name, found.type)
         for place, found in enumerate(bound.columns)
     )
+    at_leaves = [source for source in state.sources if not _is_at_gateway(source)]
+    if catalog_calls(bound.tree):
+        # Only the gateway knows the session, so the leaves compute nothing of this query.
+        return _gathering(state.sources, at_leaves, columns, bound.tree.copy(), _NO_PARTS)
     streaming = _streaming(state.sources, bound)
     if streaming is not None:
         tree, source = streaming
@@ -263,7 +267,6 @@ def plan_bound(state: QueryState, bound: BoundQuery) -> SelectPlan:
             offset=offset.expression if offset is not None else None,
             in_key_order=in_key_order,
         )
-    at_leaves = [source for source in state.sources if not _is_at_gateway(source)]
     plain = _gathering(state.sources, at_leaves, columns, bound.tree.copy(), _NO_PARTS)
     plain = msgspec.structs.replace(plain, repartitioned=cache(partial(_repartitioned, plain, state.sources, at_leaves)))
     if len(at_leaves) > 1:

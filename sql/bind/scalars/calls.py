@@ -84,6 +84,11 @@ def contains_aggregate(node: exp.Expr) -> bool:
     return any(is_aggregate(child) and not is_windowed(child) for child in nodes)
 
 
+def catalog_calls(node: exp.Expr) -> list[exp.Expr]:
+    """Return the calls in a bound tree that read the catalogue, such as format_type().  Only the gateway can compute them."""
+    return [child for child in node.walk() if (key := call_of(child)) in OVERLOADS and OVERLOADS[key].reads_catalog]
+
+
 def is_windowed(node: exp.Expr) -> bool:
     """Return whether a call has OVER.  Then its arguments are computed after grouping."""
     parent = node.parent

@@ -115,6 +115,12 @@ def cast(node: exp.Expr, target: SqlType, *, explicit: bool) -> exp.Expr:
     return _cast(node, target, explicit)
 
 
+def as_shown(node: exp.Expr) -> exp.Expr:
+    """Convert an output to the type in which clients get it: an object's name in place of its oid."""
+    type_ = type_of(node)
+    return node if type_ == type_.shown else _object_name(node)
+
+
 def _cast(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
     source = type_of(node)
     if source == target:

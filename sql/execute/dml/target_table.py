@@ -14,6 +14,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.output_names import output_name, result_column
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.scalars.coerce import as_shown
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.policies import SELECT
@@ -309,7 +310,8 @@ class Returning:
             bound = binder.bind_scalar(item.this if isinstance(item, exp.Alias) else item, target.scope, "RETURNING")
             if not binder.is_evaluable(bound):
                 raise FeatureNotSupportedError("RETURNING takes expressions without sub-queries", position=position_of(item))
-            columns.append(result_column(output_name(item, binder.type_of(bound).name), bound))
+            name, bound = output_name(item, binder.type_of(bound).name), as_shown(bound)
+            columns.append(result_column(name, bound))
             values.append(binder.compile(bound, target.columns))
         self.columns = tuple(columns)
         self._values = tuple(values)

@@ -17,6 +17,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, conjuncts_of
 from dsdb.sql.bind.queries.output_names import output_name, result_column
 from dsdb.sql.bind.queries.row_security import guarded
+from dsdb.sql.bind.scalars.coerce import as_shown
 from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.policies import SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
@@ -80,7 +81,8 @@ class PointSelectPlan:
                 continue
             bound = binder.bind_scalar(item.this if isinstance(item, exp.Alias) else item, target.scope, "SELECT")
             read.append(bound)
-            named = result_column(output_name(item, binder.type_of(bound).name), bound)
+            name, bound = output_name(item, binder.type_of(bound).name), as_shown(bound)
+            named = result_column(name, bound)
             is_column = isinstance(bound, exp.Column) and bound.name in target.columns
             columns.append(with_origin(named, target.table, target.columns[bound.name]) if is_column else named)
             values.append(target.columns[bound.name] if is_column else binder.compile(bound, target.columns))
