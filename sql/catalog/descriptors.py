@@ -344,6 +344,7 @@ class SequenceDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     grants: tuple[Grant, ...] = ()
     """As of `TableDescriptor`, like the next field."""
     is_unlogged: bool = False
+    comment: str | None = None
 
 
 class SchemaDescriptor(msgspec.Struct, frozen=True, kw_only=True):
@@ -355,6 +356,7 @@ class SchemaDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     owner_id: int = ROOT_ID
     grants: tuple[Grant, ...] = ()
     """As of `TableDescriptor`."""
+    comment: str | None = None
 
     @property
     def is_temporary(self) -> bool:
@@ -367,6 +369,13 @@ class TypeOwner(msgspec.Struct, frozen=True, array_like=True):
 
     type_id: int
     owner_id: int
+
+
+class TypeComment(msgspec.Struct, frozen=True, array_like=True):
+    """The comment on an enum type."""
+
+    type_id: int
+    text: str
 
 
 class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
@@ -387,6 +396,10 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Not part of the types, because columns have copies of these.  Types of released versions have no owner."""
     settings: tuple[tuple[str, str], ...] = ()
     """Settings of its new sessions, by ALTER DATABASE … SET."""
+    comment: str | None = None
+    public_comment: str | None = None
+    """The comment on schema `public`."""
+    type_comments: tuple[TypeComment, ...] = ()
 
     def owner_of_type(self, type_id: int) -> int | None:
         """Return the id of the role that owns a type; None if none does."""

@@ -35,6 +35,7 @@ class PolicyDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     columns: tuple[tuple[int, str], ...] = ()
     using_references: tuple[ViewReference, ...] = ()
     check_references: tuple[ViewReference, ...] = ()
+    comment: str | None = None
 
     @property
     def references(self) -> tuple[ViewReference, ...]:

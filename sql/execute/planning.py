@@ -43,6 +43,7 @@ from dsdb.sql.execute.dml.deferred_constraints import SetConstraintsPlan
 from dsdb.sql.execute.dml.early_queries import EarlyQueriesPlan, has_early_queries
 from dsdb.sql.execute.dml.insert import InsertPlan
 from dsdb.sql.execute.dml.update import DeletePlan, UpdatePlan
+from dsdb.sql.execute.objects.comments import COMMENTED_OBJECTS, plan_object_comment
 from dsdb.sql.execute.objects.new_tables import plan_create
 from dsdb.sql.execute.objects.statements import plan_object
 from dsdb.sql.execute.objects.views import RefreshPlan, plan_create_view
@@ -395,7 +396,7 @@ def _plan_alone(statement: ParsedStatement, binder: StatementBinder) -> Plan:
         case ReindexStatement():
             return ReindexPlan(tree, binder)
         case CommentStatement():
-            return plan_comment(tree, binder)
+            return plan_object_comment(tree, binder.session) if tree.kind in COMMENTED_OBJECTS else plan_comment(tree, binder)
         case AnalyzeStatement():
             return AnalyzePlan(tree, binder)
         case ImportStatement():

@@ -242,8 +242,11 @@ class Removal:
 
         if types := [each for each in removed if isinstance(each, EnumLabels)]:
             left_types = tuple([labels for labels in self._database.types if labels not in types])
-            owners = tuple([each for each in self._database.type_owners if each.type_id not in {labels.type_id for labels in types}])
-            self._editor.replace_database(self._database, msgspec.structs.replace(self._database, types=left_types, type_owners=owners))
+            left_ids = {labels.type_id for labels in left_types}
+            owners = tuple([each for each in self._database.type_owners if each.type_id in left_ids])
+            comments = tuple([each for each in self._database.type_comments if each.type_id in left_ids])
+            database = msgspec.structs.replace(self._database, types=left_types, type_owners=owners, type_comments=comments)
+            self._editor.replace_database(self._database, database)
         for each in removed:
             match each:
                 case SchemaDescriptor():

@@ -10,15 +10,14 @@ from typing import Any
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, rule_oid, type_oid
-from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.pg_catalog import definitions
 from dsdb.sql.execute.pg_catalog.access_lists import default_list, listed_rights
 from dsdb.sql.execute.pg_catalog.activity_rows import open_transactions
+from dsdb.sql.execute.pg_catalog.comment_rows import column_comment, object_comment, shared_comment
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, FunctionEntry
 from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
-from dsdb.sql.execute.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT
 from dsdb.sql.execute.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
 from dsdb.sql.execute.services import Execution
@@ -54,29 +53,6 @@ class StatementReader:
 
 def _of_items(function: Callable[..., Any]) -> Callable[..., Any]:
     return lambda shown, kind, items: tuple([None if item is None else function(shown, kind, item) for item in items])
-
-
-def comment_of(shown: Shown, oid: int, catalog_id: int, part: int = 0) -> str | None:
-    """Return the comment on an object, or on the column with a number.  catalog_id: of the table that lists the object."""
-    if catalog_id == PG_CONSTRAINT:
-        constraint = shown.row_constraint(oid)
-        index = shown.index(oid) if constraint is None else None
-        return constraint[1].comment if constraint is not None else index.index.comment if index is not None else None
-    if catalog_id != PG_CLASS:
-        return None
-    found = shown.relation(oid)
-    if found is None:
-        index = shown.index(oid)
-        return None if index is None else index.comment
-    if not isinstance(found, TableDescriptor):
-        return None
-    columns = [column for column in found.columns if not column.hidden]
-    return found.comment if not part else columns[part - 1].comment if 0 < part <= len(columns) else None
-
-
-def _description(shown: Shown, oid: int, catalog: str = "pg_class") -> str | None:
-    table = CATALOG_TABLES.get(catalog)
-    return None if table is None else comment_of(shown, oid, table.table_id)
 
 
 def _index(shown: Shown, oid: int, part: int = 0, is_pretty: bool = False) -> str | None:
@@ -191,11 +167,11 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "OBJECT_NAME": write_object,
     "OBJECT_NAMES": _of_items(write_object),
     "acldefault": default_list,
-    "col_description": lambda shown, oid, part: comment_of(shown, oid, PG_CLASS, part),
+    "col_description": column_comment,
     "current_setting": _setting,
     "format_type": lambda shown, oid, modifier: None if oid is None else shown.type_text(oid, modifier),
     "getdatabaseencoding": lambda _: "UTF8",
-    "obj_description": _description,
+    "obj_description": object_comment,
     "pg_blocking_pids": lambda shown, pid: shown.blockers.get(pid, ()),
     "pg_char_to_encoding": lambda _, name: _UTF8 if name.upper().replace("-", "") == "UTF8" else -1,
     "pg_encoding_to_char": lambda _, number: "UTF8" if number == _UTF8 else "",
@@ -229,7 +205,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
         lambda *_: None,
     ),
     "pg_stat_get_numscans": lambda *_: None,
-    "shobj_description": lambda *_: None,
+    "shobj_description": shared_comment,
     # Users create relations and types.  All other objects are in schema pg_catalog.
     **{f"pg_{kind}_is_visible": lambda *_: True for kind in VISIBLE},
     "pg_table_is_visible": _is_visible,

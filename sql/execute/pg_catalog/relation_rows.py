@@ -318,27 +318,3 @@ def sequence_rows(shown: Shown, wanted: Wanted) -> Rows:
                 "seqcache": found.cache,
                 "seqcycle": found.is_cyclic,
             }
-
-
-def description_rows(shown: Shown, wanted: Wanted) -> Rows:
-    """Yield pg_description: the comments."""
-
-    def row(oid: int, catalog_id: int, part: int, text: str | None) -> Rows:
-        if text is not None:
-            yield {"objoid": oid, "classoid": catalog_id, "objsubid": part, "description": text}
-
-    for table in shown.tables(wanted, "objoid", ""):
-        oid = relation_oid(table)
-        yield from row(oid, PG_CLASS, 0, table.comment)
-        for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
-            yield from row(oid, PG_CLASS, number, column.comment)
-        if "objoid" not in wanted:
-            for part, each in row_constraint_oids(table):
-                yield from row(part, PG_CONSTRAINT, 0, each.comment)
-    for found in shown.indexes(wanted, "objoid", ""):
-        yield from row(found.oid, PG_CLASS, 0, found.comment)
-        if found.is_constraint:
-            yield from row(found.oid, PG_CONSTRAINT, 0, found.index.comment)
-    for wish in wanted.get("objoid", ()):
-        if isinstance(wish, int) and (constraint := shown.row_constraint(wish)) is not None:
-            yield from row(wish, PG_CONSTRAINT, 0, constraint[1].comment)

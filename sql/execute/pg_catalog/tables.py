@@ -12,6 +12,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.pg_catalog import TABLE_OID
 from dsdb.sql.execute.pg_catalog import (
     activity_rows,
+    comment_rows,
     dependency_rows,
     listed_rows,
     policy_rows,
@@ -44,7 +45,7 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_database": server_rows.database_rows,
     "pg_default_acl": server_rows.default_acl_rows,
     "pg_depend": dependency_rows.dependency_rows,
-    "pg_description": relation_rows.description_rows,
+    "pg_description": comment_rows.description_rows,
     "pg_enum": type_rows.enum_rows,
     "pg_get_keywords": server_rows.keyword_rows,
     "pg_group": role_rows.group_list_rows,
@@ -66,6 +67,7 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_settings": setting_rows.setting_rows,
     "pg_shadow": role_rows.user_rows,
     "pg_shdepend": dependency_rows.role_dependency_rows,
+    "pg_shdescription": comment_rows.shared_description_rows,
     "pg_stat_all_indexes": listed_rows.index_statistics_rows,
     "pg_stat_all_tables": listed_rows.table_statistics_rows,
     "pg_stat_user_indexes": listed_rows.index_statistics_rows,

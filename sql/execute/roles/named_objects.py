@@ -53,6 +53,8 @@ def _check_right(schema: str, right: Right, binder: StatementBinder) -> None:
 def _altered(tree: object) -> _Names:
     """Return the names of the relations that a statement alters."""
     match tree:
+        case CommentStatement(kind="TYPE" | "SCHEMA" | "DATABASE" | "ROLE"):
+            return []
         case AlterStatement() | AlterSequenceStatement() | CommentStatement() | ReindexStatement() | RefreshStatement():
             return [tree.name]
         case DropIndexStatement():
@@ -71,7 +73,7 @@ def _named_otherwise(tree: object) -> _Names:
             return tree.names
         case TruncateStatement():
             return tree.tables
-        case AlterTypeStatement():
+        case AlterTypeStatement() | CommentStatement(kind="TYPE"):
             return [tree.name]
         case AnalyzeStatement():
             return [name for name, _ in tree.tables]

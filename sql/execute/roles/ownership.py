@@ -94,7 +94,7 @@ def _check_change(old: AnyDescriptor, new: AnyDescriptor | None, access: Access,
         ):
             return  # another table refers to it, for which the statement needs REFERENCES
         case DatabaseDescriptor(), DatabaseDescriptor() if (
-            msgspec.structs.replace(old, types=new.types, type_owners=new.type_owners) == new
+            msgspec.structs.replace(old, types=new.types, type_owners=new.type_owners, type_comments=new.type_comments) == new
         ):
             check_type_changes(old, new, access, editor)
             return

@@ -132,11 +132,27 @@ async def create_statements(
     for table in (*tables, *views):
         needs = (_object(table, catalog),)
         made += [_made("comment", table, text, catalog, needs) for text in comment_texts(table, catalog)]
+    made += _object_comments(catalog, database)
     for table in tables:
         for text, role_names in policy_texts(table, catalog):
             needs = (_object(table, catalog), *[f"role {name}" for name in role_names])
             made.append(_made("policy", table, text, catalog, needs))
     return [*made, *_rights(catalog, database), *validations]
+
+
+def _object_comments(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[CreateStatement]:
+    """Yield the comments on schemas, types and sequences.  That on the database is left out, because a dump loads under any name."""
+    schemas = [(PUBLIC_SCHEMA, database.public_comment), *((each.name, each.comment) for each in catalog.schemas(database.database_id))]
+    found = [(_schema(name), f"SCHEMA {quoted_name(name)}", text) for name, text in schemas]
+    texts = {each.type_id: each.text for each in database.type_comments}
+    for labels in database.types:
+        name = type_name(SqlType(TypeName.ENUM, labels=labels), catalog)
+        found.append((_type(labels, catalog), f"TYPE {name}", texts.get(labels.type_id)))
+    for sequence in catalog.sequences(database.database_id):
+        found.append((_made("sequence", sequence, "", catalog), f"SEQUENCE {relation_name(sequence, catalog)}", sequence.comment))
+    for made, what, text in found:
+        if text is not None:
+            yield msgspec.structs.replace(made, kind="comment", text=f"COMMENT ON {what} IS {quoted_text(text)}", needs=(made.object,))
 
 
 def _rights(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[CreateStatement]:

@@ -12,7 +12,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SequenceDescriptor,
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.execute.show.view_text import relation_name
-from dsdb.sql.names import quoted_name
+from dsdb.sql.names import quoted_name, quoted_text
 
 _DEFAULT = DatabaseDescriptor(database_id=0, name="")
 
@@ -75,7 +75,10 @@ def policy_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[tuple[str
             shown = display_for_dumps(catalog, table).policy(table, policy, of_new_rows=clause == "WITH CHECK")
             if shown is not None:
                 text += f" {clause} ({shown})"
-        yield text, [name for name in names if name is not None]
+        needed = [name for name in names if name is not None]
+        yield text, needed
+        if policy.comment is not None:
+            yield f"COMMENT ON POLICY {quoted_name(policy.name)} ON {name} IS {quoted_text(policy.comment)}", needed
     if table.audited:
         yield f"ALTER TABLE {name} SET (audit = '{', '.join(table.audited)}')", ()
     if table.has_row_security:

@@ -20,6 +20,12 @@ def change_schema(draw: Draw) -> str:
     return f"DROP SCHEMA {name}{draw.maybe(' CASCADE', 0.5)}"
 
 
+@kind()
+def comment_on_schema(draw: Draw) -> str:
+    name = quoted(draw.pick(each for each in draw.schema.schemas if each != "public"))
+    return f"COMMENT ON SCHEMA {name} IS {draw.pick(('NULL', repr('a; b')))}"
+
+
 @kind(2)
 def set_schema(draw: Draw) -> str:
     relation = draw.relation("rvmS")

@@ -139,7 +139,6 @@ COMMENT ON VIEW t IS 'x';
 COMMENT ON EXTENSION plpgsql IS 'x';
 ---
 0A000 COMMENT ON EXTENSION is not supported
-hint: Tables, their columns, indexes and constraints have comments.
 
 SHOW CREATE TABLE t;
 ---

@@ -1,4 +1,7 @@
-"""COMMENT ON tables, views, columns, indexes and constraints."""
+"""COMMENT ON tables, views, columns, indexes and constraints.
+
+Not here: comments on other objects (`objects.comments`).
+"""
 
 import msgspec
 

@@ -1,0 +1,95 @@
+"""Comments in the catalogue: pg_description, pg_shdescription, and the functions that look one up."""
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import TypeAlias
+
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_ids import object_oid, policy_oid, role_oid, row_constraint_oids, schema_oid
+from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
+from dsdb.sql.execute.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT, Rows
+from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted, relation_oid
+
+_Comments: TypeAlias = Mapping[str, Callable[[Shown], Iterable[tuple[int, str | None]]]]
+"""Oids and comments of objects, by the table that lists them."""
+
+_OF_OBJECTS: _Comments = {
+    "pg_namespace": lambda shown: [
+        (schema_oid(0), shown.database.public_comment),
+        *((schema_oid(each.schema_id), each.comment) for each in shown.catalog.schemas(shown.database.database_id)),
+    ],
+    "pg_type": lambda shown: [(object_oid(each.type_id), each.text) for each in shown.database.type_comments],
+    "pg_policy": lambda shown: [
+        (policy_oid(table, each), each.comment) for table in shown.catalog.tables(shown.database.database_id) for each in table.policies
+    ],
+}
+_OF_SHARED_OBJECTS: _Comments = {
+    "pg_database": lambda shown: [(object_oid(each.database_id), each.comment) for each in shown.catalog.databases()],
+    "pg_authid": lambda shown: [(role_oid(each.role_id), each.comment) for each in shown.catalog.roles()],
+}
+
+
+def description_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_description: the comments."""
+
+    def row(oid: int, catalog_id: int, part: int, text: str | None) -> Rows:
+        if text is not None:
+            yield {"objoid": oid, "classoid": catalog_id, "objsubid": part, "description": text}
+
+    for catalog, comments in _OF_OBJECTS.items():
+        for oid, text in comments(shown):
+            yield from row(oid, CATALOG_TABLES[catalog].table_id, 0, text)
+    for table in shown.relations(wanted, "objoid", ""):
+        oid = relation_oid(table)
+        yield from row(oid, PG_CLASS, 0, table.comment)
+        if not isinstance(table, TableDescriptor):
+            continue
+        for number, column in enumerate((column for column in table.columns if not column.hidden), start=1):
+            yield from row(oid, PG_CLASS, number, column.comment)
+        if "objoid" not in wanted:
+            for part, each in row_constraint_oids(table):
+                yield from row(part, PG_CONSTRAINT, 0, each.comment)
+    for found in shown.indexes(wanted, "objoid", ""):
+        yield from row(found.oid, PG_CLASS, 0, found.comment)
+        if found.is_constraint:
+            yield from row(found.oid, PG_CONSTRAINT, 0, found.index.comment)
+    for wish in wanted.get("objoid", ()):
+        if isinstance(wish, int) and (constraint := shown.row_constraint(wish)) is not None:
+            yield from row(wish, PG_CONSTRAINT, 0, constraint[1].comment)
+
+
+def shared_description_rows(shown: Shown, _: Wanted) -> Rows:
+    """Yield pg_shdescription: the comments on databases and roles."""
+    for catalog, comments in _OF_SHARED_OBJECTS.items():
+        for oid, text in comments(shown):
+            if text is not None:
+                yield {"objoid": oid, "classoid": CATALOG_TABLES[catalog].table_id, "description": text}
+
+
+def object_comment(shown: Shown, oid: int, catalog: str | None = None) -> str | None:
+    """Return obj_description().  catalog: the table that lists the object; None for any."""
+    if catalog is None:
+        return next(filter(None, (object_comment(shown, oid, each) for each in ("pg_class", "pg_constraint", *_OF_OBJECTS))), None)
+    if catalog in _OF_OBJECTS:
+        return dict(_OF_OBJECTS[catalog](shown)).get(oid)
+    if catalog == "pg_class" and (relation := shown.relation(oid)) is not None:
+        return relation.comment
+    if catalog == "pg_constraint" and (constraint := shown.row_constraint(oid)) is not None:
+        return constraint[1].comment
+    index = shown.index(oid)
+    if index is not None and catalog == "pg_class":
+        return index.comment
+    return index.index.comment if index is not None and index.is_constraint and catalog == "pg_constraint" else None
+
+
+def column_comment(shown: Shown, oid: int, number: int) -> str | None:
+    """Return col_description().  Number 0 stands for the relation."""
+    if number == 0:
+        return object_comment(shown, oid, "pg_class")
+    found = shown.relation(oid)
+    columns = [column for column in found.columns if not column.hidden] if isinstance(found, TableDescriptor) else []
+    return columns[number - 1].comment if 0 < number <= len(columns) else None
+
+
+def shared_comment(shown: Shown, oid: int, catalog: str) -> str | None:
+    """Return shobj_description()."""
+    return dict(_OF_SHARED_OBJECTS[catalog](shown)).get(oid) if catalog in _OF_SHARED_OBJECTS else None
