@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, conjunction, constant, constant_of, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import column, conjunction, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, refuse_equality, with_blanks
 from dsdb.sql.bind.scalars.operators import row_of
@@ -34,7 +34,8 @@ def _text(text: str) -> exp.Expr:
 def _or_null(piece: exp.Expr) -> exp.Expr:
     if is_constant(piece):
         return _text("null") if constant_of(piece) is None else piece
-    return mark(exp.Coalesce(this=piece, expressions=[_text("null")]), TEXT, nullable=False) if nullable_of(piece) else piece
+    # Also where no operand is NULL: a[9] is NULL all the same, and so is a key of ROLLUP.  A missing piece would make invalid JSON.
+    return mark(exp.Coalesce(this=piece, expressions=[_text("null")]), TEXT, nullable=False)
 
 
 def _joined(parts: Sequence[exp.Expr]) -> exp.Expr:
