@@ -28,6 +28,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
 from dsdb.sql.bind.scalars.type_names import SECOND_DIGITS_MAX, type_of_function
+from dsdb.sql.bind.scalars.variadic import listed_arguments
 from dsdb.sql.bind.scalars.window_frames import bind_frame
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -101,9 +102,7 @@ def is_windowed(node: exp.Expr) -> bool:
 def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
     name = str(node.this)
     position = position_of(node)
-    arguments = list(node.expressions)
-    if arguments and isinstance(arguments[-1], exp.Variadic):
-        raise FeatureNotSupportedError("VARIADIC is not supported", hint="List the arguments.", position=position)
+    arguments = listed_arguments(node, binder)
     special = _SPECIAL.get(name)
     if special is not None:
         return special(node, arguments, binder)

@@ -283,6 +283,8 @@ class ExpressionPrinter:
                 return Printed(f"{left}.{(self.text if isinstance(node.expression, exp.Func) else self.name)(node.expression)}")
             case exp.Anonymous():
                 return Printed(self._call(node))
+            case exp.Variadic():
+                return Printed(f"VARIADIC {self.text(node.this)}")
         return None
 
     def _call(self, node: exp.Anonymous) -> str:

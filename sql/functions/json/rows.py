@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.errors import InvalidParameterError, InvalidTextError
 from dsdb.sql.functions.json.access import as_text, elements, members
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.array_format import several_dimensions, text_of_json
@@ -56,7 +56,11 @@ def _array_text(text: str | None) -> str | None:
 
 def _flat_array_text(text: str | None) -> str | None:
     """Do the same for items that are no JSON values, so that an array among them would be another dimension."""
-    if text is not None and any(item.startswith("[") for item in elements(text) or ()):
+    items = [] if text is None else elements(text) or []
+    if any(item.startswith("[") for item in items):
+        lengths = {None if (inner := elements(item)) is None else len(inner) for item in items}
+        if items[0].startswith("[") and len(lengths) > 1:
+            raise InvalidTextError("malformed JSON array", detail="Multidimensional arrays must have sub-arrays with matching dimensions.")
         raise several_dimensions()
     return _array_text(text)
 

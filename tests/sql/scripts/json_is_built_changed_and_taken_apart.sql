@@ -183,3 +183,12 @@ SELECT * FROM json_to_record('{"a": ["x y", null]}') AS r (a TEXT[]);
 a
 {"x y",NULL}
 SELECT 1
+
+# An array whose sub-arrays differ in length is malformed.
+SELECT * FROM json_to_record('{"a": [[1], 2]}') AS x(a int[]);
+---
+22P02 malformed JSON array
+
+SELECT * FROM json_to_record('{"a": [[1], [2, 3]]}') AS x(a int[]);
+---
+22P02 malformed JSON array

@@ -1,0 +1,54 @@
+"""Turns the array after VARIADIC into the arguments that it stands for.
+
+    concat_ws('-', VARIADIC ARRAY[a, b])  ─▶  concat_ws('-', (ARRAY[a, b])[1], (ARRAY[a, b])[2])
+
+A call has a fixed number of arguments, so the array's length must be known when the statement is bound.
+"""
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import constant_of, is_constant, type_of
+from dsdb.sql.bind.scalars.binder import Binder
+from dsdb.sql.bind.scalars.coerce import is_unknown
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
+from dsdb.sql.parse.parser import position_of
+
+ITEMS_MAX = 100
+"""As many as PostgreSQL allows listed arguments.  Each of them binds the array again."""
+
+_ARGUMENTS_BEFORE = {
+    **dict.fromkeys(("concat", "json_build_array", "json_build_object", "jsonb_build_array", "jsonb_build_object"), 0),
+    **dict.fromkeys(("concat_ws", "format"), 1),
+    **dict.fromkeys(("json_extract_path", "json_extract_path_text", "jsonb_extract_path", "jsonb_extract_path_text"), 1),
+}
+"""For each function that takes VARIADIC, the number of its other arguments."""
+
+
+def listed_arguments(call: exp.Expr, binder: Binder) -> list[exp.Expr]:
+    """Return the parsed arguments of a call, with one for each item of an array after VARIADIC.  Raises SqlErrors."""
+    arguments, position = list(call.expressions), position_of(call)
+    if not arguments or not isinstance(arguments[-1], exp.Variadic):
+        return arguments
+    array = arguments.pop().this
+    if _ARGUMENTS_BEFORE.get(call.name) != len(arguments):
+        raise UndefinedFunctionError(f"function {call.name} does not exist with VARIADIC in this place", position=position)
+    bound = binder.bind(array)
+    if not type_of(bound).is_array and not is_unknown(bound):
+        raise DatatypeMismatchError("VARIADIC argument must be an array", position=position)
+    length = _length(array, bound)
+    if not 0 < length <= ITEMS_MAX:
+        message = f"VARIADIC is only supported for ARRAY[…] and constant arrays, of 1 to {ITEMS_MAX} items"
+        raise FeatureNotSupportedError(message, hint="List the arguments.", position=position)
+    items = [exp.Bracket(this=exp.Paren(this=array.copy()), expressions=[exp.Literal.number(at + 1)]) for at in range(length)]
+    return [*arguments, *items]
+
+
+def _length(array: exp.Expr, bound: exp.Expr) -> int:
+    """Return the number of items; 0 if it is not known yet."""
+    if is_constant(bound):
+        items = constant_of(bound)
+        return len(items) if isinstance(items, tuple) else 0
+    while isinstance(array, exp.Cast | exp.Paren):
+        array = array.this
+    is_listed = isinstance(array, exp.Array) and array.find(exp.Query, exp.Values, exp.Variadic) is None
+    return len(array.expressions) if is_listed else 0
