@@ -225,7 +225,6 @@ def test_a_failed_export_leaves_no_file(connection: Connection, tmp_path: Path) 
         ("COPY t FROM STDIN (FORMAT csv)", "file object"),
         ("COPY (SELECT 1) FROM 'x.csv'", "not a query"),
         ("COPY t TO STDIN", "TO STDOUT"),
-        ("COPY t TO STDOUT WHERE id = 1", "not allowed with COPY TO"),
         ("COPY t", "cannot be read"),
         ("COPY nope FROM '/no/such.csv'", "nope"),
         ("COPY source FROM '/no/such.csv'", "/no/such.csv"),

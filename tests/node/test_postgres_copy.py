@@ -41,6 +41,7 @@ def test_copy_reads_and_writes_rows(caplog: pytest.LogCaptureFixture) -> None:
             *("H", 'd "-2","€",-4\n', 'd "-1",,-2\n', "c", "C COPY 2", "Z I"),
         ]
         assert await client.ask(query("COPY t TO STDOUT (ENCODING 'latin1')")) == ["H", "E 22P05", "Z I"]
+        assert await client.ask(query("COPY t TO STDOUT WHERE id = 1")) == ["E 42601", "Z I"]
         await client.ask(query("COPY t (id) FROM STDIN"), message(b"d", b"9\n"), until="G")
         await client.stream.aclose()
         other = Client(await hosts.network.host("client").connect(host.address))
