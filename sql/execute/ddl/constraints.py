@@ -272,13 +272,15 @@ def check_key_types(name: str, columns: Sequence[ColumnDescriptor], parent_colum
         context = cast_context(column.type, other.type)
         is_same = column.type.name is other.type.name and _base_of(column.type) == _base_of(other.type)
         is_cast = column.type.name is not other.type.name and context is CastContext.IMPLICIT
-        if not is_same and not is_cast and not (column.type.is_integer and other.type.is_integer):
+        are_days = {column.type.name, other.type.name} <= {TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ}
+        if not is_same and not is_cast and not are_days and not (column.type.is_integer and other.type.is_integer):
             types = f"{column.type.plain} and {other.type.plain}"
             raise DatatypeMismatchError(
                 f'foreign key constraint "{name}" cannot be implemented',
                 detail=f'Key columns "{column.name}" and "{other.name}" are of incompatible types: {types}.',
             )
-        if column.type.kind is not other.type.kind and not (column.type.is_numeric and other.type.is_numeric):
+        is_alike = column.type.kind is other.type.kind or (column.type.is_numeric and other.type.is_numeric)
+        if not is_alike or not (is_same or is_cast or column.type.is_integer):
             raise FeatureNotSupportedError(f"a foreign key from {column.type} to {other.type} is not supported", hint="Use the same type.")
 
 

@@ -8,12 +8,11 @@ Invariants:
 import re
 from collections.abc import Sequence
 from functools import partial
-from itertools import count
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
+from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -28,7 +27,7 @@ from dsdb.sql.errors import (
     InvalidParameterError,
     UndefinedColumnError,
 )
-from dsdb.sql.execute.ddl.default_names import default_name
+from dsdb.sql.execute.ddl.default_names import default_name, index_words
 from dsdb.sql.execute.ddl.stored_definitions import key_type, stored_expression
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
 from dsdb.sql.execute.result import Notice
@@ -199,11 +198,7 @@ def _words(parameters: exp.IndexParameters, keys: Sequence[IndexColumn], express
     types = {expression.column_id: expression.type.name for expression in expressions}
     parts = [_without_order(part.this if isinstance(part, exp.Ordered) else part) for part in parameters.args["columns"]]
     names = [output_name(part, types.get(key.column_id)) for part, key in zip(parts, keys)]
-    words: list[str] = []
-    for name in (*names, *(column.name for column in parameters.args.get("include") or ())):
-        base = "expr" if name == UNNAMED else name
-        words.append(next(word for number in count() if (word := f"{base}{number or ''}") not in words))
-    return words
+    return index_words([*names, *(column.name for column in parameters.args.get("include") or ())])
 
 
 def _free_name(catalog: Catalog, table: TableDescriptor, words: Sequence[str]) -> str:

@@ -11,19 +11,20 @@ from functools import partial
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.execute.ddl.constraints import is_relation
-from dsdb.sql.execute.ddl.default_names import default_name
+from dsdb.sql.execute.ddl.default_names import default_name, index_words
 from dsdb.sql.execute.sequences.options import options_text
 from dsdb.sql.execute.services import table_parts
 from dsdb.sql.execute.show.definitions import constraints_of, shown_indexes, type_name
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.names import quoted_name
-from dsdb.sql.parse.parser import parse_statements, position_of
+from dsdb.sql.parse.parser import parse_expression, parse_statements, position_of
 
 _replace = msgspec.structs.replace
 _OPTIONS = frozenset({"comments", "compression", "constraints", "defaults", "generated", "identity", "indexes", "statistics", "storage"})
@@ -145,10 +146,10 @@ def _with_indexes(table: TableDescriptor, like: LikeSource, catalog: Catalog) ->
             continue
         ids = {column.column_id: by_name[column.name] for column in source.columns if column.name in by_name}
         computed = {found.column_id: table.next_column_id + at for at, found in enumerate(index.expressions)}
-        named = {found.column_id: found.word for found in index.expressions}
+        named = {found.column_id: output_name(parse_expression(found.text), found.type.name) for found in index.expressions}
         words = [named.get(part.column_id) or source.column_by_id(part.column_id).name for part in index.columns]
         words += [source.column_by_id(column_id).name for column_id in index.stored]
-        name = default_name(table.name, words, "idx", partial(is_relation, table, catalog=catalog))
+        name = default_name(table.name, index_words(words), "idx", partial(is_relation, table, catalog=catalog))
         copied = _replace(
             index,
             index_id=table.next_index_id,

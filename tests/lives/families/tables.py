@@ -91,7 +91,9 @@ def copy_table(draw: Draw) -> str:
     _check_room(draw)
     source = draw.relation("rvm")
     if draw.chance(0.5) and not any(column.is_counter for column in source.columns):
-        return f"CREATE TABLE {draw.new_name()} (LIKE {draw.name(source)}{draw.one('', ' INCLUDING ALL', ' INCLUDING DEFAULTS')})"
+        # PostgreSQL names copied indexes after the first names of their columns.
+        options = draw.one("", " INCLUDING ALL" + " EXCLUDING INDEXES" * draw.life.has_run("RENAME COLUMN", 0), " INCLUDING DEFAULTS")
+        return f"CREATE TABLE {draw.new_name()} (LIKE {draw.name(source)}{options})"
     if draw.chance(0.2):
         return f"SELECT * INTO {draw.new_name()} FROM {draw.name(source)}"
     return f"CREATE TABLE {draw.new_name()} AS SELECT * FROM {draw.name(source)}{draw.where(source.columns)}"

@@ -9,10 +9,17 @@ from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.corrected_functions import newly_filled
-from dsdb.sql.errors import DependentObjectsError, DuplicateTableError, UndefinedObjectError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.errors import (
+    DependentObjectsError,
+    DuplicateObjectError,
+    DuplicateTableError,
+    UndefinedObjectError,
+    UndefinedTableError,
+    WrongObjectTypeError,
+)
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import drop_key_users
-from dsdb.sql.execute.ddl.alter.renames import with_renamed_index
+from dsdb.sql.execute.ddl.alter.renames import constraint_names, with_renamed_index
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
 from dsdb.sql.execute.ddl.alter.storage import with_index_parameters
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
@@ -97,6 +104,8 @@ def plan_alter_index(statement: AlterStatement, binder: StatementBinder) -> Tabl
                 case Rename(kind="relation"):
                     if editor.catalog.is_relation(schema_of(table), action.new_name):
                         raise DuplicateTableError(f'relation "{action.new_name}" already exists')
+                    if (index is table.primary or index.is_constraint) and action.new_name in constraint_names(table):
+                        raise DuplicateObjectError(f'constraint "{action.new_name}" for relation "{table.name}" already exists')
                     new = with_renamed_index(table, index.name, action.new_name)
                 case SetParameters(column=None):
                     new = with_index_parameters(new, index.index_id, action)
