@@ -110,6 +110,20 @@ class Names:
                 return found
         return None
 
+    def would_find(self, parts: Sequence[str], table: TableDescriptor) -> bool:
+        """Tell whether a name in a table's definition means the table itself, which the catalogue may not have yet.
+
+        Unlike in PostgreSQL, its name without a schema also does if the path finds nothing.
+        """
+        if parts[-1] != table.name:
+            return False
+        for schema_id in self._schema_ids(parts):
+            if schema_id == (table.schema_id or table.database_id):
+                return True
+            if self.catalog.table(schema_id, table.name) is not None:
+                return False
+        return len(parts) == 1
+
     def type(self, parts: Sequence[str]) -> SqlType | None:
         """Find an enum type; None if there is none."""
         database = self.catalog.database(self.database)

@@ -246,10 +246,11 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     is_shared = statement.rows is None and not catalog_change(statement)
     binder = StatementBinder(recording, copy(session) if is_shared else session, types, statement.parameters)
     plan = _plan_statement(statement, binder)
+    converters = parameter_converters(types, binder)
+    # Schema changes are not cached, and look up most of their names only when they run.
     if is_shared:
         binder.session.forget_statement()
-    converters = parameter_converters(types, binder)
-    recording.release_others()
+        recording.release_others()
     tables, is_long = recording.named_tables, len(statement.text) > SYNCHRONOUS_CHARS_MAX
     is_direct = isinstance(plan, PointSelectPlan | InsertPlan | UpdatePlan) and plan.is_direct and statement.as_of is None and not is_long
     return CachedPlan(

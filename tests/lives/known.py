@@ -62,6 +62,10 @@ KNOWN = (
         r'.*(::regclass|has_table_privilege|\.(mood|"State"|level))', "", "42501 permission denied for schema",
         "Every role may use all types, and find any relation in the catalogue, as in released versions.",
     ),
+    Known(
+        "UPDATE|DELETE|INSERT", "", "428C9 column .* can only be updated to DEFAULT",
+        "The action of a foreign key may change an identity column; in PostgreSQL it fails, even if no row refers to the key.",
+    ),
     Known("COPY", "", "0A000 COPY FROM not supported with row-level", "dsdb applies policies to the rows of COPY FROM."),
     Known(
         "INSERT", "23503", "23505",

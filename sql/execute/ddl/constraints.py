@@ -187,8 +187,7 @@ def _with_foreign_key(
     schema = reference.this
     named: list[exp.Expr] = list(schema.expressions) if isinstance(schema, exp.Schema) else []
     parts = table_parts(schema.this if isinstance(schema, exp.Schema) else schema)
-    # A table can refer to itself before it exists.
-    is_own = parts[-1] == table.name and (len(parts) == 1 or names_of(catalog, binder.session).schema_id(parts[-2]) == schema_of(table))
+    is_own = names_of(catalog, binder.session).would_find(parts, table)
     parent = table if is_own else find_table(parts, catalog, binder.session, position=position_of(schema))
     if parent.query is not None:
         raise WrongObjectTypeError(f'referenced relation "{parent.name}" is not a table', position=position_of(schema))

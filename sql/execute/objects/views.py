@@ -15,7 +15,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, OF_VIEWS, with_parameters
-from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, Names
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidObjectDefinitionError,
@@ -50,7 +50,7 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
         definition = read_view(statement, binder.for_catalog(editor.catalog))
         parts, notices = name, list[Notice]()
         if not statement.is_temporary and any(_is_temporary(each.table_id, editor.catalog) for each in definition.references):
-            parts = (TEMPORARY_SCHEMA, name[-1])
+            parts = checked_parts(name, binder, is_temporary=True)
             notices.append(Notice(f'view "{name[-1]}" will be a temporary view'))
         names = await names_for_new(parts, editor, binder.session)
         old = _replaced(parts, names) if statement.or_replace else None
