@@ -78,9 +78,16 @@ class Placing:
         if database is not None:
             editor.replace_database(self._target, self._database(new_ids.renumbered(database)))
         elif types:
-            editor.replace_database(self._target, _replace(self._target, types=(*self._target.types, *types)))
+            editor.replace_database(self._target, self._with_types(types))
             if editor.catalog.format >= FORMAT_OF_TYPE_OWNERS:
                 give_types([labels.type_id for labels in types], self._access.role.role_id, self._target, editor)
+
+    def _with_types(self, types: Sequence[EnumLabels]) -> DatabaseDescriptor:
+        """Return the target with new types and their comments."""
+        target, new = self._target, {labels.type_id for labels in types}
+        saved = self._definitions.database.type_comments
+        comments = [_replace(each, type_id=self.ids[each.type_id]) for each in saved if self.ids.get(each.type_id) in new]
+        return _replace(target, types=(*target.types, *types), type_comments=(*target.type_comments, *comments))
 
     def _without_outer_keys(self, only: Collection[int]) -> Definitions:
         """Leave out the foreign keys to tables that are not restored, and the ownership of sequences by such tables."""

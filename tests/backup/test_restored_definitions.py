@@ -57,7 +57,7 @@ def test_comments_on_all_objects_are_restored_and_dumped(node: Connection, tmp_p
     comments = "SELECT description FROM pg_description ORDER BY 1"
     with entered(node, "commented", is_new=True) as source, entered(node, "commented_dump", is_new=True) as loaded:
         source.execute("CREATE SCHEMA app; CREATE TYPE app.mood AS ENUM ('a'); CREATE TYPE gone AS ENUM (); CREATE SEQUENCE app.numbers")
-        source.execute("CREATE TABLE t (id SERIAL PRIMARY KEY); CREATE POLICY p ON t USING (true)")
+        source.execute("CREATE TABLE t (id SERIAL PRIMARY KEY, m app.mood); CREATE POLICY p ON t USING (true)")
         source.execute("".join(f"COMMENT ON {each} IS $$it's {each}$$;" for each in objects) + "DROP TYPE gone")
         source.execute(f"BACKUP INTO '{tmp_path}/b'; RESTORE FROM '{tmp_path}/b' INTO commented_again")
         list(dump(source, f"{tmp_path}/d", "csv"))
@@ -65,6 +65,9 @@ def test_comments_on_all_objects_are_restored_and_dumped(node: Connection, tmp_p
         with entered(node, "commented_again") as restored:
             expected = sorted((f"it's {each}",) for each in objects if each != "TYPE gone")
             assert rows(source, comments) == rows(restored, comments) == rows(loaded, comments) == expected
+        with entered(node, "commented_table", is_new=True) as part:
+            part.execute(f"RESTORE TABLE t FROM '{tmp_path}/b'")
+            assert set(expected) - set(rows(part, comments)) == {("it's SCHEMA public",), ("it's SEQUENCE app.numbers",)}
 
 
 def test_schemas_that_sql_cannot_make_again_are_restored_as_they_are(node: Connection, tmp_path: Path) -> None:
