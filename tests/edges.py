@@ -108,12 +108,17 @@ COLUMNS = {
     ),
     "digits": Column("DECIMAL(38, 0)", Kind.DECIMAL, _decimals("-" + _NINES, "0", "1", _NINES), ((_NINES + "9", "22003"),)),
     "fraction": Column("DECIMAL(38, 38)", Kind.DECIMAL, _decimals("-0." + _NINES, "0." + "0" * 37 + "1", "0." + _NINES), (("1", "22003"),)),
-    "money": Column("DECIMAL(12, 2)", Kind.DECIMAL, _decimals("-9999999999.99", "0.00", "0.01", "9999999999.99"), (("1e10", "22003"),)),
+    "money": Column(
+        "DECIMAL(12, 2)",
+        Kind.DECIMAL,
+        _decimals("-9999999999.99", "0.00", "0.01", "9999999999.99"),
+        (("1e10", "22003"), ("Infinity", "22003")),
+    ),
     "free": Column(
         "DECIMAL",
         Kind.DECIMAL,
         _decimals("-" + "9" * 26, "-0.000000000001", "0", "1.50", "9" * 26 + "." + "9" * 12),
-        (("Infinity", "22003"), ("1e131072", "22003")),
+        (("1e131072", "22003"),),
     ),
     "words": Column(
         "TEXT",

@@ -6,9 +6,9 @@ from types import TracebackType
 from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
 
 from dsdb.driver.copying import is_copy, run_copy
-from dsdb.driver.data_frames import pandas_frame, polars_frame
 from dsdb.driver.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError, error_of
 from dsdb.driver.files.client_columns import for_clients
+from dsdb.driver.frames.data_frames import pandas_frame, polars_frame
 from dsdb.driver.frames.html_table import ROWS_SHOWN, html_table
 from dsdb.driver.giving import Given
 from dsdb.driver.ingest import IngestConnection, ingest
@@ -306,7 +306,7 @@ class Cursor:
         return self.fetch_record_batch().read_all()
 
     def fetch_df(self) -> "pd.DataFrame":
-        """Return the remaining rows as a pandas data frame.  `help(dsdb.driver.data_frames)` lists the column types."""
+        """Return the remaining rows as a pandas data frame.  `help(dsdb.driver.frames.data_frames)` lists the column types."""
         shape = self._check_has_rows().shape
         return pandas_frame(self.fetch_arrow_table(), shape)
 

@@ -114,17 +114,17 @@ class VersionCollector:
                     continue
                 is_due = progress.marked - progress.collected >= self._writes_min
                 if is_due and not await self._tasks.attempt(
-                    "old versions", f"range {range_id}", self._collect, range_id, expected=EXPECTED
+                    "old versions", f"range {range_id}", self._collect, range_id, progress, expected=EXPECTED
                 ):
                     continue
                 progress.marked, progress.marked_at = counts[range_id], now
 
-    async def _collect(self, range_id: RangeId) -> None:
+    async def _collect(self, range_id: RangeId, progress: _Progress) -> None:
         now = await self._oracle.fresh()
         ages_s = (self._age_s, max(self._age_s, self._protected_s))
         old, too_old = (Timestamp(max(now - from_milliseconds(int(age_s * 1000)), 1)) for age_s in ages_s)
         # A transaction that begins after this look-up reads at a newer timestamp, or its read below the threshold is refused.
-        threshold, progress = min(old, max(await self._oldest_read(), too_old), await self._oldest_hold()), self._progress[range_id]
+        threshold = min(old, max(await self._oldest_read(), too_old), await self._oldest_hold())
         if threshold > progress.threshold:
             reply = await self._store.serve(CollectGarbageRequest(range_id, threshold))
             assert isinstance(reply, CollectGarbageReply)

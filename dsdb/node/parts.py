@@ -497,9 +497,7 @@ class NodeParts:
         advertised = config.advertise or address
         if advertised.port == 0:
             advertised = Address(advertised.host, address.port)
-        known = self.directory.get(self.identity.node_id)
-        started_ms = max(self._clock.wall_ms(), known.started_ms + 1 if known is not None else 0)
-        own = self.identity
+        own, started_ms = self.identity, self.directory.next_start_ms(self.identity.node_id, self._clock.wall_ms())
         return NodeEntry(own.node_id, own.store_id, advertised.host, advertised.port, started_ms, config.locality, formats.CLUSTER)
 
     def _registry(self) -> Registry:

@@ -73,11 +73,7 @@ async def run_attempt(
         if audit is not None and audit.is_on:
             note_statement(audit, execution, statement, cached.tables)
     except UnknownLayoutError as error:
-        if execution.is_in_block:
-            # Locks find the newest rows, which may belong to a later version of the table than the transaction's.
-            raise TransactionRetryError("the table of a row was changed meanwhile") from error
-        if await execution.services.catalogs.has_expired(catalog):
-            raise DeadlineExceededError("the catalogue's lease has run out") from error
+        await _retry_unknown_layout(error, execution, catalog)
         raise
     except SqlError as error:
         if await _is_of_old_catalog(error, execution, catalog):
@@ -95,11 +91,25 @@ async def run_attempt(
         # A schema change waits until no statement holds an older version.
         execution.release_catalog()
         session.caller.reader = None
+    return cached, _for_client(result, execution, catalog)
+
+
+async def _retry_unknown_layout(error: UnknownLayoutError, execution: Execution, catalog: Catalog) -> None:
+    """Raise the error that repeats the transaction or statement, if a newer catalogue may know a row's layout."""
+    if execution.is_in_block:
+        # Locks find the newest rows, which may belong to a later version of the table than the transaction's.
+        raise TransactionRetryError("the table of a row was changed meanwhile") from error
+    if await execution.services.catalogs.has_expired(catalog):
+        raise DeadlineExceededError("the catalogue's lease has run out") from error
+
+
+def _for_client(result: Result, execution: Execution, catalog: Catalog) -> Result:
+    """Give a result the notices that the session shows, and translate the errors of rows that are still to come."""
     if result.notices or execution.notices:
-        result.notices = tuple([notice for notice in (*result.notices, *execution.notices) if session.shows(notice.severity)])
+        result.notices = tuple([notice for notice in (*result.notices, *execution.notices) if execution.session.shows(notice.severity)])
     if result.batches is not None:
         result.batches = translate_errors(result.batches, catalog, execution.access)
-    return cached, result
+    return result
 
 
 async def _is_of_old_catalog(error: SqlError, execution: Execution, catalog: Catalog) -> bool:

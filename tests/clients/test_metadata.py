@@ -78,7 +78,7 @@ def test_sqlalchemy_reflects_what_it_created(port: int) -> None:
     assert [(each["name"], each["column_names"]) for each in inspector.get_unique_constraints("children")] == [
         ("once", ["price", "parent_id"])
     ]
-    assert [(each["name"], each["sqltext"]) for each in inspector.get_check_constraints("children")] == [("positive", "price > 0")]
+    assert [(each["name"], each["sqltext"]) for each in inspector.get_check_constraints("children")] == [("positive", "price > 0::numeric")]
     assert (found.tables["parents"].comment, children.c.b.comment) == ("above", "second")
     identity = found.tables["parents"].c.id.identity
     assert identity is not None

@@ -33,6 +33,7 @@ LEFT_OUT = {
     "dsdb node rotate-key": "the same",
     "curl ": "needs a node with certificates: `tests/cluster/test_log_ins.py`",
     "dsdb node upgrade-check": "needs several nodes: `tests/cli/test_cluster_commands.py`",
+    "dsdb debug salvage": "needs a damaged store: `tests/cli/test_salvage.py`",
     "dsdb debug recover": "needs nodes that are lost: `tests/cluster/test_recover.py`",
 }
 """Beginnings of commands that do not run here, with reasons."""
@@ -168,6 +169,7 @@ def test_examples_of_the_docs_run(language: str, text: str, node: NodeProcess, t
     for name, keys in FILES.items():
         frame = pandas.DataFrame({"id": keys, "name": ["ada", "grace"]})
         frame.to_csv(name, index=False) if name.endswith("csv") else frame.to_parquet(name)
+    frame.to_excel("sales.xlsx", sheet_name="March", index=False)
     with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:
         reader = terminal(node)
         frame = pandas.DataFrame({"id": [1], "n": [2]})

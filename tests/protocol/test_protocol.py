@@ -241,7 +241,6 @@ def test_hostile_bytes_are_refused(data: bytes) -> None:
         (TypeName.INT, "1"),
         (TypeName.TEXT, "a\0b"),
         (TypeName.TEXT, b"a"),
-        (TypeName.DECIMAL, "Infinity"),
         (TypeName.DECIMAL, "sNaN"),
         (TypeName.DECIMAL, "1E999999"),
         (TypeName.DECIMAL, "x"),

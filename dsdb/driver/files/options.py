@@ -118,7 +118,7 @@ def reading_options(file: Location, given: dict[str, str]) -> FileOptions:
     found, wanted = format_in(file), given.get("format", "").lower()
     if found in FORMATS and (not wanted or (wanted, found) == ("csv", "xlsx")):
         given = {**given, "format": found}
-    elif found is None and not wanted and format_of(file.name) == "xlsx":
+    elif found is None and not wanted and "sheet" not in given and format_of(file.name) == "xlsx":
         # Some programs give csv files this name, so that Excel opens them.
         given = {**given, "format": "csv"}
     return options_of(_PACKED.sub("", file.name), given)

@@ -1,4 +1,1 @@
-"""What data frame libraries and notebooks ask of connections and cursors, and streams of Arrow batches.
-
-Not here: the conversion of results to data frames (`dsdb.driver.data_frames`).
-"""
+"""Results as data frames and streams of Arrow batches, and what data frame libraries and notebooks ask of connections and cursors."""

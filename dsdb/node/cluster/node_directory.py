@@ -78,6 +78,11 @@ class Directory:
         entry = self._nodes.get(node_id)
         return None if entry is None else entry.address
 
+    def next_start_ms(self, node_id: NodeId, now_ms: int) -> int:
+        """Return the time of a node's new start: after its last one, also if its clock went back."""
+        known = self._nodes.get(node_id)
+        return now_ms if known is None else max(now_ms, known.started_ms + 1)
+
     def is_outdated(self, node_id: NodeId) -> bool:
         """Say whether a node runs an older version than this one."""
         entry = self._nodes.get(node_id)

@@ -9,10 +9,11 @@ Invariants:
 - A shown text defines an equal expression or query, in a session with the search_path that it was shown for.
 """
 
+import contextlib
 from collections import Counter
 from typing import NamedTuple
 
-from sqlglot import exp
+from sqlglot import ErrorLevel, exp
 
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
@@ -28,8 +29,10 @@ from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
 from dsdb.sql.names import quoted_name, quoted_text
+from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.types.sql_type import TIMESTAMPTZ, SqlType
 from dsdb.sql.types.time_format import CLOCK_WORDS
 
@@ -58,6 +61,22 @@ class Display(NamedTuple):
         is_visible = schema == PUBLIC_SCHEMA if self.style is Style.PLAIN else self.names.relation((sequence.name,)) == sequence
         name = quoted_text(".".join(map(quoted_name, [sequence.name] if is_visible else [schema, sequence.name])))
         return f"nextval({name})" if self.style is Style.PLAIN else f"nextval({name}::regclass)"
+
+    def listed_default(self, column: ColumnDescriptor, table: TableDescriptor) -> str | None:
+        """Show a DEFAULT in the spelling that programs know from SHOW COLUMNS: `LOWER('X')`, without types that literals get anyway."""
+        if column.identity is not None or column.default is None:
+            return self.default(column, table)
+        root = exp.Paren(this=self._named(stored_tree(column.default, Use.DEFAULT, table, self.names), table))
+        for cast in list(root.find_all(exp.Cast)):
+            is_implied = cast.parent is root or cast.to.sql().lower() in ("text", "regclass")
+            if cast.this.is_string and is_implied and not cast.to.find(exp.DataTypeParam):
+                cast.replace(cast.this)
+        exact, text = expression_text(root.this), root.this.sql(dialect="postgres", unsupported_level=ErrorLevel.IGNORE)
+        with contextlib.suppress(SqlError):
+            # sqlglot's generator changes the meaning of some trees.
+            if expression_text(parse_expression(text)) == exact:
+                return text
+        return exact
 
     def key(self, text: str, table: TableDescriptor) -> str:
         """Show an expression as a key of an index, where PostgreSQL puts all but calls into parentheses."""

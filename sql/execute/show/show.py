@@ -96,7 +96,7 @@ def _columns(statement: ShowStatement, execution: Execution) -> _Table:
     in_key, display = {part.column_id for part in table.primary.columns}, display_for_dumps(execution.catalog, table)
     described = [("column_name", TEXT), ("data_type", TEXT), ("is_nullable", BOOL), ("column_default", TEXT), ("is_primary_key", BOOL)]
     rows: list[Row] = [
-        (column.name, str(column.type), column.nullable, display.default(column, table), column.column_id in in_key)
+        (column.name, str(column.type), column.nullable, display.listed_default(column, table), column.column_id in in_key)
         for column in table.columns
         if not column.hidden
     ]
