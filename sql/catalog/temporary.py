@@ -25,7 +25,7 @@ from dsdb.sql.catalog.catalog import Catalog, Changes, IndexGarbage
 from dsdb.sql.catalog.catalog_rows import garbage_key, sequence_value_key
 from dsdb.sql.catalog.descriptors import SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
-from dsdb.sql.catalog.type_copies import with_types
+from dsdb.sql.catalog.stored.type_copies import with_types
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
 from dsdb.storage.timestamp import Timestamp

@@ -1,1 +1,1 @@
-"""The expressions and queries in descriptors, as far as they can be handled without a parser.  `dsdb.sql.bind.stored` does the rest."""
+"""The expressions, queries and enum types in descriptors, as far as they need no parser.  `dsdb.sql.bind.stored` does the rest."""

@@ -18,7 +18,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
-from dsdb.sql.catalog.type_copies import with_types
+from dsdb.sql.catalog.stored.type_copies import with_types
 from dsdb.sql.errors import (
     DuplicateObjectError,
     UndefinedObjectError,

@@ -27,7 +27,7 @@ SHOW COLUMNS FROM t;
 ---
 column_name | data_type | is_nullable | column_default | is_primary_key
 id | integer | f | NULL | t
-name | character varying(10) | f | 'nobody'::character varying | f
+name | character varying(10) | f | 'nobody' | f
 amount | numeric(10,2) | t | NULL | f
 SHOW
 
