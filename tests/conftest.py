@@ -39,7 +39,7 @@ if not os.environ.get("DSDB_EXPLORE"):
 PROCESSES = "tests/cluster/"
 """Tests of real processes."""
 SIMULATORS = "tests/sim/"
-LONG = (PROCESSES, SIMULATORS, "tests/released/", "tests/differential/")
+FIRST = (PROCESSES, "tests/released/", SIMULATORS, "tests/applications/", "tests/lives/", "tests/differential/", "tests/sql/")
 """These tests run first, so that no worker ends long after the others."""
 
 
@@ -86,7 +86,7 @@ def background_failures(request: pytest.FixtureRequest) -> Iterator[None]:
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if hasattr(config, "workerinput"):
-        items.sort(key=lambda item: next((place for place, folder in enumerate(LONG) if item.nodeid.startswith(folder)), len(LONG)))
+        items.sort(key=lambda item: next((place for place, folder in enumerate(FIRST) if item.nodeid.startswith(folder)), len(FIRST)))
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -144,6 +144,7 @@ def test_a_client_that_always_fails_gives_up() -> None:
     assert len(client.keys) == FAILURES_IN_A_ROW_MAX
 
 
+@pytest.mark.long
 def test_both_ways_to_fill_the_wide_table_write_the_same_rows() -> None:
     with duckdb.connect() as connection:
         connection.execute(rows.WIDE_TABLE)

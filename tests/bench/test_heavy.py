@@ -2,6 +2,7 @@
 
 import gc
 
+import pytest
 import trio
 
 from bench.heavy import Result, StepWatch, forms, measure
@@ -11,6 +12,7 @@ STEP_MAX_S = 0.15
 TRIED = ("key IN (?, …)", "IN of literals", "CASE", "SELECT list", "INSERT of parameters", "length of bytes", "regular expression")
 
 
+@pytest.mark.long
 def test_the_event_loop_keeps_running_beside_heavy_statements() -> None:
     long_steps, errors = dict[str, float](), dict[str, str]()
 

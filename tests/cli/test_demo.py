@@ -45,7 +45,7 @@ def target_of(link: Path) -> str:
         return ""  # the file was closed meanwhile
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_demo_replaces_a_killed_node_and_loses_no_insert(tmp_path: Path) -> None:
     process = begin(tmp_path)
     out, _ = process.communicate(timeout=PATIENCE_S)

@@ -5,12 +5,15 @@ import json
 import threading
 from pathlib import Path
 
+import pytest
+
 import dsdb
 from dsdb.cli.processes import ProcessCluster
 
 ROWS = 5_000
 
 
+@pytest.mark.long
 def test_a_backup_equals_the_data_while_ranges_split_and_a_node_dies(cluster: ProcessCluster, tmp_path: Path) -> None:
     ended = threading.Event()
     counted = "SELECT count(*), sum(id), sum(a), sum(id * a) FROM saved"

@@ -80,6 +80,7 @@ def test_lock_waits_name_waiter_and_holder(tmp_path: Path) -> None:
         wait_until(lambda: rows(looker, "SELECT * FROM system.locks") == [])
 
 
+@pytest.mark.long
 def test_system_tables_leave_out_nodes_that_do_not_answer(cluster: ProcessCluster) -> None:
     urls = [f"dsdb://{node.address}" for node in cluster.nodes]
     connections = [dsdb.connect(url, autocommit=True) for url in (*urls, urls[0])]
@@ -125,6 +126,7 @@ def test_system_tables_leave_out_nodes_that_do_not_answer(cluster: ProcessCluste
                 node.start()
 
 
+@pytest.mark.long
 def test_ranges_are_complete_after_a_split_and_while_their_node_is_down(tmp_path: Path) -> None:
     with ProcessCluster(tmp_path, nodes=2) as cluster:
         holder, other = cluster.nodes

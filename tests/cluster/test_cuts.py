@@ -158,6 +158,7 @@ def ended(url: str, sql: str) -> tuple[str, float]:
     return "it succeeded", time.monotonic() - began
 
 
+@pytest.mark.long
 def test_statements_fail_in_time_when_two_of_three_nodes_are_down(cuttable: CutCluster) -> None:
     """B22: statements hang while a range has no quorum."""
     ask_nothing(cuttable.url(), "CREATE TABLE quorum (k INT PRIMARY KEY, v INT)")

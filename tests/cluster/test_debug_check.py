@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 import msgspec
+import pytest
 
 import dsdb
 from dsdb.cli.processes import ProcessCluster
@@ -116,6 +117,7 @@ def check(url: str) -> tuple[int, str]:
     return done.returncode, done.stdout
 
 
+@pytest.mark.long
 def test_a_replica_that_lost_a_row_is_found_and_repaired(tmp_path: Path) -> None:
     with ProcessCluster(tmp_path, nodes=3, http=True) as cluster:
         cluster.wait_replicated(3)

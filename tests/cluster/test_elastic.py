@@ -85,6 +85,7 @@ def problems(cluster: Nodes) -> list[tuple[object, ...]]:
     return [(node_id, what) for _, node_id, what in ask(cluster.url, "SHOW CONSISTENCY FROM STRUCTURE")]
 
 
+@pytest.mark.long
 def test_replicas_move_when_nodes_join_die_and_are_decommissioned(cluster: Nodes) -> None:
     with dsdb.connect(cluster.url, autocommit=True) as connection, connection.cursor() as cursor:
         cursor.execute("CREATE TABLE t (id INT PRIMARY KEY, v TEXT)")

@@ -84,6 +84,7 @@ def is_cut(connection: Connection, sql: str, cut: str) -> bool:
     return f"over parts, cut {cut}" in plan(connection, f"EXPLAIN {sql}")
 
 
+@pytest.mark.long
 def test_repartitioned_joins_return_the_same_rows(nodes: list[NodeProcess]) -> None:
     for node in nodes:
         with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:

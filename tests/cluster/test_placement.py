@@ -60,6 +60,7 @@ def are_on_machines_of_their_own(nodes: set[int]) -> bool:
     return len({LOCALITIES[number - 1] for number in nodes}) == len(nodes)
 
 
+@pytest.mark.long
 def test_tables_move_to_their_placements_without_errors_for_writers(cluster: Cluster) -> None:
     for table in ("before", "placed", "behind"):
         cluster.say(f"CREATE TABLE {table} (n INT PRIMARY KEY)")

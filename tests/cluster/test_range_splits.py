@@ -3,6 +3,8 @@
 import random
 import threading
 
+import pytest
+
 import dsdb
 from dsdb.cli.processes import ProcessCluster
 from tests.cluster.cut_cluster import ask, wait_until
@@ -59,6 +61,7 @@ class Reader(threading.Thread):
             self.error = error
 
 
+@pytest.mark.long
 def test_a_hot_table_is_split_by_load_and_its_leases_spread(cluster: ProcessCluster) -> None:
     rows = 2000
     with dsdb.connect(cluster.url, autocommit=True) as connection:

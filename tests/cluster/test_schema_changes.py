@@ -112,6 +112,7 @@ def run(node: NodeProcess, *texts: str) -> None:
             connection.execute(text)
 
 
+@pytest.mark.long
 def test_indexes_miss_no_write_of_any_node(cluster: ProcessCluster) -> None:
     """B10: an index being built misses updates."""
     first, second, third = cluster.nodes
@@ -215,6 +216,7 @@ def test_a_node_that_paused_during_a_change_knows_it_afterwards(cluster: Process
         assert connection.execute("SELECT * FROM paused ORDER BY id").fetchall() == [(1, 2, 1, 8), (2, 2, 2, 7)]
 
 
+@pytest.mark.long
 def test_bulk_loads_beside_a_new_index_and_a_dump_miss_no_row(cluster: ProcessCluster, tmp_path: Path) -> None:
     """B13: copies miss rows that were loaded in bulk or written by a schema change."""
     rows = 10_000

@@ -34,6 +34,7 @@ def jobs(node: NodeProcess, change: str) -> list[tuple[object, ...]]:
     return ask(f"dsdb://{node.address}", JOBS.format(change))
 
 
+@pytest.mark.long
 def test_create_index_goes_on_when_its_node_is_killed(cluster: ProcessCluster) -> None:
     change, watcher = "CREATE INDEX outlived ON survivor (a)", cluster.nodes[0]
     with ThreadPoolExecutor(1) as pool:

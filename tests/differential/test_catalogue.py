@@ -6,6 +6,7 @@ from tests.differential import catalogue
 from tests.differential.postgres import NoPostgresError
 
 
+@pytest.mark.long
 def test_the_catalogue_of_a_rich_schema_equals_that_of_postgres() -> None:
     try:
         found = catalogue.compare()

@@ -48,6 +48,7 @@ class _Forgetful(Conditions):
         return Outcome(outcome.names, outcome.types, outcome.rows[1:]) if is_wrong and not outcome.sqlstate else outcome
 
 
+@pytest.mark.long
 def test_a_wrong_answer_is_found_and_its_query_shortened(sessions: tuple[Dsdb, Dsdb]) -> None:
     def conditions(tables: Sequence[Table]) -> Conditions:
         return _Forgetful(*sessions, tables)

@@ -143,7 +143,7 @@ def outcome(connection: Connection, sql: str, rows: list[tuple], *, is_loop: boo
     return ended, connection.execute(f"SELECT * FROM {table} ORDER BY id").fetchall(), indexed
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))])
 def test_executemany_equals_a_loop_of_execute(twins: list[Connection], seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     chance = random.Random(seed)
     for connection in twins:

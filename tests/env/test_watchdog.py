@@ -57,6 +57,7 @@ def test_a_node_in_an_endless_loop_logs_its_stack_and_ends(tmp_path: Path) -> No
     assert LAST_WORDS in log.splitlines()[-1]
 
 
+@pytest.mark.long
 def test_signals_and_the_limit_end_a_stuck_process_but_not_a_stopped_one() -> None:
     cases = (
         ("planted_loop", 0, signal.SIGINT, 70),

@@ -4,6 +4,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from dsdb.cli.processes import NodeProcess
 
 ROOT = Path(__file__).parents[2]
@@ -34,6 +36,7 @@ def as_on(system: str, program: str) -> tuple[str, ...]:
     return (sys.executable, "-m", "tests.node.other_system", system, program)
 
 
+@pytest.mark.long
 def test_a_client_on_windows_uses_a_node_on_macos(tmp_path: Path) -> None:
     node = NodeProcess(tmp_path / "store", launcher=("env", f"PYTHONPATH={ROOT}", *as_on("darwin", COMMAND))).start()
     try:

@@ -17,6 +17,7 @@ Invariants, after all faults:
 """
 
 from collections import Counter
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import trio
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
     from tests.sim.protocol_node import Host, SimNode
     from tests.sim.protocol_sim import Simulation
 
+SENDER_DEATH = "sender of a snapshot"
+"""A fault that tests name beside "snapshots", in which only one of eight ends that way."""
 ELASTIC = ("members", "snapshots", "damage")
 """Runs with `--elastic` draw from these."""
 DEPARTURE = "departure"
@@ -126,6 +129,7 @@ class Members:
         """The `SnapshotReceiver` of that store."""
         simulation.hooks.wrap(SnapshotReceiver, "switch", self._switch)
         self.faults = {"members": self._change, "snapshots": self._send, "damage": self._damage, DEPARTURE: self._depart}
+        self.faults[SENDER_DEATH] = partial(self._send, kills_sender=True)
 
     def _gateway(self) -> "SimNode | None":
         nodes = [host.node for host in self._hosts if host.node is not None and not host.node.is_frozen]
@@ -227,7 +231,7 @@ class Members:
 
     # ---- Raft snapshots ----
 
-    async def _send(self, host: "Host") -> None:
+    async def _send(self, host: "Host", *, kills_sender: bool = False) -> None:
         """Keep a host away until it needs Raft snapshots, and send them over a faulty network."""
         simulation, chance, network = self._simulation, self._chance, self._simulation.network
         for other in self._hosts:
@@ -239,15 +243,15 @@ class Members:
         network.heal(is_patient=chance.random() < 0.3)
         network.snapshot_trouble = chance.choice((0.02, 0.1, 0.2))
         simulation.clients.burst(0.3)
-        match chance.choice(("nothing", "on its way", "put into place", "put into place")):
+        match "on its way" if kills_sender else chance.choice(("nothing", "on its way", "put into place", "put into place")):
             case "on its way":
-                await self._kill_on_the_way()
+                await self._kill_on_the_way(kills_sender)
             case "put into place":
                 await self._kill_at_the_switch()
         await trio.sleep(chance.choice((0.5, 2.0)))
         network.snapshot_trouble = 0.0
 
-    async def _kill_on_the_way(self) -> None:
+    async def _kill_on_the_way(self, kills_sender: bool) -> None:
         network, chance = self._simulation.network, self._chance
         watched = network.snapshot_watch = trio.Event()
         with trio.move_on_after(3.0):
@@ -256,7 +260,7 @@ class Members:
         if watched.is_set():
             await trio.sleep(chance.choice((0.0, 0.003, 0.01, 0.05)))
             source, target = (self._hosts[number - 1] for number in network.snapshot_pair)
-            victim = chance.choice((source, target))
+            victim = source if kills_sender else chance.choice((source, target))
             self._events[f"rare: {'sender' if victim is source else 'receiver'} of a Raft snapshot died"] += 1
             await self._die(victim)
 

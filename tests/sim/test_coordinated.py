@@ -26,6 +26,7 @@ def quiet() -> Iterator[None]:
     logging.disable(logging.NOTSET)
 
 
+@pytest.mark.long
 def test_what_dies_while_replicas_move_is_replaced_and_nodes_are_emptied() -> None:
     events: Counter[str] = Counter()
     for seed in (2, 6):
@@ -34,6 +35,7 @@ def test_what_dies_while_replicas_move_is_replaced_and_nodes_are_emptied() -> No
     assert events["rare: node was emptied"] >= 2, events
 
 
+@pytest.mark.long
 def test_a_node_is_said_to_be_decommissioned_though_that_could_not_be_written_at_first(monkeypatch: pytest.MonkeyPatch) -> None:
     """The coordinator must retry although nothing else changes in the cluster."""
     finish, began = coordinator.finish_decommission, 0.0

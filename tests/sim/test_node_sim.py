@@ -49,6 +49,7 @@ def test_properties_hold_under_faults() -> None:
     simulate_until(TRANSFERS, 100, 2, FAULTS, ("transfers", "pairs", "rows"))
 
 
+@pytest.mark.long
 def test_hosts_that_leave_and_come_back_lose_nothing_and_leave_nothing_behind() -> None:
     wanted = {"rare: host was to be decommissioned": 1, "rare: host was away for long": 1, "insert acknowledged": 1}
     simulate_until(wanted, 2, 5, ("members",), ("insert", "count"))
@@ -67,6 +68,7 @@ def test_a_wall_clock_that_jumps_by_an_hour_stops_and_breaks_nothing() -> None:
     simulate_until(wanted, 2, 2, ("wall clock", "transfer"), ("count", "append", "transfers"))
 
 
+@pytest.mark.long
 def test_changes_of_the_catalogue_in_transactions() -> None:
     simulate_until({"jobs drained": 1, "table made: there": 2}, 16, 3, ("transfer", "crash"), ("ddl",))
 

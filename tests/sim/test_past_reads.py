@@ -132,6 +132,7 @@ def test_the_future_is_refused_also_where_the_present_is_not_known() -> None:
     play(story)
 
 
+@pytest.mark.long
 def test_reads_of_the_past_are_final_under_faults() -> None:
     clients = ("insert", "count", "transfers", "past")
     model = simulate(6, 1.0, ("crash", "transfer", "split", "delays", "link"), clients=clients, closed_lag_s=0.3)

@@ -40,6 +40,7 @@ def quiet() -> Iterator[None]:
     logging.disable(logging.NOTSET)
 
 
+@pytest.mark.long
 def test_ingests_are_whole_or_not_there_and_rare_events_happen() -> None:
     events: Counter[str] = Counter()
     for seed, seconds, faults in SEEDS:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.sim.protocol_members import DEPARTURE
+from tests.sim.protocol_members import DEPARTURE, SENDER_DEATH
 from tests.sim.protocol_sim import simulate
 from tests.sim.protocol_watch import LATER, RARE, RARE_ELASTIC
 
@@ -16,7 +16,7 @@ SECONDS = 40.0
 NEVER_SEEN_MAX = 0.2
 """Share of the rare events that may be missing, because every change of the code changes the runs.  `make sim-many` lists them."""
 
-SENT, DAMAGED = ("snapshots", "members"), ("damage", "members")
+SENT, DAMAGED = ("snapshots", SENDER_DEATH, "members"), ("damage", "members")
 ELASTIC_SEEDS = ((48, SENT), (8, DAMAGED), *((seed, faults) for seed in range(20, 30) for faults in (SENT, DAMAGED)))
 """The first two see all rare events.  The others follow if a change of the code has moved these."""
 
@@ -45,6 +45,7 @@ def test_damage_that_is_met_while_a_command_is_applied_ends_no_node() -> None:
     simulate(2040, 3.0, (*faults, *elastic), clients=("registers",), elastic=True)
 
 
+@pytest.mark.long
 def test_replicas_come_go_are_sent_whole_and_go_bad_and_nothing_is_lost_or_wrong() -> None:
     events: Counter[str] = Counter()
     for seed, faults in ELASTIC_SEEDS:

@@ -54,6 +54,7 @@ def test_conditions_that_follow(given: str, condition: str) -> None:
     assert follows(bound(condition), conjuncts_of(bound(given)))
 
 
+@pytest.mark.long
 def test_nothing_else_follows() -> None:
     chance, found = random.Random(1), 0
     for _ in range(2_000):

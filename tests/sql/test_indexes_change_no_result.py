@@ -191,7 +191,7 @@ async def compare_in(database: LocalDatabase, writer: Writer) -> None:
             is_open = False
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.long] if seed >= 3 else []) for seed in range(SEEDS)])
 def test_indexes_change_no_result(seed: int) -> None:
     trio.run(compare, seed)
 
