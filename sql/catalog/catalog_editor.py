@@ -9,6 +9,7 @@ from dsdb.sql.catalog.catalog_rows import encode_sequence_value, sequence_value_
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
 
@@ -140,10 +141,8 @@ class CatalogEditor:
 
     def _remove_own_sequences(self, table: TableDescriptor, columns: Sequence[ColumnDescriptor]) -> None:
         """Remove the sequences of some columns, if the table owns them."""
-        used = {column.identity.sequence_id for column in columns if column.identity is not None}
-        ids = {column.column_id for column in columns}
-        for sequence in self.catalog.sequences(table.database_id) if ids else ():
-            if sequence.owner_table_id == table.table_id and (sequence.sequence_id in used or sequence.owner_column_id in ids):
+        for sequence in self.catalog.sequences(table.database_id) if columns else ():
+            if owning_column(table, sequence) in columns:
                 self.remove_sequence(sequence)
 
     def add_sequence(self, sequence: SequenceDescriptor) -> None:

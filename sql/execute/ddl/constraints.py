@@ -222,6 +222,10 @@ def _check_persistence(table: TableDescriptor, parent: TableDescriptor, catalog:
     is_temporary, is_parent_temporary = (each.schema_id == catalog.temporary_schema_id for each in (table, parent))
     if is_temporary and not is_parent_temporary:
         raise InvalidTableDefinitionError("constraints on temporary tables may reference only temporary tables")
+    if is_temporary and parent.on_commit == "delete rows" and not table.on_commit:
+        raise FeatureNotSupportedError(
+            "unsupported ON COMMIT and foreign key combination", detail=f'COMMIT would empty "{parent.name}", but not "{table.name}".'
+        )
     if not is_temporary and table.is_unlogged and is_parent_temporary:
         raise InvalidTableDefinitionError("constraints on unlogged tables may reference only permanent or unlogged tables")
     if not is_temporary and not table.is_unlogged and (is_parent_temporary or parent.is_unlogged):

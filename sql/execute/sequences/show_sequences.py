@@ -3,6 +3,7 @@
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.execute.sequences.options import options_text
 from dsdb.sql.execute.services import Execution, current_database
 from dsdb.sql.names import quoted_name
@@ -49,11 +50,8 @@ async def position_of_sequence(execution: Execution, sequence: SequenceDescripto
 def owner_of(catalog: Catalog, sequence: SequenceDescriptor) -> tuple[TableDescriptor | None, ColumnDescriptor | None]:
     """Return the table and column that own a sequence, if any."""
     table = None if sequence.owner_table_id is None else catalog.table_by_id(sequence.owner_table_id)
-    for column in () if table is None else table.columns:
-        uses_it = column.identity is not None and column.identity.sequence_id == sequence.sequence_id
-        if column.column_id == sequence.owner_column_id or (sequence.owner_column_id is None and uses_it):
-            return table, column
-    return None, None
+    column = None if table is None else owning_column(table, sequence)
+    return (None, None) if column is None else (table, column)
 
 
 def type_of_sequence(catalog: Catalog, sequence: SequenceDescriptor) -> SqlType:

@@ -6,6 +6,7 @@ CREATE SEQUENCE ▸ DEFAULT nextval(…) ▸ ALTER SEQUENCE … OWNED BY    all 
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
 from dsdb.sql.execute.sequences.options import options_text
 from dsdb.sql.execute.show.view_text import relation_name
 from dsdb.sql.names import quoted_name
@@ -23,23 +24,6 @@ def declared_sequence(table: TableDescriptor, column: ColumnDescriptor, catalog:
         return None
     is_serial = has_default_name(table, column, sequence) and not options_text(sequence, column.type) and not sequence.is_unlogged
     return sequence if is_serial or not column.identity.is_default else None
-
-
-def has_default_name(table: TableDescriptor, column: ColumnDescriptor, sequence: SequenceDescriptor) -> bool:
-    """Tell whether a sequence has the name that its column would give it."""
-    return sequence.name == f"{table.name}_{column.name}_seq"
-
-
-def owning_column(table: TableDescriptor, sequence: SequenceDescriptor) -> ColumnDescriptor | None:
-    """Return the column of a table that owns a sequence, if any."""
-    if sequence.owner_table_id != table.table_id:
-        return None
-    if sequence.owner_column_id is not None:
-        return next((column for column in table.columns if column.column_id == sequence.owner_column_id), None)
-    users = [column for column in table.columns if column.identity is not None and column.identity.sequence_id == sequence.sequence_id]
-    # Without an id, it is the column that the sequence was made for, which others may have joined.
-    made_for = [each for each in users if has_default_name(table, each, sequence) or (each.identity and not each.identity.is_default)]
-    return next(iter(made_for or users), None)
 
 
 def separate_sequences(table: TableDescriptor, catalog: Catalog) -> list[tuple[SequenceDescriptor, str]]:

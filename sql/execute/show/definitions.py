@@ -23,8 +23,9 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
+from dsdb.sql.catalog.sequence_owners import has_default_name
 from dsdb.sql.execute.sequences.options import options_text
-from dsdb.sql.execute.show.column_sequences import SERIALS, create_sequence_text, declared_sequence, has_default_name, separate_sequences
+from dsdb.sql.execute.show.column_sequences import SERIALS, create_sequence_text, declared_sequence, separate_sequences
 from dsdb.sql.execute.show.view_text import create_view_text, relation_name
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType

@@ -56,7 +56,7 @@ def drop_column(draw: Draw, table: Relation) -> str:
 
 @action(6)
 def change_type(draw: Draw, table: Relation) -> str:
-    column = draw.pick(each for each in table.columns if not each.is_counter)
+    column = draw.pick(each for each in table.columns if not each.is_counter and (not each.is_generated or each.sort in ("int", "text")))
     if column.sort in ("int", "numeric") and draw.chance(0.2):
         return f"ALTER {column} TYPE {draw.one('int', 'bigint', 'numeric(12,2)')} USING {column} * 100"
     if column.sort == "text" and draw.chance(0.3):

@@ -23,9 +23,12 @@ def use_sequence(draw: Draw) -> str:
 
 
 @kind()
-def alter_sequence(draw: Draw) -> str:
-    sequence = draw.pick(draw.schema.of_kind("S") if draw.life.in_transaction is None else ())
-    return f"ALTER SEQUENCE {draw.name(sequence)} {draw.one('RESTART', 'RESTART WITH 22', 'INCREMENT 2', 'OWNED BY NONE')}"
+def alter_sequence(draw: Draw) -> Iterator[str]:
+    name = draw.name(draw.pick(draw.schema.of_kind("S") if draw.life.in_transaction is None else ()))
+    change = draw.one("RESTART", "RESTART WITH 22", "INCREMENT 2", "OWNED BY NONE")
+    yield f"ALTER SEQUENCE {name} {change}"
+    if "WITH" in change:
+        yield f"SELECT nextval({literal(name)})"
 
 
 @kind(3)

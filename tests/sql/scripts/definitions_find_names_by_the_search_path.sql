@@ -30,3 +30,10 @@ CREATE TEMP TABLE scratch (id INT);
 CREATE VIEW public.v AS SELECT * FROM scratch;
 ---
 42P16 cannot create temporary relation in non-temporary schema
+
+# A table that COMMIT empties cannot be the parent of one that stays.
+CREATE TEMP TABLE emptied (id INT PRIMARY KEY) ON COMMIT DELETE ROWS;
+CREATE TEMP TABLE kept (id INT REFERENCES emptied);
+---
+0A000 unsupported ON COMMIT and foreign key combination
+detail: COMMIT would empty "emptied", but not "kept".

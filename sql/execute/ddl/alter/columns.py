@@ -13,6 +13,7 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
+from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     DependentObjectsError,
@@ -21,7 +22,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.ddl.alter.dependents import CASCADE_HINT, drop_foreign_key, drop_key_users, drop_views
+from dsdb.sql.execute.ddl.alter.dependents import CASCADE_HINT, drop_foreign_key, drop_key_users, drop_sequence_users, drop_views
 from dsdb.sql.execute.ddl.alter.primary_key import add_primary_key, drop_primary_key
 from dsdb.sql.execute.ddl.alter.renames import free_hidden_name
 from dsdb.sql.execute.ddl.alter.stored_expressions import check_uses_column, columns_in, uses_column
@@ -30,6 +31,8 @@ from dsdb.sql.execute.ddl.create_table import TablePlan, read_additions
 from dsdb.sql.execute.ddl.stored_definitions import is_volatile, stored_expression
 from dsdb.sql.execute.objects.new_place import add_own_sequences
 from dsdb.sql.execute.result import Notice
+from dsdb.sql.execute.sequences.options import column_sequence
+from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
 from dsdb.sql.parse.tables.alter_actions import AddElement, DropColumn, SetDefault, SetNotNull
 from dsdb.storage.encoding.row_codec import encode_datum
 
@@ -118,6 +121,7 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
     for each in (*dependents, column):
         _drop_policies(alteration, each, cascade=action.cascade)
         drop_views(alteration, each, cascade=action.cascade)
+        drop_sequence_users(alteration, each, cascade=action.cascade)
         await _remove_column(each, alteration, cascade=action.cascade)
 
 
@@ -180,9 +184,13 @@ def set_default(action: SetDefault, alteration: Alteration) -> None:
 
 def _keep_own_sequence(column: ColumnDescriptor, alteration: Alteration) -> None:
     """Let the sequence of a SERIAL stay with its column, as OWNED BY does, when the default no longer says so."""
-    sequence = None if column.identity is None else alteration.editor.catalog.sequence_by_id(column.identity.sequence_id)
-    if sequence is not None and sequence.owner_table_id == alteration.table.table_id and sequence.owner_column_id is None:
-        alteration.editor.replace_sequence(sequence, _replace(sequence, owner_column_id=column.column_id))
+    catalog = alteration.editor.catalog
+    sequence = None if column.identity is None else catalog.sequence_by_id(column.identity.sequence_id)
+    if sequence is not None and sequence.owner_column_id is None and owning_column(alteration.table, sequence) == column:
+        # From here on it keeps its type, if its bounds fit that.
+        type_ = type_of_sequence(catalog, sequence)
+        data_type = str(type_) if sequence.maximum <= column_sequence("", type_).maximum else sequence.data_type
+        alteration.editor.replace_sequence(sequence, _replace(sequence, owner_column_id=column.column_id, data_type=data_type))
 
 
 def set_not_null(action: SetNotNull, alteration: Alteration) -> None:

@@ -1,10 +1,11 @@
-"""Foreign keys and views that depend on a part of a table, which DROP removes with CASCADE only."""
+"""Foreign keys, views and defaults that depend on a part of a table, which DROP removes with CASCADE only."""
 
 from collections.abc import Sequence
 
 import msgspec
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, GroupingError, SqlError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.objects.removal import PolicyOf, Removal, policies_of, views_of
@@ -76,6 +77,29 @@ def drop_views(alteration: Alteration, column: ColumnDescriptor, *, cascade: boo
     found: list[TableDescriptor | PolicyOf] = list(views_of(editor.catalog, table, column.column_id))
     found += [each for each in policies if each.table.table_id != table.table_id]
     _drop_dependents(alteration, found, f"column {column.name} of table {table.name}", cascade=cascade)
+
+
+def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
+    """Drop the defaults of other columns that use a sequence of this one.  Raises DependentObjectsError without `cascade`."""
+    table, catalog = alteration.table, alteration.editor.catalog
+    own = {each.sequence_id: each.name for each in catalog.sequences(table.database_id) if owning_column(table, each) == column}
+    for known in catalog.tables(table.database_id) if own else ():
+        for user in alteration.other(known.table_id).columns:
+            if user.identity is None or user.identity.sequence_id not in own or (known.table_id, user) == (table.table_id, column):
+                continue
+            what = f"default value for column {user.name} of table {known.name}"
+            if not cascade:
+                raise DependentObjectsError(
+                    f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
+                    detail=f"{what} depends on sequence {own[user.identity.sequence_id]}",
+                    hint=CASCADE_HINT,
+                )
+            alteration.notices.append(Notice(f"drop cascades to {what}"))
+            holder = alteration.other(known.table_id)
+            columns = [_replace(each, identity=None) if each == user else each for each in holder.columns]
+            alteration.replace_other(_replace(holder, columns=tuple(columns)))
+            if holder.table_id != table.table_id:
+                alteration.editor.excused.add(("table", holder.table_id))
 
 
 def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> None:

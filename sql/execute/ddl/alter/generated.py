@@ -6,6 +6,7 @@ from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import IdentityKind, SequenceDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
+from dsdb.sql.execute.ddl.alter.dependents import drop_sequence_users
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.sequences.definitions import alter_sequence
 from dsdb.sql.execute.sequences.options import column_sequence, with_options
@@ -68,6 +69,7 @@ def drop_generated(action: DropGenerated, alteration: Alteration) -> None:
     is_identity = action.kind == "identity"
     sequence = None if column.identity is None else _owned(column.identity, alteration)
     if is_identity and sequence is not None:
+        drop_sequence_users(alteration, column, cascade=False)
         alteration.replace_column(column, identity=None)
         alteration.editor.remove_sequence(sequence)
         return
