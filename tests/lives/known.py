@@ -38,6 +38,10 @@ KNOWN = (
         r"UPDATE|DELETE|COPY|ALTER TABLE|INSERT.*(\), \(|SELECT)", _BAD_ROW, _BAD_ROW,
         "Of several bad rows, each database reports the one that it meets first, and tables have no order.",
     ),
+    Known(
+        "", "4000[13] .*the lease of a range moved", "",
+        "The coordinator moves leases and merges ranges at any time, which may end a transaction that has sent writes.",
+    ),
     Known("", _BAD_STATEMENT, _NOT_ALLOWED, _TWO_ERRORS),
     Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
     Known(
