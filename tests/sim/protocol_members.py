@@ -17,7 +17,6 @@ Invariants, after all faults:
 """
 
 from collections import Counter
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import trio
@@ -129,7 +128,7 @@ class Members:
         """The `SnapshotReceiver` of that store."""
         simulation.hooks.wrap(SnapshotReceiver, "switch", self._switch)
         self.faults = {"members": self._change, "snapshots": self._send, "damage": self._damage, DEPARTURE: self._depart}
-        self.faults[SENDER_DEATH] = partial(self._send, kills_sender=True)
+        self.faults[SENDER_DEATH] = self._kill_sender
 
     def _gateway(self) -> "SimNode | None":
         nodes = [host.node for host in self._hosts if host.node is not None and not host.node.is_frozen]
@@ -250,6 +249,14 @@ class Members:
                 await self._kill_at_the_switch()
         await trio.sleep(chance.choice((0.5, 2.0)))
         network.snapshot_trouble = 0.0
+
+    async def _kill_sender(self, host: "Host") -> None:
+        """Keep one host after another away until the sender of a Raft snapshot has died: not each absence needs a snapshot."""
+        event = "rare: sender of a Raft snapshot died"
+        before = self._events[event]
+        for away in (host, *(other for other in self._hosts if other is not host)):
+            if self._events[event] == before:
+                await self._send(away, kills_sender=True)
 
     async def _kill_on_the_way(self, kills_sender: bool) -> None:
         network, chance = self._simulation.network, self._chance
