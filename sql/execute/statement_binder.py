@@ -122,6 +122,12 @@ class StatementBinder:
         binder.session = execution.session
         return binder.for_catalog(execution.catalog)
 
+    def with_current_user(self, name: str) -> "StatementBinder":
+        """Return a binder of the same statement in whose expressions current_user is another role.  The rights stay the same."""
+        binder = self.for_catalog(self.catalog)
+        binder.context.settings = lambda: {**self._session_values(), "current_user": name, "user": name}
+        return binder
+
     def as_root(self) -> "StatementBinder":
         """Return a binder of the same statement for work on all rows of a table, which policies would hide from its owner."""
         binder = copy(self)

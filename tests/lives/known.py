@@ -19,7 +19,7 @@ from tests.lives.schema import Schema
 
 
 class Known(NamedTuple):
-    """Patterns for the beginning of a statement, and of both outcomes: `ok`, or a SQLSTATE with its message."""
+    """Patterns for the beginning of a statement, and of both outcomes: `ok` with the command tag, or a SQLSTATE with its message."""
 
     sql: str
     ours: str
@@ -41,6 +41,10 @@ KNOWN = (
     Known(
         "", "4000[13] .*the lease of a range moved", "",
         "The coordinator moves leases and merges ranges at any time, which may end a transaction that has sent writes.",
+    ),
+    Known(
+        "UPDATE", "ok UPDATE 0$", "22001",
+        "dsdb checks the length of a parameter for each row that gets it; PostgreSQL does before it looks for rows.",
     ),
     Known("", _BAD_STATEMENT, _NOT_ALLOWED, _TWO_ERRORS),
     Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
@@ -102,7 +106,7 @@ KNOWN = (
 
 
 def known_difference(sql: str, ours: Answer, theirs: Answer) -> Known | None:
-    texts = (sql, *(str(answer) if answer.sqlstate else "ok" for answer in (ours, theirs)))
+    texts = (sql, *(str(answer) if answer.sqlstate else f"ok {answer.tag}" for answer in (ours, theirs)))
     return next((known for known in KNOWN if all(map(re.match, known[:3], texts))), None)
 
 

@@ -202,6 +202,8 @@ class RefreshPlan:
         binder = self._binder.for_catalog(execution.catalog)
         view = binder.names.table(self._statement.name)
         self._check(view, binder.names)
+        # The rows must not depend on who refreshes them.
+        binder = binder.with_current_user(binder.access.of_role(view.owner_id).role.name)
         with binder.context.policy_values.gathered():
             query = binder.plan_view(view)
         await run_policy_queries(binder, execution)
