@@ -102,7 +102,7 @@ def _engine_format(arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) 
     return f"{_ENGINE_FORMAT}({arguments[0]}, concat('', {', '.join(map(_encoded, arguments[1:])) or chr(39) * 2}))"
 
 
-_NAME = re.compile(r'\s*(?:"((?:[^"]|"")*)"|([A-Za-z_\x80-\U0010ffff][\w$]*))\s*')
+_NAME = re.compile(r'\s*(?:"((?:[^"]|"")*)"|([A-Za-z_\x80-\U0010ffff][\w$\x80-\U0010ffff]*))\s*', re.ASCII)
 _CAPITALS = {capital: capital + 32 for capital in range(ord("A"), ord("Z") + 1)}
 
 

@@ -27,6 +27,7 @@ LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
     (r"over rows: make_interval.*: value for 22008", "Arrow counts an interval's clock time in nanoseconds: up to 292 years"),
     (r"PostgreSQL: .*(float|real|double).*: value for 22003", "arithmetic that underflows gives 0, on every path"),
     (r"PostgreSQL: @[?@].* for 42883", "a path is a text in dsdb, and has a type of its own in PostgreSQL"),
+    (r"PostgreSQL: (cast .* to|text input of) name: value for value", "a name of more than 63 bytes is kept whole"),
     (r"PostgreSQL: div\(int", "dsdb also has div for integers, which gives one"),
     (r"PostgreSQL: (bit_count\(int8|log\(float8,float8)", "PostgreSQL has them for other types only"),
     (r"PostgreSQL: (\^|power|pow)\(numeric", "digits behind those that a quotient or a power is rounded to"),

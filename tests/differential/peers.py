@@ -24,9 +24,9 @@ SQL_TYPES_BY_OID = {
     16: TypeName.BOOL, 17: TypeName.BYTEA, 20: TypeName.BIGINT, 21: TypeName.SMALLINT, 23: TypeName.INT, 25: TypeName.TEXT,
     700: TypeName.REAL, 701: TypeName.DOUBLE, 1042: TypeName.CHAR, 1043: TypeName.VARCHAR, 1082: TypeName.DATE, 1083: TypeName.TIME,
     1114: TypeName.TIMESTAMP, 1184: TypeName.TIMESTAMPTZ, 1186: TypeName.INTERVAL, 1700: TypeName.DECIMAL, 2950: TypeName.UUID,
-    1560: TypeName.BIT, 1562: TypeName.VARBIT, 19: TypeName.TEXT, 2206: TypeName.TEXT, 705: TypeName.TEXT,
+    1560: TypeName.BIT, 1562: TypeName.VARBIT, 19: TypeName.NAME, 2206: TypeName.TEXT, 705: TypeName.TEXT,
 }  # fmt: skip
-"""PostgreSQL's types by their oid; `name`, `regtype` and `unknown` are text in dsdb."""
+"""PostgreSQL's types by their oid; `regtype` and `unknown` are text in dsdb."""
 
 
 class Outcome(msgspec.Struct, frozen=True):

@@ -177,8 +177,8 @@ def _qualify_row_types(tree: exp.Expr, names: Names) -> None:
     """Give their schemas to the tables that stand for types, as in jsonb_populate_record(NULL::t, …)."""
     for cast in tree.find_all(exp.Cast):
         kind = cast.to.args.get("kind")
-        is_named = isinstance(cast.this, exp.Null) and isinstance(kind, exp.Identifier) and not is_resolved(cast.to)
-        if is_named and (table := names.find_table((kind.name,))) is not None:
+        is_open = isinstance(cast.this, exp.Null) and not is_resolved(cast.to)
+        if is_open and isinstance(kind, exp.Identifier) and (table := names.find_table((kind.name,))) is not None:
             cast.to.set("kind", exp.Dot(this=identifier(names.schema_of(table)), expression=kind))
 
 
