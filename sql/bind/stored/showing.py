@@ -71,7 +71,8 @@ class Display(NamedTuple):
             is_implied = cast.parent is root or cast.to.sql().lower() in ("text", "regclass")
             if cast.this.is_string and is_implied and not cast.to.find(exp.DataTypeParam):
                 cast.replace(cast.this)
-        exact, text = expression_text(root.this), root.this.sql(dialect="postgres", unsupported_level=ErrorLevel.IGNORE)
+        exact = expression_text(root.this)
+        text: str = root.this.sql(dialect="postgres", unsupported_level=ErrorLevel.IGNORE)
         with contextlib.suppress(SqlError):
             # sqlglot's generator changes the meaning of some trees.
             if expression_text(parse_expression(text)) == exact:
