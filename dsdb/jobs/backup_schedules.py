@@ -21,7 +21,7 @@ from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.job_loop import WHY_CHARS_MAX, Claim, JobLoop
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
-from dsdb.sql.catalog.backup_schedules import BackupSchedule, backup_schedules
+from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.cron import read_cron
 from dsdb.sql.errors import QueryCanceledError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.executor import StatementExecutor

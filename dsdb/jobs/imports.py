@@ -19,7 +19,7 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.kv.ids import NodeId
-from dsdb.sql.catalog.schema_jobs import SchemaJob, put_job, schema_job, schema_jobs
+from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob, put_job, schema_job, schema_jobs
 from dsdb.sql.cluster_ports import ImportEnd, JobInfo, RefusedError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction

@@ -17,7 +17,7 @@ from dsdb.env import Clock
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError
-from dsdb.sql.catalog.schema_jobs import SchemaJob, delete_old_jobs, put_job, schema_job, schema_jobs
+from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob, delete_old_jobs, put_job, schema_job, schema_jobs
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.ddl.online_change import BEAT_S, OnlineChange
 from dsdb.sql.execute.services import Services

@@ -10,8 +10,8 @@ Invariants:
 
 from collections.abc import Callable
 
-from dsdb.sql.catalog.backup_schedules import backup_schedules
 from dsdb.sql.catalog.change_feeds import change_feeds
+from dsdb.sql.catalog.jobs.backup_schedules import backup_schedules
 from dsdb.sql.ports import Transaction
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 

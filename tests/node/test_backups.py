@@ -23,7 +23,7 @@ from dsdb.driver.files import folders
 from dsdb.driver.files.locations import Location
 from dsdb.env.clock import SystemClock
 from dsdb.jobs import job_loop
-from dsdb.sql.catalog.backup_schedules import backup_schedule, put_schedule
+from dsdb.sql.catalog.jobs.backup_schedules import backup_schedule, put_schedule
 
 
 @pytest.fixture(scope="module")

@@ -12,8 +12,8 @@ import trio
 
 from dsdb.sql.catalog import leases
 from dsdb.sql.catalog.catalog_rows import load_catalog
+from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
 from dsdb.sql.catalog.leases import FENCE_MS
-from dsdb.sql.catalog.schema_jobs import schema_jobs
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.execute.ddl import index_fill, online_change
 from dsdb.sql.execute.ddl.online_change import OnlineChange

@@ -13,7 +13,7 @@ import trio
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
-from dsdb.sql.catalog.schema_jobs import JobState, SchemaJob, put_job, schema_jobs
+from dsdb.sql.catalog.jobs.schema_jobs import JobState, SchemaJob, put_job, schema_jobs
 from dsdb.sql.errors import ForeignKeyViolationError, SqlError, UnknownOutcomeError
 from dsdb.sql.execute.ddl import online_change
 from dsdb.sql.execute.ddl.alter import rewrite

@@ -25,10 +25,10 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import JobStatement, PendingChange, TableDescriptor
+from dsdb.sql.catalog.jobs.schema_jobs import STATEMENT_CHARS_MAX, JobState, SchemaJob, encode_job, put_job, schema_job
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT
-from dsdb.sql.catalog.schema_jobs import STATEMENT_CHARS_MAX, JobState, SchemaJob, encode_job, put_job, schema_job
 from dsdb.sql.catalog.transition import Step, Work, WorkKind, decode_target, encode_target, has_work, next_step
 from dsdb.sql.errors import (
     CannotConnectNowError,

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import msgspec
 
-from dsdb.sql.catalog.backup_schedules import (
+from dsdb.sql.catalog.jobs.backup_schedules import (
     BackupSchedule,
     backup_schedule,
     backup_schedules,

@@ -18,7 +18,7 @@ from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.schema_jobs import SchemaJob
+from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.catalog.transition import Work, has_work, next_step
 from dsdb.sql.errors import FeatureNotSupportedError, NotNullViolationError, UnknownOutcomeError

@@ -17,7 +17,7 @@ import msgspec
 from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import JobStatement, TableDescriptor
-from dsdb.sql.catalog.schema_jobs import SchemaJob, put_job
+from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob, put_job
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.errors import QueryCanceledError, UndefinedTableError

@@ -13,9 +13,9 @@ from typing import assert_never
 
 import msgspec
 
-from dsdb.sql.catalog.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
+from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.catalog.rights import Access, acting_role, has_only_root, role_ids
 from dsdb.sql.catalog.roles import ROOT_ID, Membership, RoleDescriptor
 from dsdb.sql.errors import (

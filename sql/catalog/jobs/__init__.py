@@ -1,0 +1,1 @@
+"""The stored rows of work that outlives a statement: schema changes and scheduled backups."""
