@@ -47,6 +47,7 @@ KNOWN = (
         "dsdb checks the length of a parameter for each row that gets it; PostgreSQL does before it looks for rows.",
     ),
     Known("", _BAD_STATEMENT, _NOT_ALLOWED, _TWO_ERRORS),
+    Known("ALTER TABLE.* TYPE ", "42883|42804", "42883|42804", _TWO_ERRORS),
     Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
     Known(
         "UPDATE", "ok", "23505",

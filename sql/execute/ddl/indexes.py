@@ -164,6 +164,8 @@ def _without_order(node: exp.Expr) -> exp.Expr:
     """Return the key of an index without operator class and collation.  All texts are ordered by code point."""
     if isinstance(node, exp.Opclass):
         node = node.this
+    if isinstance(node, exp.Paren) and isinstance(node.unnest(), exp.Column):
+        node = node.unnest()
     is_plain = isinstance(node, exp.Collate) and node.args["expression"].name in ("C", "POSIX", "default")
     return node.this if is_plain else node
 

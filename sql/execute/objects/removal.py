@@ -255,11 +255,11 @@ class Removal:
                     self._editor.remove_sequence(each)
                 case TableDescriptor():
                     self._editor.remove_table(each)
-                    for parent_id in sorted({key.parent_id for key in each.foreign_keys} - gone):
-                        parent = self._catalog.table_by_id(parent_id)
-                        if parent is not None:
+                    # A parent also lists a table whose ADD FOREIGN KEY has failed.
+                    for parent in self._tables:
+                        if each.table_id in parent.referenced_by and parent.table_id not in gone:
                             children = tuple([child for child in current(parent).referenced_by if child != each.table_id])
-                            changed[parent_id] = msgspec.structs.replace(current(parent), referenced_by=children)
+                            changed[parent.table_id] = msgspec.structs.replace(current(parent), referenced_by=children)
                 case ForeignKeyOf(table=table) if table.table_id not in gone:
                     kept = tuple([key for key in current(table).foreign_keys if key.name != each.name])
                     changed[table.table_id] = msgspec.structs.replace(current(table), foreign_keys=kept)

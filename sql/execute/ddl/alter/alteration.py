@@ -73,6 +73,11 @@ class Alteration:
         assert isinstance(found, TableDescriptor), "tables name only existing ones"
         return found
 
+    def children(self) -> list[TableDescriptor]:
+        """Return this table and those that may refer to it.  Earlier versions left dropped ones in its list."""
+        listed = {table_id for table_id in self.table.referenced_by if self.editor.catalog.table_by_id(table_id) is not None}
+        return [self.other(table_id) for table_id in sorted({*listed, self.table.table_id})]
+
     def replace_other(self, table: TableDescriptor) -> None:
         """Replace this table, or another one."""
         if table.table_id == self.table.table_id:

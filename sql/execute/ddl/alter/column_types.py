@@ -21,6 +21,7 @@ from dsdb.sql.execute.ddl.stored_definitions import check_immutable, key_type
 from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.execute.sequences.options import column_sequence, retyped
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.tables.alter_actions import SetType
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.types.sql_type import BIGINT, CLOCK_TYPES, SqlType, TypeName
@@ -96,11 +97,21 @@ def _retype_index_expressions(column: ColumnDescriptor, new_type: SqlType, alter
             else part
             for part in index.expressions
         ]
-        indexes.append(msgspec.structs.replace(index, expressions=tuple(parts)))
+        # As in PostgreSQL, a cast of the column to its new type becomes the column itself.
+        plain = {part.column_id for part in parts if part.type == new_type and _is_cast_of_column(part.text, column)}
+        keys = [msgspec.structs.replace(key, column_id=column.column_id) if key.column_id in plain else key for key in index.columns]
+        parts = [part for part in parts if part.column_id not in plain]
+        alteration.is_rewritten |= bool(plain)
+        indexes.append(msgspec.structs.replace(index, columns=tuple(keys), expressions=tuple(parts)))
     alteration.table = msgspec.structs.replace(table, indexes=tuple(indexes))
     is_used = any(stored.use in _OF_INDEXES and column.name in columns_in(stored.text) for stored in texts_of(table))
     if is_used and layout_column(0, column.type) != layout_column(0, new_type):
         alteration.is_rewritten = True
+
+
+def _is_cast_of_column(text: str, column: ColumnDescriptor) -> bool:
+    tree = parse_expression(text).unnest()
+    return isinstance(tree, exp.Cast) and isinstance(inner := tree.this.unnest(), exp.Column) and inner.name == column.name
 
 
 def check_foreign_keys(alteration: Alteration) -> list[tuple[int, str]]:
@@ -114,7 +125,7 @@ def check_foreign_keys(alteration: Alteration) -> list[tuple[int, str]]:
     altered = {column.column_id for column in table.columns if old.get(column.column_id, column.type) != column.type}
     changed = {column_id for column_id in altered if not is_readable_as(old[column_id], table.column_by_id(column_id).type)}
     changed.update(alteration.values)
-    for child in [alteration.other(table_id) for table_id in sorted({*table.referenced_by, table.table_id})]:
+    for child in alteration.children():
         for key in child.foreign_keys:
             referring = altered.intersection(key.columns) if child.table_id == table.table_id else set()
             referenced = set(key.parent_columns) if key.parent_id == table.table_id else set()

@@ -25,7 +25,7 @@ def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], w
     table = alteration.table
     left = [_key_of(index) for index in (table.primary, *table.indexes) if index not in dropped and index.unique]
     lost = [columns for index in dropped if index.unique and (columns := _key_of(index)) not in left]
-    users = [(child, key) for child in _children(alteration) for key in child.foreign_keys if _uses(key, table, lost)]
+    users = [(child, key) for child in alteration.children() for key in child.foreign_keys if _uses(key, table, lost)]
     if not users:
         return
     if not cascade:
@@ -56,10 +56,6 @@ def keep_listed(alteration: Alteration) -> None:
         parent = alteration.other(parent_id)
         if ("table", parent_id) in alteration.editor.changes and table.table_id not in parent.referenced_by:
             alteration.replace_other(_replace(parent, referenced_by=(*parent.referenced_by, table.table_id)))
-
-
-def _children(alteration: Alteration) -> list[TableDescriptor]:
-    return [alteration.other(table_id) for table_id in sorted({*alteration.table.referenced_by, alteration.table.table_id})]
 
 
 def _uses(key: ForeignKeyDescriptor, parent: TableDescriptor, lost: Sequence[frozenset[int]]) -> bool:

@@ -96,7 +96,7 @@ def set_logged(action: SetLogged, alteration: Alteration) -> None:
     table = alteration.table
     if table.schema_id == alteration.editor.catalog.temporary_schema_id:
         raise InvalidTableDefinitionError(f'cannot change logged status of table "{table.name}" because it is temporary')
-    others = {key.parent_id for key in table.foreign_keys} if action.is_logged else set(table.referenced_by)
+    others = {key.parent_id for key in table.foreign_keys} if action.is_logged else {each.table_id for each in alteration.children()}
     for other in map(alteration.other, sorted(others - {table.table_id})):
         is_linked = action.is_logged or any(key.parent_id == table.table_id for key in other.foreign_keys)
         if is_linked and other.is_unlogged == action.is_logged:
