@@ -182,6 +182,14 @@ class VersionBatch(NamedTuple):
     """None: the row was deleted."""
 
 
+class SpanScan(NamedTuple):
+    """A read of the first rows of a span, or backwards of its last ones."""
+
+    span: Span
+    limit: int
+    reverse: bool = False
+
+
 class NewRows(Protocol):
     """Takes the keys and values of new rows."""
 
@@ -201,6 +209,10 @@ class Transaction(NewRows, Protocol):
 
         All attempts of a transaction share it, so that none starves.
         """
+
+    @property
+    def read_ts(self) -> Timestamp | None:
+        """The timestamp of all reads; None if the first read will fetch a new one."""
 
     async def read_timestamp(self) -> Timestamp:
         """Return the timestamp of all reads.  The first call fetches it from the oracle."""
@@ -231,6 +243,9 @@ class Transaction(NewRows, Protocol):
 
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         """Read keys and values of a short span, in key order, or backwards from its end."""
+
+    async def scan_many(self, scans: Sequence[SpanScan]) -> list[list[tuple[bytes, bytes]]]:
+        """Return what `scan` returns for each of several spans, which may overlap."""
 
     def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncIterator[VersionBatch]:
         """Read the committed versions of a span with after < ts ≤ until, in pieces of some MiB.  No later commit adds any.

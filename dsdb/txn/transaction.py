@@ -28,7 +28,7 @@ from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import CachedRange
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.memory_budget import Holding
-from dsdb.sql.ports import PortError, RangeUnavailableError, RowWait, TransactionRetryError, TransactionState, VersionBatch
+from dsdb.sql.ports import PortError, RangeUnavailableError, RowWait, SpanScan, TransactionRetryError, TransactionState, VersionBatch
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
@@ -128,6 +128,11 @@ class KvTransaction:
         return self.attempt if self._past is None else None
 
     # ---- Reading ----
+
+    @property
+    def read_ts(self) -> Timestamp | None:
+        """The timestamp of all reads; None if the first read will fetch a new one."""
+        return self._past if self._read_ts is None else self._read_ts
 
     async def read_timestamp(self) -> Timestamp:
         """Return the timestamp of all reads; the first call takes it from the oracle.  Raises RangeUnavailableError."""
@@ -269,6 +274,10 @@ class KvTransaction:
         # Record the whole scanned span, also where it has no rows (rule 3).
         self._reads.add(Span(rest.end, span.end) if reverse else Span(span.start, rest.start))
         return rows if limit is None else rows[:limit]
+
+    async def scan_many(self, scans: Sequence[SpanScan]) -> list[list[tuple[bytes, bytes]]]:
+        """Read several spans."""
+        return [await self.scan(span, limit=limit, reverse=reverse) for span, limit, reverse in scans]
 
     async def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncIterator[VersionBatch]:
         """Read the versions of a span with after < ts ≤ until."""

@@ -95,6 +95,11 @@ def column(engine_name: str, type_: SqlType, *, nullable: bool, ordinal: int, po
     return node
 
 
+def as_output(value: exp.Expr, engine_name: str) -> exp.Expr:
+    """Make an output of a SELECT.  It is always an Alias, also of a sub-query, which sqlglot's `alias_` would name itself."""
+    return exp.Alias(this=value, alias=exp.Identifier(this=engine_name, quoted=False))
+
+
 def call(node: exp.Expr, key: str, type_: SqlType, *, nullable: bool, **meta: Any) -> exp.Expr:
     """Mark a node as a call of an overload."""
     return mark(node, type_, nullable=nullable, call=key, **meta)

@@ -27,14 +27,13 @@ from dsdb.sql.execute.dml.insert import InsertPlan
 from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import to_sql_error
-from dsdb.sql.execute.query.point_lookup import PointSelectPlan
 from dsdb.sql.execute.result import Parameter, Result, value_of_parameter
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import DeadlineExceededError, PortError, SingleRequest, TransactionRetryError
 from dsdb.sql.worker_thread import BYTES_MAX, are_heavy
-from dsdb.storage.errors import CorruptionError, UnknownLayoutError
+from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
 
 ROW_BYTES_MAX = BYTES_MAX // 4
@@ -87,32 +86,6 @@ class _SingleRun(DirectRun):
             raise to_sql_error(error, self._catalog, Access(self._catalog, self._session.current_user)) from error
         finally:
             self._services.catalogs.release(self._catalog)
-
-
-class _DirectRead(_SingleRun):
-    __slots__ = ("plan", "request")
-
-    plan: PointSelectPlan
-    request: SingleRequest[tuple[Timestamp, bytes | None]]
-
-    def result_nowait(self) -> Result | None:
-        found = self.request.peek()
-        if found is None or len(found[1] or b"") > ROW_BYTES_MAX:
-            return None
-        try:
-            result = self._result(*found)
-        except (DeadlineExceededError, CorruptionError, UnknownLayoutError):
-            return None  # `finish` raises it again
-        self._services.catalogs.release(self._catalog)
-        return result
-
-    async def _finish(self) -> Result:
-        return self._result(*await self.request.finish())
-
-    def _result(self, ts: Timestamp, value: bytes | None) -> Result:
-        if ts > self._catalog.lease_expiration:
-            raise DeadlineExceededError("the statement reads after the end of the catalogue's lease")
-        return self.plan.result_of((value,))
 
 
 class _DirectInsert(_SingleRun):
@@ -171,14 +144,6 @@ class DirectRuns:
         plan, singles = cached.plan, services.singles
         assert singles is not None
         values = cached.values(parameters, services.now(), session.caller.number)
-        if type(plan) is PointSelectPlan:
-            keys = plan.keys(values)
-            if len(keys) != 1:
-                return None
-            request = singles.begin_read(keys[0])
-            read = _DirectRead(services, session, catalog, request)
-            read.plan, read.request = plan, request
-            return read
         if type(plan) is not InsertPlan or session.read_only:
             return None
         writes = singles.blind_writes()

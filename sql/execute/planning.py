@@ -50,14 +50,7 @@ from dsdb.sql.execute.objects.views import RefreshPlan, plan_create_view
 from dsdb.sql.execute.plan_cache import CachedPlan, SizedCache
 from dsdb.sql.execute.prepared.describe import describe_statement
 from dsdb.sql.execute.prepared.prepare import DeallocatePlan, PreparePlan
-from dsdb.sql.execute.query.constant_select import plan_constant_select
 from dsdb.sql.execute.query.explain import ExplainPlan
-from dsdb.sql.execute.query.few_rows import plan_few_rows
-from dsdb.sql.execute.query.key_extremes import plan_key_extremes
-from dsdb.sql.execute.query.key_order import plan_key_order
-from dsdb.sql.execute.query.point_lookup import PointSelectPlan, plan_point_select
-from dsdb.sql.execute.query.query_plan import QueryPlan
-from dsdb.sql.execute.query.select_for_update import plan_locking_select
 from dsdb.sql.execute.result import Parameter, Result, type_of_parameter
 from dsdb.sql.execute.roles.named_objects import check_named_objects
 from dsdb.sql.execute.roles.policies import plan_policy
@@ -73,7 +66,7 @@ from dsdb.sql.execute.setting_changes import SetPlan
 from dsdb.sql.execute.show.backend_calls import BackendPlan, has_backend_calls
 from dsdb.sql.execute.show.show import ShowPlan, SplitPlan
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.execute.statement_kinds import catalog_change, lock_words
+from dsdb.sql.execute.statement_kinds import catalog_change
 from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
@@ -105,7 +98,6 @@ from dsdb.sql.parse.transfer.backup_statements import BackupCommand
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
-from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plurals import counted
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
@@ -252,7 +244,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         binder.session.forget_statement()
         recording.release_others()
     tables, is_long = recording.named_tables, len(statement.text) > SYNCHRONOUS_CHARS_MAX
-    is_direct = isinstance(plan, PointSelectPlan | InsertPlan | UpdatePlan) and plan.is_direct and statement.as_of is None and not is_long
+    is_direct = isinstance(plan, InsertPlan | UpdatePlan) and plan.is_direct and statement.as_of is None and not is_long
     return CachedPlan(
         version=catalog.version,
         plan=plan,
@@ -315,11 +307,6 @@ class SequencePlan:
         return await plan.run(execution)
 
 
-def _plan_query(statement: ParsedStatement, query: SelectPlan) -> Plan:
-    by_stages = QueryPlan(query, as_of=statement.as_of)
-    return plan_key_order(query, by_stages) or plan_key_extremes(query, by_stages) or plan_few_rows(by_stages) or by_stages
-
-
 def _plan_statement(statement: ParsedStatement, binder: StatementBinder) -> Plan:
     with in_formats(formats_of(binder.session.settings)):
         return _plan_in_zone(statement, binder)
@@ -363,11 +350,8 @@ def _plan_rows(statement: ParsedStatement, tree: exp.Expr, binder: StatementBind
             return plan_create_index(tree, binder)
         case exp.Create():
             return plan_create(tree, binder)
-        case exp.Select() if lock_words(tree) is not None:
-            return plan_locking_select(tree, binder, is_cursor=statement.is_cursor)
         case exp.Query() | exp.Values():
-            few = plan_constant_select(tree, binder) or plan_point_select(tree, binder)
-            return few or _plan_query(statement, binder.plan_query(tree))
+            return binder.plan_query(tree, as_of=statement.as_of)
     raise FeatureNotSupportedError(f"{tree.key.upper()} is not supported")
 
 

@@ -409,9 +409,10 @@ class Execution:
             await self.check_lease()
             self.release_catalog()
 
-    async def may_use_indexes(self) -> bool:
-        """Tell whether indexes had all entries at the read timestamp: not if it is older than the catalogue's version."""
-        return await self.txn.read_timestamp() >= self._held.known_from
+    def may_use_indexes(self) -> bool:
+        """Tell whether indexes have all entries at the read timestamp: not if it is older than the catalogue's version."""
+        read_ts = self.txn.read_ts
+        return read_ts is None or read_ts >= self._held.known_from
 
     async def check_lease(self) -> None:
         """Raise DeadlineExceededError if the transaction reads after the end of the catalogue's lease."""

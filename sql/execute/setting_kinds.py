@@ -188,6 +188,7 @@ SETTINGS: Mapping[str, Setting] = {
     ),
     "default_transaction_read_only": _bool("off", "Whether new transactions are READ ONLY."),
     "escape_string_warning": _bool("on", "Without effect: a backslash in '…' is a backslash."),
+    "executor": Setting("auto", "rows or engine: use this executor wherever possible.", "enum", words=("auto", "rows", "engine")),
     "extra_float_digits": Setting(
         "1", "Floats are written with as many digits as reading them back needs.", "integer", least=-15, most=3, allowed=("1", "2", "3")
     ),

@@ -5,20 +5,19 @@ Invariants:
 """
 
 import re
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, aclosing
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from copy import copy
 from typing import TypeAlias
 
 import msgspec
-import pyarrow as pa
-import trio
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjunction, type_of
 from dsdb.sql.bind.policy_values import PolicyValues
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import policy_of
+from dsdb.sql.bind.queries.whole_query import bind_whole_query
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
@@ -33,26 +32,19 @@ from dsdb.sql.catalog.roles import ROOT, Right
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
-from dsdb.sql.execute.query.query_plan import run_query
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.services import Execution, current_database, names_of
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.names import name_parts
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.plan.select import SelectPlan, plan_select
 from dsdb.sql.rows.client_tables import by_key
-from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
-from dsdb.sql.slices import SLICE_ROWS_MAX
-from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, plain_type
 from dsdb.storage.datum import Datum
 
 Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 """Function of (row, parameters) that returns a datum."""
 
-PART_ROWS_MAX = 4_096
-"""Rows of one part of a query's result, for callers that process the result in parts."""
 SERIAL_SEQUENCE = "pg_get_serial_sequence"
 HIDDEN_NAME = "row id of {name}"
 """Name of a hidden key column in the queries that find rows to change.  Its blanks keep it apart from the names in statements."""
@@ -257,7 +249,7 @@ class StatementBinder:
         trees = [policy_of(table, self.access, command, values, self.names, is_off=is_off, of_new_rows=of_new_rows) for command in commands]
         return conjunction([self.bind_condition(tree, scope, "POLICY") for tree in trees if tree is not None])
 
-    def _plan_policy_query(self, node: exp.Expr, access: Access) -> SelectPlan:
+    def _plan_policy_query(self, node: exp.Expr, access: Access) -> QueryPlan:
         """Plan a sub-query of a policy with the rights of a user, or of a view's owner."""
         for table in node.find_all(exp.Table):
             reference = reference_of(table)
@@ -267,11 +259,16 @@ class StatementBinder:
         context = self.context.within("this clause")
         context.access = access
         with self.formats():
-            return plan_select(node, self.catalog, self.database.database_id, context)
+            return QueryPlan(bind_whole_query(node, self.catalog, self.database.database_id, context))
 
     def plan_query(
-        self, node: exp.Expr, *, unhide: TableDescriptor | None = None, changed: Mapping[int, Sequence[str]] | None = None
-    ) -> SelectPlan:
+        self,
+        node: exp.Expr,
+        *,
+        unhide: TableDescriptor | None = None,
+        changed: Mapping[int, Sequence[str]] | None = None,
+        as_of: str | None = None,
+    ) -> QueryPlan:
         """Plan a query.
 
         unhide: a table whose hidden key the query names (`Target.key_names`); the caller has checked the rights on it.  changed: as of
@@ -280,66 +277,15 @@ class StatementBinder:
         catalog = self.catalog if unhide is None or not _has_hidden(unhide) else _Unhidden(self.catalog, unhide)
         unchecked = None if unhide is None else unhide.table_id
         with self.formats():
-            return plan_select(node, catalog, self.database.database_id, self.context, unchecked=unchecked, changed=changed or {})
+            bound = bind_whole_query(node, catalog, self.database.database_id, self.context, unchecked=unchecked, changed=changed or {})
+        return QueryPlan(bound, as_of=as_of)
 
-    def plan_view(self, view: TableDescriptor) -> SelectPlan:
+    def plan_view(self, view: TableDescriptor) -> QueryPlan:
         """Plan the query of a materialised view."""
         with self.formats():
             context = self.context.within("this clause")
             context.access = None if self.context.access is None else self.context.access.of_role(view.owner_id)
-            return plan_select(view_query(view, self.names), self.catalog, self.database.database_id, context)
-
-    async def query_rows(self, plan: SelectPlan, execution: Execution) -> list[Row]:
-        """Run a query and return its rows."""
-        rows: HeldRows[Row] = HeldRows("the rows that the statement reads need")
-        async with aclosing(self.query_parts(plan, execution)) as parts:
-            async for part in parts:
-                rows.take(part)
-        return rows
-
-    async def query_table(self, plan: SelectPlan, execution: Execution) -> pa.Table:
-        """Run a query to its end, and return its rows as a table.
-
-        Rows that exceed the memory limit are in a file that is mapped into memory.
-        """
-        result = await run_query(plan, execution)
-        assert result.batches is not None, "a query gives batches"
-        with execution.services.engine.spool().part(arrow_schema(result.columns)) as part:
-            async with aclosing(result.batches) as batches:  # type: ignore[type-var]
-                async for batch in batches:
-                    await part.add(batch)
-            return part.table()
-
-    async def snapshot_table(self, plan: SelectPlan, execution: Execution) -> pa.Table:
-        """Run a query whose rows make up a new table, or the new contents of a materialised view.
-
-        If the statement is a transaction of its own, the query is another one that reads as of its beginning.  So writes to the tables of
-        the query do not disturb it: nobody can have seen the new rows in between.
-        """
-        if not execution.is_alone:
-            return await self.query_table(plan, execution)
-        txn = execution.services.begin(read_ts=await execution.txn.read_timestamp())
-        return await self.query_table(plan, execution.within(txn))
-
-    async def query_parts(self, plan: SelectPlan, execution: Execution) -> AsyncGenerator[list[Row], None]:
-        """Run a query to its end, then yield its rows in parts.  So the caller may write between two parts without affecting the query."""
-        async for part in row_parts(await self.query_table(plan, execution), plan.columns):
-            yield part
-
-
-async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGenerator[list[Row], None]:
-    """Yield the rows of a table in parts, and free each batch after use."""
-    batches = found.to_batches()[::-1]
-    del found
-    while batches:
-        batch = batches.pop()
-        for begin in range(0, batch.num_rows, PART_ROWS_MAX):
-            part: list[Row] = []
-            for at in range(begin, min(begin + PART_ROWS_MAX, batch.num_rows), SLICE_ROWS_MAX):
-                size = min(SLICE_ROWS_MAX, begin + PART_ROWS_MAX - at)
-                part += rows_of_batch(batch.slice(at, size), columns)
-                await trio.lowlevel.checkpoint()
-            yield part
+            return QueryPlan(bind_whole_query(view_query(view, self.names), self.catalog, self.database.database_id, context))
 
 
 def array_text(names: Sequence[str]) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
 from dsdb.sql.errors import ReadOnlyTransactionError
 from dsdb.sql.execute.session_state import SessionState
@@ -150,19 +151,6 @@ def writes_rows(statement: ParsedStatement) -> bool:
     return isinstance(statement.tree, exp.Insert | exp.Update | exp.Delete)
 
 
-def lock_words(node: exp.Expr) -> str | None:
-    """Return the locking clause of a query, as in `FOR UPDATE`; None if it has none."""
-    locks = node.args.get("locks")
-    return words_of(locks[0]) if locks else None
-
-
-def words_of(lock: exp.Expr) -> str:
-    """Return the words of a locking clause."""
-    if lock.args.get("update"):
-        return "FOR NO KEY UPDATE" if lock.args.get("key") else "FOR UPDATE"
-    return "FOR KEY SHARE" if lock.args.get("key") else "FOR SHARE"
-
-
 def check_reads_only(statement: ParsedStatement, session: SessionState) -> None:
     """Raise ReadOnlyTransactionError for a statement that writes, other than to the rows of a temporary table."""
     tree = statement.tree
@@ -177,9 +165,8 @@ def check_reads_only(statement: ParsedStatement, session: SessionState) -> None:
         name = "COPY FROM"
     if name is None and isinstance(tree, ImportStatement):
         name = "IMPORT"
-    if name is None and isinstance(tree, exp.Query):
-        words = lock_words(tree)
-        name = None if words is None else f"SELECT {words}"
+    if name is None and isinstance(tree, exp.Expr) and (lock := tree.find(exp.Lock)) is not None:
+        name = f"SELECT {lock_words(lock)}"
     if name is None and isinstance(tree, exp.Expr):
         calls = [call.name for call in tree.find_all(exp.Anonymous) if call.name in _SETTING_CALLS]
         name = f"{calls[0]}()" if calls else None

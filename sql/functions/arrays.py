@@ -15,6 +15,7 @@ from typing import Any
 
 from dsdb.sql.asked_items import AskedItems
 from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, NullNotAllowedError
+from dsdb.sql.functions.aggregates import folds
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.decimals import canonical
 from dsdb.sql.functions.python_udfs import define_udf
@@ -470,4 +471,4 @@ define(
     "error('[2202E] number of elements to trim must be between 0 and ' || len({0})) END)",
     evaluate=_trimmed,
 )
-define("array_agg(any) -> anyarray", engine="list({d}{0}{o}){c}", kind=FunctionKind.AGGREGATE, strict=False)
+define("array_agg(any) -> anyarray", engine="list({d}{0}{o}){c}", kind=FunctionKind.AGGREGATE, strict=False, fold=folds.plain(folds.items))

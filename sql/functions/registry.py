@@ -90,6 +90,10 @@ ResultRule = Callable[[Sequence[SqlType], Sequence[Any]], SqlType]
 """(argument types, values of the arguments or NOT_CONSTANT) → result type."""
 EngineRule = Callable[[Sequence[str], Sequence[SqlType], SqlType], str]
 """(printed arguments, their types, result type) → engine SQL."""
+Fold = Callable[[Sequence[Sequence[Any]]], Any]
+"""The arguments of an aggregate for each row of a group → its value."""
+FoldMaker = Callable[[Sequence[SqlType], SqlType], Fold]
+"""(argument types, result type) → fold."""
 NOT_CONSTANT = object()
 """Placeholder for the value of an argument that is not a constant."""
 
@@ -115,6 +119,10 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     volatility: Volatility = Volatility.IMMUTABLE
     kind: FunctionKind = FunctionKind.SCALAR
     result_rule: ResultRule | None = None
+    fold: FoldMaker | None = None
+    """Makes the Python function of an aggregate (`aggregates.folds`)."""
+    has_effect: bool = False
+    """Whether the row executor must await it (`execute.operators.effects`).  Then it has neither `engine` nor `evaluate`."""
     reads_catalog: bool = False
     """Whether `evaluate` takes the session's number as a last argument (`catalog_functions`)."""
     plain_function: str | None = None

@@ -164,7 +164,6 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     text: its part of the text that the client sent.  parameters: the highest parameter number.
     rows: the rows of a bulk INSERT, as `bulk_values.ValuesText` describes them; the tree has a single row with a NULL in their place.
     as_of: the text after AS OF SYSTEM TIME, which the tree lacks.  is_overriding: an INSERT with OVERRIDING SYSTEM VALUE.
-    is_cursor: the query of a DECLARE.
     """
 
     text: str
@@ -173,7 +172,6 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     rows: list[tuple[Datum, ...]] | None = None
     as_of: str | None = None
     is_overriding: bool = False
-    is_cursor: bool = False
 
 
 _DIALECT = Dialect.get_or_raise("postgres")
@@ -481,7 +479,7 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return parse_deallocate(words)
     if verb == "DECLARE":
         options, query = parse_declare(words, lambda rest: _parse_tokens(rest, sql))
-        return DeclareStatement(options=options, query=msgspec.structs.replace(query, is_cursor=True))
+        return DeclareStatement(options=options, query=query)
     if verb in ("FETCH", "MOVE"):
         return parse_fetch(words, is_move=verb == "MOVE")
     if verb == "CLOSE":

@@ -80,11 +80,6 @@ class LeafEstimate:
         self._passing: list[pa.Array] = []
         self._sample = self._sampled()
         self.is_known = statistics is not None or seen_rows is not None
-        if leaf.access.found is not None:
-            # An index has found the rows, by some of the conditions.
-            self.rows = self.rows_read = float(len(leaf.access.found))
-            self.rows_given = min(self._given(), self.rows)
-            return
         keys = self._tested_keys()
         filters = [self._tested(condition) for condition in leaf.filters]
         self._passing = [tested.passing for tested in (*keys, *filters) if tested.passing is not None]
@@ -340,7 +335,7 @@ def estimate_leaf(leaf: LeafPlan, parameters: Sequence[Datum], statistics: Table
     seen_rows: as of `LeafEstimate`, for a table without statistics.
     The cache's key leaves out the statement's time, because statistics change before it matters.  It must not keep large values.
     """
-    if statistics is None or leaf.access.found is not None or is_statement_heavy():
+    if statistics is None or is_statement_heavy():
         return LeafEstimate(leaf, parameters, statistics, seen_rows)
     key = (id(leaf), *parameters[: len(parameters) - len(STATEMENT_VALUES)])
     kept = statistics.estimates.get(key)

@@ -1,85 +1,66 @@
-"""Chooses the index by which a leaf finds its rows in one run, or the table itself.
+"""Chooses, for one run in the engine, the leaves that scan an index in place of their table.
 
-    with statistics       the way with the lowest cost, in rows of a scan: an entry costs one, a look-up `LOOKUP_ROWS`
+    with statistics       the index or table with the fewest rows in its spans
     without statistics    the index of which the conditions pin most columns, if these are more than of the primary key
 
-Statistics may be wrong or old, so a look-up ends at `entries_max` entries, and the leaf then reads the table after all.
+Only an index that has all columns of a leaf can serve it.  Looking up rows by an index is the row executor's job (`tree.scans`).
 
-Invariants:
-- Up to FEW_ROWS rows are looked up even if a scan is as fast: the transaction then has read these rows only, and no others can conflict.
-
-Not here: which indexes fit the conditions (`index_paths`); how entries are read (`execute.query.index_lookup`).
+Not here: which indexes fit the conditions (`index_paths`).
 """
 
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 import msgspec
 
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf
-from dsdb.sql.plan.select import LeafPath, LeafPlan
-from dsdb.sql.plurals import counted
+from dsdb.sql.plan.long_lists import scan_long_lists
+from dsdb.sql.plan.select import LeafPlan, SelectPlan
 from dsdb.storage.datum import Datum
-
-LOOKUP_ROWS = 5_000
-"""Looking up a row for a stage costs as much as scanning so many."""
-FEW_ROWS = 64
-ENTRIES_MAX = 1_000
-"""Entries that are looked up in a table without statistics, at most."""
 
 
 class IndexChoice(msgspec.Struct, frozen=True, kw_only=True):
-    """How a leaf finds its rows.
+    """How a leaf finds its rows.  name: of the index, None for the table; unused: why it does not use its other indexes, by their names."""
 
-    path: None to read the table; entries_max: with more entries, read the table after all; unused: why it does not use its other indexes,
-    each with the index's name.
-    """
-
-    path: LeafPath | None = None
-    entries_max: int = ENTRIES_MAX
+    name: str | None = None
     unused: tuple[tuple[str, str], ...] = ()
-    joined_by: str | None = None
-    """Name of the index that has found the rows which join with few others."""
-
-    @property
-    def name(self) -> str | None:
-        """Name of the index that it uses."""
-        return self.joined_by if self.path is None else self.path.name
 
 
 NO_CHOICES: Mapping[str, IndexChoice] = {}
 
 
-def choose_index(
-    leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf, *, lookup_rows: int = LOOKUP_ROWS
-) -> IndexChoice:
-    """Choose for one run.  lookup_rows: cost of a look-up.  Raises SqlErrors about a parameter's value."""
+class IndexedQuery(NamedTuple):
+    """A query whose leaves read their best indexes.  choices: by input name."""
+
+    query: SelectPlan
+    choices: Mapping[str, IndexChoice]
+
+
+def with_indexes(query: SelectPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf, *, may_use: bool) -> IndexedQuery:
+    """Choose for one run.  may_use: the indexes had all entries at its timestamp.  Raises SqlErrors about a parameter's value."""
+    choices = {leaf.input_name: _choose(leaf, parameters, statistics_of) for leaf in query.leaves if leaf.covering and may_use}
+    chosen = {name: choice.name for name, choice in choices.items() if choice.name is not None}
+    if chosen:
+        key = tuple(chosen.items())
+        if key not in query.covered:
+            query.covered[key] = query.with_leaves(lambda leaf: _reading(leaf, chosen.get(leaf.input_name)), keeps_texts=False)
+        query = query.covered[key]
+    return IndexedQuery(scan_long_lists(query, parameters, statistics_of), choices)
+
+
+def _name(leaf: LeafPlan) -> str | None:
+    return None if leaf.index is None else leaf.index.index.name
+
+
+def _reading(leaf: LeafPlan, name: str | None) -> LeafPlan:
+    return next((other for other in leaf.covering if _name(other) == name), leaf)
+
+
+def _choose(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> IndexChoice:
     if statistics_of(leaf.table) is None:
-        return _by_pinned_columns(leaf)
-    table_rows = estimate_leaf(leaf, parameters, statistics_of(leaf.table), None).rows_read
-    entries_max = max(FEW_ROWS, int(table_rows / lookup_rows))
-    best, least, unused = None, table_rows, dict[str, str]()
-    for path in leaf.paths:
-        entries = estimate_leaf(path.leaf, parameters, statistics_of(path.leaf.table), None).rows_read
-        cost = entries if path.is_covering or entries <= FEW_ROWS else entries * lookup_rows
-        if cost < least or (cost == least and best is None and path.leaf.access.equal):
-            if best is not None:
-                unused[best.name] = f"{path.name} is expected to read fewer rows"
-            best, least = path, cost
-        elif best is not None:
-            unused[path.name] = f"{best.name} is expected to read fewer rows"
-        else:
-            unused[path.name] = f"reading {counted(round(table_rows), 'row')} of the table costs less than looking up {round(entries)}"
-    return IndexChoice(path=best, entries_max=entries_max, unused=tuple(unused.items()))
-
-
-def _by_pinned_columns(leaf: LeafPlan) -> IndexChoice:
-    """Choose without statistics."""
-    best = max(leaf.paths, key=lambda path: (path.leaf.access.rank, path.is_covering))
-    if best.leaf.access.rank > leaf.access.rank:
-        entries_max = ENTRIES_MAX if best.leaf.access.equal else FEW_ROWS
-        return IndexChoice(
-            path=best,
-            entries_max=entries_max,
-            unused=tuple([(path.name, f"{best.name} fits the conditions better") for path in leaf.paths if path is not best]),
-        )
-    return IndexChoice(unused=tuple([(path.name, "the table has no statistics yet") for path in leaf.paths]))
+        best, reason = max([leaf, *leaf.covering], key=lambda each: each.access.rank), "fits the conditions better"
+    else:
+        best = min([*leaf.covering, leaf], key=lambda each: estimate_leaf(each, parameters, statistics_of(each.table), None).rows_read)
+        reason = "is expected to read fewer rows"
+    reason = f"{_name(best) or 'the primary key'} {reason}"
+    return IndexChoice(name=_name(best), unused=tuple([(_name(other) or "", reason) for other in leaf.covering if other is not best]))

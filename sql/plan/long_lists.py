@@ -38,7 +38,7 @@ def scan_long_lists(query: SelectPlan, parameters: Sequence[Datum], statistics_o
 
 def _scanning(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> LeafPlan:
     access, rows = leaf.access, rows_of(leaf.table)
-    if not access.equal or access.lower or access.upper or access.is_present or access.listed or access.found is not None or rows.buckets:
+    if not access.equal or access.lower or access.upper or access.is_present or access.listed or rows.buckets:
         return leaf
     (items, *others), column = access.equal[-1], rows.key_columns()[len(access.equal) - 1]
     if others or not isinstance(items, Items) or not (column.type.is_integer or column.type.name in _ORDERED_TYPES):

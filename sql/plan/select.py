@@ -1,4 +1,4 @@
-"""Plans a query: one leaf stage for each use of a base table, and one query over what they give at the gateway.
+"""Plans a query for the engine: one leaf stage for each use of a base table, and one query over what they give at the gateway.
 
     SELECT name, count(*) FROM users JOIN orders ON … WHERE users.id > 5 GROUP BY name
 
@@ -19,22 +19,17 @@ Invariants:
 Not here: binding (`dsdb.sql.bind.queries`); how a plan runs with given values (`strategy`).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.change_functions import ChangesSource
-from dsdb.sql.bind.queries.output_names import result_column
-from dsdb.sql.bind.queries.query import bind_query, cast_query
-from dsdb.sql.bind.queries.reads import check_reads, used_columns
-from dsdb.sql.bind.queries.row_security import guarded
-from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
-from dsdb.sql.bind.queries.state import Environment, QueryState
-from dsdb.sql.bind.scalars.binder import BindContext
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.calls import catalog_calls, contains_aggregate
-from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.plan.block_rows import ordered_by
@@ -45,9 +40,8 @@ from dsdb.sql.plan.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.repartition import repartition_blocks
 from dsdb.sql.plan.spans import KeyAccess, key_access
 from dsdb.sql.plan.virtual_inputs import VirtualInput, virtual_input
-from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.rows.client_tables import is_given
-from dsdb.sql.rows.result_columns import ResultColumn, with_origin
+from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import NUMERIC
 from dsdb.storage.datum import Kind
 
@@ -73,8 +67,8 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     tail: LeafTail | None = None
     texts: dict[str, str] = {}
     """Cache of its queries as texts, where they do not depend on parameters (`stages`)."""
-    paths: "tuple[LeafPath, ...]" = ()
-    """Indexes that can find its rows."""
+    covering: "tuple[LeafPlan, ...]" = ()
+    """Leaves that give the same rows from an index."""
     indexes: tuple[IndexPath, ...] = ()
     """All indexes that have all its rows."""
     index: IndexPath | None = None
@@ -85,22 +79,6 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     def is_numeric(self, position: int) -> bool:
         """Return whether a column is a DECIMAL without precision, which is stored as text."""
         return self.table.columns[position].type == NUMERIC
-
-
-class LeafPath(msgspec.Struct, frozen=True, kw_only=True):
-    """An index that can find the rows of a leaf.
-
-    leaf: reads the index, in place of the table if is_covering, else for the primary keys of the rows.
-    """
-
-    path: IndexPath
-    leaf: LeafPlan
-    is_covering: bool
-
-    @property
-    def name(self) -> str:
-        """Name of the index."""
-        return self.path.index.name
 
 
 class GivenInput(msgspec.Struct, frozen=True, kw_only=True):
@@ -154,7 +132,7 @@ class SelectPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Plans with a broadcast join, of a plain plan with several leaves."""
     repartitioned: "Callable[[], SelectPlan | None] | None" = None
     """Of a plain plan: gives the one that repartitions rows for windows, groups or a sort, if there is one."""
-    covered: "dict[tuple[tuple[str, int], ...], SelectPlan]" = {}
+    covered: "dict[tuple[tuple[str, str], ...], SelectPlan]" = {}
     """Cache of the plans in which some leaves read an index in place of their table, by these leaves and indexes."""
 
     def with_leaves(self, change: Callable[[LeafPlan], LeafPlan], *, keeps_texts: bool) -> "SelectPlan":
@@ -200,64 +178,20 @@ class BroadcastPlans:
         self._made[driver] = None
 
 
-def plan_select(
-    tree: exp.Expr,
-    catalog: CatalogSnapshot,
-    database_id: int,
-    context: BindContext,
-    *,
-    database: str = "",
-    unchecked: int | None = None,
-    changed: Mapping[int, Sequence[str]] = {},
-) -> SelectPlan:
-    """Bind and plan a query.
-
-    database: the current database's name, for qualified names; unchecked: id of a table that the user need not have the right to read;
-    changed: as of `QueryState`.
-
-    Raises SqlErrors about the query.
-    """
-    state = query_state(catalog, database_id, context, database=database)
-    state.changed = changed
-    bound = bind_query(state, tree, Environment())
-    check_reads(state, bound, unchecked)
-    return plan_bound(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))
-
-
-def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext, *, database: str = "") -> QueryState:
-    """Make the state for binding one statement's queries; sub-queries in its scalars are bound by it too."""
-    name = database or next((found.name for found in catalog.databases() if found.database_id == database_id), "")
-    return QueryState(catalog, database_id, name, context, bind_query)
-
-
-def _with_origin(state: QueryState, column: ResultColumn, output: exp.Expr) -> ResultColumn:
-    source = next((source for source in state.sources if output.name in source.positions), None) if isinstance(output, exp.Column) else None
-    return column if source is None else with_origin(column, source.table, source.positions[output.name])
-
-
-def plan_bound(state: QueryState, bound: BoundQuery) -> SelectPlan:
-    """Plan a bound query."""
-    for source in state.sources:
-        if source.policy is not None:
-            source.filters, source.policy = guarded(source.policy, source.filters), None
-    used = used_columns(state, bound)
-    for source in state.sources:
-        record_columns(state.catalog, source.table, [position for name, position in source.positions.items() if name in used])
-    outputs = [output.unalias() for output in bound.tree.expressions] if isinstance(bound.tree, exp.Select) else []
-    is_plain = len(outputs) == len(bound.columns) and all("type" in output.meta for output in outputs)
-    columns = tuple(
-        _with_origin(state, result_column(found.name, outputs[place]), outputs[place]) if is_plain else ResultColumn(found.name, found.type)
-        for place, found in enumerate(bound.columns)
-    )
-    at_leaves = [source for source in state.sources if not _is_at_gateway(source)]
-    if catalog_calls(bound.tree):
+def plan_select(query: WholeQuery) -> SelectPlan:
+    """Plan the stages of a bound query.  This changes its tree and its sources."""
+    tree, columns, sources = query.tree, query.columns, query.sources
+    for source in sources:
+        source.filters, source.policy = source.conditions(), None
+    at_leaves = [source for source in sources if source.is_stored]
+    if catalog_calls(tree):
         # Only the gateway knows the session, so the leaves compute nothing of this query.
-        return _gathering(state.sources, at_leaves, columns, bound.tree.copy(), _NO_PARTS)
-    streaming = _streaming(state.sources, bound)
+        return _gathering(sources, at_leaves, columns, tree.copy(), _NO_PARTS)
+    streaming = _streaming(sources, tree)
     if streaming is not None:
-        tree, source = streaming
+        source = streaming
         in_key_order = bool(tree.args.get("order"))
-        leaf = _leaf(source, _column_names(tree.expressions), tuple(tree.expressions), in_key_order=in_key_order)
+        leaf = _leaf(source, column_names(tree.expressions), tuple(tree.expressions), in_key_order=in_key_order)
         limit, offset = tree.args.get("limit"), tree.args.get("offset")
         return SelectPlan(
             columns=columns,
@@ -267,14 +201,14 @@ def plan_bound(state: QueryState, bound: BoundQuery) -> SelectPlan:
             offset=offset.expression if offset is not None else None,
             in_key_order=in_key_order,
         )
-    plain = _gathering(state.sources, at_leaves, columns, bound.tree.copy(), _NO_PARTS)
-    plain = msgspec.structs.replace(plain, repartitioned=cache(partial(_repartitioned, plain, state.sources, at_leaves)))
+    plain = _gathering(sources, at_leaves, columns, tree.copy(), _NO_PARTS)
+    plain = msgspec.structs.replace(plain, repartitioned=cache(partial(_repartitioned, plain, sources, at_leaves)))
     if len(at_leaves) > 1:
-        plain = msgspec.structs.replace(plain, broadcasts=BroadcastPlans(partial(_driven, plain, state.sources, at_leaves)))
-    parts = split(bound.tree, at_leaves)
+        plain = msgspec.structs.replace(plain, broadcasts=BroadcastPlans(partial(_driven, plain, sources, at_leaves)))
+    parts = split(tree, at_leaves)
     if not parts.partials and not parts.tails:
         return plain
-    return msgspec.structs.replace(_gathering(state.sources, at_leaves, columns, bound.tree, parts), plain=plain)
+    return msgspec.structs.replace(_gathering(sources, at_leaves, columns, tree, parts), plain=plain)
 
 
 def _repartitioned(plan: SelectPlan, sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource]) -> SelectPlan | None:
@@ -302,7 +236,7 @@ def _gathering(
     sources: Sequence[BaseSource], at_leaves: Sequence[BaseSource], columns: tuple[ResultColumn, ...], tree: exp.Query, parts: SplitQuery
 ) -> SelectPlan:
     """Plan a query over gathered leaves."""
-    used = _column_names([tree, *(found.query for found in parts.partials.values())])
+    used = column_names([tree, *(found.query for found in parts.partials.values())])
     virtual = [source for source in sources if is_virtual(source.table)]
     virtual_edges = key_edges(tree, virtual, through_queries=True)
     return SelectPlan(
@@ -317,14 +251,9 @@ def _gathering(
     )
 
 
-def _is_at_gateway(source: BaseSource) -> bool:
-    return is_virtual(source.table) or is_given(source.table) or isinstance(source, ChangesSource)
-
-
-def _streaming(sources: Sequence[BaseSource], bound: BoundQuery) -> tuple[exp.Select, BaseSource] | None:
-    """Return the SELECT and its only table if it turns rows into rows of the result one by one."""
-    tree = bound.tree
-    if len(sources) != 1 or _is_at_gateway(sources[0]) or not isinstance(tree, exp.Select):
+def _streaming(sources: Sequence[BaseSource], tree: exp.Query) -> BaseSource | None:
+    """Return the only table of a SELECT that turns its rows into those of the result one by one."""
+    if len(sources) != 1 or not sources[0].is_stored or not isinstance(tree, exp.Select):
         return None
     if any(tree.args.get(name) for name in ("with_", "joins", "where", "group", "having", "distinct")):
         return None
@@ -337,19 +266,15 @@ def _streaming(sources: Sequence[BaseSource], bound: BoundQuery) -> tuple[exp.Se
         return None
     if tree.args.get("order") and not _is_in_key_order(tree, sources[0]):
         return None
-    return tree, sources[0]
+    return sources[0]
 
 
 def _is_in_key_order(tree: exp.Select, source: BaseSource) -> bool:
-    """Return whether a sorted SELECT wants all rows in key order.  One with a LIMIT has a faster plan (`execute.query.key_order`)."""
+    """Return whether a sorted SELECT wants all rows in key order."""
     if tree.args.get("limit") or tree.args.get("offset"):
         return False
     access = key_access(source.table, source.filters, source.positions)
     return not access.is_scattered and key_direction(ordered_by(tree), source.positions, access) is False
-
-
-def _column_names(nodes: Iterable[exp.Expr]) -> set[str]:
-    return {found.name for node in nodes for found in node.find_all(exp.Column)}
 
 
 def _leaf(source: BaseSource, used: set[str], outputs: tuple[exp.Expr, ...] | None = None, *, in_key_order: bool = False) -> LeafPlan:
@@ -361,16 +286,12 @@ def _leaf(source: BaseSource, used: set[str], outputs: tuple[exp.Expr, ...] | No
     leaf = _leaf_of(source, source.table, source.positions, access, used, outputs)
     if not source.table.indexes or access.is_point:
         return leaf
-    indexes, paths = index_paths(source.table, source.filters, source.positions), []
-    for path in indexes:
-        read = used.intersection(source.positions) | _column_names(path.access.residual)
-        is_covering = not in_key_order and read <= set(path.columns)
-        if path.is_narrowed and is_covering:
+    indexes, covering = index_paths(source.table, source.filters, source.positions), []
+    for path in () if in_key_order else indexes:
+        if path.is_narrowed and used.intersection(source.positions) | column_names(path.access.residual) <= set(path.columns):
             reading = _leaf_of(source, path.access.table, path.columns, path.access, used, outputs)
-            paths.append(LeafPath(path=path, leaf=msgspec.structs.replace(reading, index=path), is_covering=True))
-        elif path.is_narrowed:
-            paths.append(LeafPath(path=path, leaf=_entries_leaf(source, path), is_covering=False))
-    return msgspec.structs.replace(leaf, paths=tuple(paths), indexes=tuple(indexes))
+            covering.append(msgspec.structs.replace(reading, index=path))
+    return msgspec.structs.replace(leaf, covering=tuple(covering), indexes=tuple(indexes))
 
 
 def _leaf_of(
@@ -382,7 +303,7 @@ def _leaf_of(
     outputs: tuple[exp.Expr, ...] | None,
 ) -> LeafPlan:
     """Plan a leaf that reads a table, or an index as a table.  positions: of its columns, by engine name."""
-    read = used | _column_names(access.residual)
+    read = used | column_names(access.residual)
     columns = tuple((name, at) for name, at in positions.items() if name in read)
     shipped = tuple(name for name, _ in columns if name in used)
     if not shipped:
@@ -401,27 +322,11 @@ def _leaf_of(
     )
 
 
-def _entries_leaf(source: BaseSource, path: IndexPath) -> LeafPlan:
-    """Plan the leaf that gives the primary keys in an index.  It leaves conditions to the one that reads the rows."""
-    columns = tuple([(f"k{place}", position) for place, position in enumerate(path.row_key)])
-    shipped = tuple([name for name, _ in columns])
-    return LeafPlan(
-        input_name=source.input_name,
-        table=path.access.table,
-        access=path.access,
-        columns=columns,
-        filters=(),
-        shipped=shipped,
-        index=path,
-    )
-
-
 def _gathered_leaf(source: BaseSource, used: set[str], parts: SplitQuery) -> LeafPlan:
     aggregation, tail = parts.partials.get(source.input_name), parts.tails.get(source.input_name)
-    leaf = _leaf(source, used if aggregation is None else _column_names([aggregation.query]))
+    leaf = _leaf(source, used if aggregation is None else column_names([aggregation.query]))
     replace = partial(msgspec.structs.replace, partial=aggregation, tail=tail if aggregation is None else None)
-    paths = [msgspec.structs.replace(path, leaf=replace(path.leaf)) if path.is_covering else path for path in leaf.paths]
-    return replace(leaf, paths=tuple(paths))
+    return replace(leaf, covering=tuple(map(replace, leaf.covering)))
 
 
 def _given_input(source: BaseSource, used: set[str]) -> GivenInput:

@@ -11,6 +11,7 @@ Invariants:
 """
 
 import itertools
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from typing import TypeAlias
@@ -65,13 +66,21 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
     """Whether IS NULL pins a column."""
     is_present: bool = False
     """Whether IS NOT NULL bounds the next key column."""
-    found: tuple[Span, ...] | None = None
-    """The spans of the rows that an index has found, in place of those of the conditions (`index_paths`)."""
 
     @property
     def is_point(self) -> bool:
         """Return whether it pins whole keys."""
         return len(self.equal) == len(self.table.primary.columns) and not self.has_null
+
+    @property
+    def has_array(self) -> bool:
+        """Whether an array pins a column, so that there may be any number of spans."""
+        return any(isinstance(value, Items) for values in self.equal for value in values)
+
+    @property
+    def is_single(self) -> bool:
+        """Whether it finds one row at most."""
+        return self.is_point and not self.has_array and all(len(values) == 1 for values in self.equal)
 
     @property
     def is_scattered(self) -> bool:
@@ -88,7 +97,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
     def next_position(self) -> int | None:
         """Return the table position of the key column behind the pinned ones; None if there is none, or it is bounded."""
         is_bounded = self.lower or self.upper or self.is_present
-        return None if is_bounded or self.found is not None else self.ordered_position
+        return None if is_bounded else self.ordered_position
 
     @property
     def ordered_position(self) -> int | None:
@@ -118,6 +127,10 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
         rest = list(itertools.product(*choices[len(self.listed[0]) :]))
         return [(*row, *more) for row in rows if None not in row for more in rest]
 
+    def count_prefixes(self, parameters: Sequence[Datum]) -> int:
+        """Return how many combinations `prefixes` returns at most, without making them."""
+        return math.prod(sum(len(values_for(value, parameters)) for value in values) for values in self.equal)
+
     def bounds(self, parameters: Sequence[Datum]) -> tuple[ColumnBound, ...]:
         """Return bounds of other columns, by which a scan may skip blocks; the conditions stay in the residual."""
         found = []
@@ -136,8 +149,6 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
 
     def spans(self, parameters: Sequence[Datum]) -> tuple[Span, ...]:
         """Return the spans for these parameters.  Raises NumericOutOfRangeError on a value that no key can hold."""
-        if self.found is not None:
-            return self.found
         rows = rows_of(self.table)
         try:
             return tuple(sorted({span for prefix in self.prefixes(parameters) for span in self._below(rows, prefix, parameters)}))
@@ -152,7 +163,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
             return [span.start for span in self.spans(parameters)]
 
         values = [value for choices in self.equal for value in choices]
-        is_plain = self.found is None and self.listed is None and rows.buckets is None and not rows.has_padded_key
+        is_plain = self.listed is None and rows.buckets is None and not rows.has_padded_key
         if not self.is_point or not is_plain or any(isinstance(value, Items) for value in values):
             return of_spans
         encode, start = rows.key_codec.encode, rows.prefix

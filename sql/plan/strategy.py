@@ -15,7 +15,7 @@ Of a query that is gathered, the first that fits:
 The choice depends on the values of parameters and on statistics, so it is made for each run.  A strategy can fail, as it rests on
 estimates: `fallback` then gives the next one.
 
-Not here: reads by key, which need no engine and are recognised when a statement is planned (`execute.query.point_lookup`, `key_order`).
+Not here: queries over few rows, which need no engine (`tree`).
 """
 
 from collections.abc import Mapping, Sequence

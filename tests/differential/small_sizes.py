@@ -18,7 +18,7 @@ from unittest import mock
 
 from dsdb.flow import fragment, local_scan, scanning
 from dsdb.node import parts
-from dsdb.sql.execute.query import key_order
+from dsdb.sql.execute.operators import scans
 from dsdb.sql.plan import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.plan.select import BroadcastPlans, SelectPlan
 from dsdb.sql.ports import TableScan
@@ -102,7 +102,8 @@ def small_sizes() -> Iterator[None]:
             (strategy, "plan_by_keys", _look_up_sometimes),
             (scanning, "LISTED_PIECES", 1),
             (scanning, "LISTED_ROWS", 2),
-            (key_order, "LOOKED_THROUGH", 4),
+            (scans, "BATCH_ROWS_MAX", 2),
+            (scans, "FILTERED_ROWS_MIN", 1),
             (late_materialisation, "ROWS_MIN", 1),
             (late_materialisation, "SPARED_COLUMNS_MIN", 0),
             (strategy, "plan_keys_first", _materialise_late_sometimes),

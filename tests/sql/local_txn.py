@@ -166,6 +166,13 @@ class LocalTransaction:
             rows.reverse()
         return rows[:limit]
 
+    async def scan_many(self, scans):
+        return [await self.scan(span, limit=limit, reverse=reverse) for span, limit, reverse in scans]
+
+    @property
+    def read_ts(self) -> Timestamp | None:
+        return self._read_ts
+
     def read_span(self, ts: Timestamp, span: Span) -> list[tuple[bytes, bytes]]:
         self._read_spans.append(span)
         found: dict[bytes, bytes | None] = {}

@@ -8,6 +8,7 @@ import pyarrow as pa
 
 from dsdb.flow.exchange import Cut, partition_rows, partitioner
 from dsdb.flow.scanning import initials_of
+from dsdb.sql.bind.queries.whole_query import bind_whole_query
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import ParameterTypes
 from dsdb.sql.catalog.descriptors import (
@@ -269,7 +270,7 @@ class SelectSession:
         types = ParameterTypes([type_ for type_, _ in parameters])
         context = BindContext(parameters=types, parameter_count=statement.parameters)
         assert not hasattr(statement.tree, "statement"), "not a query"
-        return plan_select(statement.tree, CATALOG, 1, context)  # type: ignore[arg-type]
+        return plan_select(bind_whole_query(statement.tree, CATALOG, 1, context))  # type: ignore[arg-type]
 
     async def query(self, sql: str, *parameters: tuple[SqlType, Datum]) -> list[Row]:
         return (await self.result(sql, *parameters))[1]

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from dsdb.sql.bind.queries.whole_query import bind_whole_query
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import ParameterTypes
 from dsdb.sql.parse.parser import parse_statements
@@ -79,7 +80,7 @@ def statistics(part: int = 6) -> TableStatistics:
 def leaf(condition: str, output: str = "*") -> LeafPlan:
     [statement] = parse_statements(f"SELECT {output} FROM lines WHERE {condition}")
     context = BindContext(parameters=ParameterTypes([]), parameter_count=0)
-    plan = plan_select(statement.tree, FixedCatalog(LINES), 1, context)  # type: ignore[arg-type]
+    plan = plan_select(bind_whole_query(statement.tree, FixedCatalog(LINES), 1, context))  # type: ignore[arg-type]
     return plan.leaves[0]
 
 

@@ -50,6 +50,11 @@ class ChangesSource(BaseSource):
         self.is_net = is_net
         self.moments = tuple(moments)
 
+    @property
+    def is_stored(self) -> bool:
+        """False, because the gateway computes the changes."""
+        return False
+
 
 def is_change_function(node: exp.Expr) -> bool:
     """Tell whether an item of FROM is such a function."""

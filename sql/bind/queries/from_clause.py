@@ -17,7 +17,7 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, constant_of, is_constant
+from dsdb.sql.bind.bound import as_output, conjunction, conjuncts_of, constant, constant_of, is_constant
 from dsdb.sql.bind.queries.array_rows import as_table
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
 from dsdb.sql.bind.queries.reads import check_catalog_table
@@ -32,6 +32,7 @@ from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
@@ -209,7 +210,8 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
         for (engine_name, position), column in zip(positions.items(), table.columns)
     )
     source = BaseSource(state.input_name(), table, positions)
-    source.policy = state.row_policy(table, columns)
+    source.columns, source.access = columns, state.row_access
+    source.policy = state.row_policy(source, state.changed.get(table.table_id, (SELECT,)))
     state.sources.append(source)
     if node.args.get("sample") is not None:
         source.add_filter(_in_sample(state, node.args["sample"]))
@@ -436,7 +438,7 @@ def _with_visible(
         value = state.merge_using_columns(*pair, side)
         column = RelationColumn(name=pair[0].name, engine_name=state.engine_name(), type=state.type_of(value))
         merged.append(column)
-        projections.append(exp.alias_(value, column.engine_name, copy=False))
+        projections.append(as_output(value, column.engine_name))
     if len(projections) == 1:
         return msgspec.structs.replace(item, visible=(*merged, *rest))
     assert item.tree is not None, "a join has a left operand"

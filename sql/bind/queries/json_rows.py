@@ -14,7 +14,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, engine_text, type_of
+from dsdb.sql.bind.bound import as_output, constant, engine_text, type_of
 from dsdb.sql.bind.queries.array_rows import ARRAY_ROWS, array_rows_call
 from dsdb.sql.bind.queries.scope import FromItem, QueryScope, Relation, RelationColumn, function_relation
 from dsdb.sql.bind.queries.state import Clause, QueryState
@@ -86,11 +86,11 @@ def bind_json_rows(state: QueryState, node: exp.Expr, scope: QueryScope) -> From
         found = RelationColumn(name=names[index] if index < len(names) else default, engine_name=state.engine_name(), type=type_)
         columns.append(found)
         text = row if len(types) == 1 else f"{row}[{index + 1}]"
-        outputs.append(exp.alias_(engine_text(text, type_), found.engine_name, copy=False))
+        outputs.append(as_output(engine_text(text, type_), found.engine_name))
     if node.args.get("ordinality"):
         number = RelationColumn(name=names[-1] if len(names) == total else "ordinality", engine_name=state.engine_name(), type=BIGINT)
         columns.append(number)
-        outputs.append(exp.alias_(engine_text(place, BIGINT), number.engine_name, copy=False))
+        outputs.append(as_output(engine_text(place, BIGINT), number.engine_name))
     item = _listed_relation(state, relation_name, columns, outputs, _List(call, row, place))
     return msgspec.structs.replace(item, relations=(function_relation(relation_name, columns),))
 
@@ -105,12 +105,12 @@ class _List(NamedTuple):
     def unnested(self, state: QueryState, rows: exp.Select, is_outer: bool) -> exp.Expr:
         """Return the sub-query with each of the rows repeated for each element of the list.  is_outer: as `Repetition` says."""
         listed = state.engine_name()
-        rows = rows.select(exp.alias_(self.call.copy(), listed), copy=False)
+        rows = rows.select(as_output(self.call.copy(), listed), copy=False)
         elements = f"CASE WHEN len({listed}) > 0 THEN {listed} ELSE [NULL] END" if is_outer else listed
         outputs = [
             exp.Star(),
-            exp.alias_(engine_text(f"unnest({elements})", TEXT), self.row, copy=False),
-            exp.alias_(engine_text(f"unnest(range(1, len({listed}) + 1))", BIGINT), self.place, copy=False),
+            as_output(engine_text(f"unnest({elements})", TEXT), self.row),
+            as_output(engine_text(f"unnest(range(1, len({listed}) + 1))", BIGINT), self.place),
         ]
         source = exp.From(this=rows.subquery(state.query_name(), copy=False))
         return exp.Select(expressions=outputs, from_=source).subquery(state.query_name(), copy=False)
@@ -160,11 +160,11 @@ def _bind_records(state: QueryState, node: exp.Expr, scope: QueryScope, relation
         member = member if type_of(member) == type_ else cast(member, type_, explicit=False)
         shown = given[at].name if at < len(given) else name
         columns.append(RelationColumn(name=shown, engine_name=state.engine_name(), type=type_))
-        outputs.append(exp.alias_(member, columns[-1].engine_name, copy=False))
+        outputs.append(as_output(member, columns[-1].engine_name))
     if function.endswith("set"):
         call = exp.Anonymous(this="from_json", expressions=[make_call("ELEMENTS", [value], None), engine_text("""'["VARCHAR"]'""", TEXT)])
         return _listed_relation(state, relation_name, columns, outputs, _List(call, row, state.engine_name()))
-    source = exp.Select(expressions=[exp.alias_(value, row, copy=False)]).subquery(state.query_name(), copy=False)
+    source = exp.Select(expressions=[as_output(value, row)]).subquery(state.query_name(), copy=False)
     return _relation(state, relation_name, columns, outputs, source)
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, nullable_of, type_of
+from dsdb.sql.bind.bound import as_output, column, nullable_of, type_of
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.calls import is_aggregate, is_windowed
 from dsdb.sql.errors import GroupingError
@@ -68,7 +68,7 @@ def lift_above_groups(body: exp.Select, scope: QueryScope, new_name: Callable[[]
     group = grouped.args.get("group")
     keys: Sequence[exp.Column] = [] if group is None else list(group.find_all(exp.Column))
     outputs = {key.name: key.copy() for key in keys} | aggregates
-    grouped.set("expressions", [exp.alias_(value, name, copy=False) for name, value in outputs.items()])
+    grouped.set("expressions", [as_output(value, name) for name, value in outputs.items()])
     body.set("from_", exp.From(this=grouped.subquery(query_name, copy=False)))
     if (having := body.args.pop("having", None)) is not None:
         body.set("where", exp.Where(this=having.this))

@@ -16,11 +16,12 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, nullable_of, type_of
+from dsdb.sql.bind.bound import as_output, column, nullable_of, type_of
 from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
 from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_references, references
+from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.queries.select import bind_select, filler_output
+from dsdb.sql.bind.queries.select import bind_select, filler
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -116,11 +117,11 @@ def _wrap(state: QueryState, bound: BoundQuery) -> BoundQuery:
     for found in bound.columns:
         renamed = msgspec.structs.replace(found, engine_name=state.engine_name())
         node = column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal)
-        projections.append(exp.alias_(node, renamed.engine_name, copy=False))
+        projections.append(as_output(node, renamed.engine_name))
         columns.append(renamed)
     inner = bound.tree.subquery(state.query_name(), copy=False)
     return BoundQuery(
-        tree=exp.Select(expressions=projections or [filler_output(state)], from_=exp.From(this=inner)), columns=tuple(columns)
+        tree=exp.Select(expressions=projections or [filler(state.engine_name())], from_=exp.From(this=inner)), columns=tuple(columns)
     )
 
 
@@ -159,6 +160,8 @@ def _order_key(state: QueryState, raw: exp.Expr, result: BoundQuery, scope: Quer
 
 
 def _bind_set_operation(state: QueryState, node: exp.SetOperation, environment: Environment) -> BoundQuery:
+    for lock in [lock for side in (node.this, node.expression) for lock in side.unnest().args.get("locks") or ()]:
+        raise FeatureNotSupportedError(f"{lock_words(lock)} is not allowed with UNION/INTERSECT/EXCEPT", position=position_of(node))
     left, right = (_bind_with_unknowns(state, side, environment) for side in (node.this, node.expression))
     return _combined(state, node, left, right)
 
@@ -232,7 +235,7 @@ def _bind_values(state: QueryState, node: exp.Values, environment: Environment) 
 
 def _values_tree(state: QueryState, rows: Sequence[Sequence[exp.Expr]], columns: Sequence[RelationColumn]) -> exp.Select:
     if len(rows) == 1:
-        named = [exp.alias_(value, found.engine_name, copy=False) for value, found in zip(rows[0], columns)]
+        named = [as_output(value, found.engine_name) for value, found in zip(rows[0], columns)]
         return exp.Select(expressions=named)
     names = [exp.to_identifier(found.engine_name) for found in columns]
     alias = exp.TableAlias(this=exp.to_identifier(state.query_name()), columns=names)

@@ -11,14 +11,18 @@ Invariants:
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from copy import copy
 from typing import Any
 
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.scalars.binder import ScopeColumn
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import (
     AmbiguousAliasError,
     AmbiguousColumnError,
@@ -29,6 +33,7 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.names import hint_of_like
+from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.types.sql_type import SqlType
 
 
@@ -81,7 +86,7 @@ class BaseSource:
     """One use of a base table in the query, which a leaf stage will read.
 
     input_name: its name in the gateway's query.  positions: the index in `table.columns` of each engine name.  filters: conditions that
-    were pushed down to it.  The query does not contain them.
+    were pushed down to it.  The query does not contain them.  columns: those of the table.  access: the rights that it is read with.
     """
 
     def __init__(self, input_name: str, table: TableDescriptor, positions: dict[str, int]) -> None:
@@ -90,7 +95,24 @@ class BaseSource:
         self.positions = positions
         self.filters: list[exp.Expr] = []
         self.policy: exp.Expr | None = None
-        """Condition of row-level security.  Planning puts it before the filters."""
+        """Condition of row-level security."""
+        self.columns: tuple[RelationColumn, ...] = ()
+        self.access: Access | None = None
+
+    @property
+    def is_stored(self) -> bool:
+        """Whether its rows lie in ranges, and not at the gateway."""
+        return not is_virtual(self.table) and not is_given(self.table)
+
+    def conditions(self) -> list[exp.Expr]:
+        """Return the policy, and the filters behind it."""
+        return guarded(self.policy, self.filters)
+
+    def copy(self) -> "BaseSource":
+        """Return a copy that can take further filters."""
+        other = copy(self)
+        other.filters = list(self.filters)
+        return other
 
     def takes(self, condition: exp.Expr) -> bool:
         """Tell whether a condition may see all rows of the table."""

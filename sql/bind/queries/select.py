@@ -14,13 +14,14 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, conjunction, conjuncts_of, constant, is_constant, nullable_of, type_of
+from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, constant, is_constant, nullable_of, type_of
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
 from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column, is_same
 from dsdb.sql.bind.queries.implied_conditions import derive_conditions
 from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
 from dsdb.sql.bind.queries.outer_aggregates import lift_above_groups
 from dsdb.sql.bind.queries.output_names import output_name
+from dsdb.sql.bind.queries.row_locks import bind_locks
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, FromItem, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.table_functions import Series, extract_series, repeat_rows
@@ -40,7 +41,7 @@ from dsdb.sql.types.sql_type import BOOL
 
 _CLAUSES = (
     *("with_", "expressions", "from_", "joins", "where", "group", "having", "windows", "distinct", "order", "limit", "offset"),
-    *("kind", "operation_modifiers"),
+    *("kind", "operation_modifiers", "locks"),
 )
 
 
@@ -101,6 +102,8 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     if scope.aggregates:
         body = lift_above_groups(body, scope, state.engine_name, state.query_name())
     set_limits(state, body, select, environment)
+    if select.args.get("locks"):
+        bind_locks(state, select, body, scope)
     passes = not series and not scope.aggregates
     passes = passes and not any(body.args.get(name) for name in ("group", "having", "distinct", "limit", "offset"))
     passes = passes and not any(found.bound.find(exp.Window) or contains_aggregate(found.bound) for found in items)
@@ -108,9 +111,9 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     return BoundQuery(tree=body, columns=tuple(found.column for found in items), filterable=tuple(filterable))
 
 
-def filler_output(state: QueryState) -> exp.Expr:
+def filler(name: str) -> exp.Expr:
     """Return the only output of a query without columns, because the engine needs one.  `BoundQuery.columns` does not have it."""
-    return exp.alias_(constant(True, BOOL), state.engine_name(), copy=False)
+    return as_output(constant(True, BOOL), name)
 
 
 def _passed(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
@@ -312,7 +315,7 @@ def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_compu
         shown = make_call("any_value", [bound.copy()], None) if has_spellings and grouping.is_plain else None
         key = GroupKey(bound.copy(), grouped_column(state.engine_name(), bound), shown)
         value = make_call("CANONICAL", [bound.copy()], None) if has_spellings else bound.copy()
-        grouping.computed.append(exp.alias_(value, key.column.name, copy=False))
+        grouping.computed.append(as_output(value, key.column.name))
     grouping.keys.append(key)
     return key
 
@@ -333,8 +336,8 @@ def _set_outputs(
         distinct_on = [item.bound.copy() for item in items]
     if distinct is not None and not items:
         raise SqlSyntaxError("SELECT DISTINCT must have at least one column", position=position_of(select))
-    outputs = [exp.alias_(item.bound, item.column.engine_name, copy=False) for item in items]
-    body.set("expressions", outputs or [filler_output(state)])
+    outputs = [as_output(item.bound, item.column.engine_name) for item in items]
+    body.set("expressions", outputs or [filler(state.engine_name())])
     if distinct is not None:
         on = exp.Tuple(expressions=list(distinct_on)) if distinct_on else None
         body.set("distinct", exp.Distinct(on=on))

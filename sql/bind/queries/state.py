@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, constant, mark, type_of
+from dsdb.sql.bind.bound import as_output, conjunction, constant, mark, type_of
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
@@ -23,7 +23,6 @@ from dsdb.sql.bind.scalars.coerce import coerce_condition, common_type, unify
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
-from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
@@ -168,14 +167,14 @@ class QueryState:
             return CATALOG_TABLES[node.name]
         return found or self.names.table(parts, position=position_of(node))
 
-    def row_policy(self, table: TableDescriptor, columns: tuple[RelationColumn, ...]) -> exp.Expr | None:
-        """Bind the condition of the table's policies, if they concern the user.  Raises InsufficientPrivilegeError."""
+    def row_policy(self, source: BaseSource, commands: Sequence[str]) -> exp.Expr | None:
+        """Bind the condition of a table's policies for some commands, if they concern its reader.  Raises InsufficientPrivilegeError."""
+        table, columns = source.table, source.columns
         if not table.has_row_security:
             return None
         is_off = self.context.settings().get("row_security") == "off"
-        commands = self.changed.get(table.table_id, (SELECT,))
         values = self.context.policy_values
-        found = [policy_of(table, self.row_access, command, values, self.names, is_off=is_off) for command in commands]
+        found = [policy_of(table, source.access, command, values, self.names, is_off=is_off) for command in commands]
         trees = [tree for tree in found if tree is not None]
         if not trees:
             return None
@@ -241,7 +240,7 @@ def _drop_outputs(tree: exp.Query) -> None:
     if not isinstance(tree, exp.Select) or any(tree.args.get(name) for name in ("group", "having", "distinct", "order", "with_")):
         return
     if tree.args.get("from_") is not None and not any(contains_aggregate(output) for output in tree.expressions):
-        tree.set("expressions", [exp.alias_(constant(True, BOOL), tree.expressions[0].alias, copy=False)])
+        tree.set("expressions", [as_output(constant(True, BOOL), tree.expressions[0].alias)])
 
 
 def _column(name: str) -> exp.Column:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from sqlglot import exp, parse_one
 
-from dsdb.sql.bind.bound import constant, constant_of, engine_text, is_constant
+from dsdb.sql.bind.bound import as_output, constant, constant_of, engine_text, is_constant
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.bind.queries.array_rows import ARRAY_ROWS, PAIRS, RECORDS, as_call, as_records
 from dsdb.sql.bind.queries.json_rows import JSON_RECORDS, JSON_ROWS, bind_json_rows, rows_call
@@ -64,7 +64,7 @@ def bind_table_function(state: QueryState, node: exp.Expr, environment: Environm
     projections = [_output(exp.column("value"), columns[0], zone)]
     if node.args.get("ordinality"):
         columns.append(_ordinality(state, names))
-        projections.append(exp.alias_(exp.Window(this=exp.RowNumber()), columns[1].engine_name, copy=False))
+        projections.append(as_output(exp.Window(this=exp.RowNumber()), columns[1].engine_name))
     _check_names(names, len(columns), relation_name, node)
     tree = exp.Select(expressions=projections, from_=exp.From(this=_rows_of(values))).subquery(state.query_name(), copy=False)
     relation = function_relation(relation_name, columns)
@@ -95,10 +95,10 @@ def _bind_value(state: QueryState, node: exp.Expr, value: exp.Expr, name: str) -
     relation_name = alias.name if alias is not None else name
     names = [column.name for column in alias.columns] if alias is not None else []
     found = [RelationColumn(name=names[0] if names else relation_name, engine_name=state.engine_name(), type=state.type_of(value))]
-    outputs = [exp.alias_(value, found[0].engine_name, copy=False)]
+    outputs = [as_output(value, found[0].engine_name)]
     if node.args.get("ordinality"):
         found.append(_ordinality(state, names))
-        outputs.append(exp.alias_(constant(1, BIGINT), found[1].engine_name, copy=False))
+        outputs.append(as_output(constant(1, BIGINT), found[1].engine_name))
     _check_names(names, len(found), relation_name, node)
     tree = exp.Select(expressions=outputs).subquery(state.query_name(), copy=False)
     relation = function_relation(relation_name, found)
@@ -188,7 +188,7 @@ def repeat_rows(state: QueryState, rows: exp.Select, series: Sequence[Series], *
     if not is_table or any(column.type not in (INT, BIGINT) for _, column, _ in series):
         names = [state.engine_name() for _ in series]
         elements = [exp.Anonymous(this="unnest", expressions=[_filled(each.call) if is_outer else each.call]) for each in series]
-        rows.select(*[exp.alias_(element, name, copy=False) for element, name in zip(elements, names)], copy=False)
+        rows.select(*[as_output(element, name) for element, name in zip(elements, names)], copy=False)
         outputs = [_output(exp.column(name), each.column, each.zone) for name, each in zip(names, series)]
         return exp.Select(expressions=[exp.Star(), *outputs], from_=exp.From(this=rows.subquery(state.query_name(), copy=False)))
     return _repeated(state, rows, series, copies_min=int(is_outer))
@@ -210,7 +210,7 @@ def _repeated(state: QueryState, rows: exp.Select, series: Sequence[Series], cop
     for call, column, _ in series:
         start, stop, step, count = (state.engine_name() for _ in range(4))
         arguments = [*call.expressions, exp.Literal.number(1)][:3]
-        rows.select(*[exp.alias_(part, name, copy=False) for part, name in zip(arguments, (start, stop, step))], copy=False)
+        rows.select(*[as_output(part, name) for part, name in zip(arguments, (start, stop, step))], copy=False)
         counts.append(
             f"CASE WHEN {step} = 0 THEN CAST(error('[22023] step size cannot equal zero') AS HUGEINT) "
             f"WHEN {step} > 0 AND {start} <= {stop} OR {step} < 0 AND {start} >= {stop} "
@@ -257,7 +257,7 @@ def _output(element: exp.Expr, found: RelationColumn, zone: TimeZone | None) -> 
     if zone is not None:
         element = to_moment(engine_text(element.name, TIMESTAMP), zone)
     cast = exp.Cast(this=element, to=exp.DataType.build(engine_type(found.type), "duckdb"))
-    return exp.alias_(cast, found.engine_name, copy=False)
+    return as_output(cast, found.engine_name)
 
 
 def _series(state: QueryState, arguments: list[exp.Expr], node: exp.Expr) -> tuple[exp.Anonymous, SqlType, TimeZone | None]:

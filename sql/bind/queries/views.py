@@ -13,7 +13,7 @@ Invariants:
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, constant
+from dsdb.sql.bind.bound import as_output, column, constant
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
@@ -67,7 +67,7 @@ def _with_declared_times(state: QueryState, bound: BoundQuery, view: TableDescri
         return bound
     columns = [msgspec.structs.replace(found, engine_name=state.engine_name(), type=type_) for found, type_ in zip(bound.columns, types)]
     values = [column(found.engine_name, found.type, nullable=found.nullable, ordinal=0) for found in bound.columns]
-    outputs = [exp.alias_(coerce(value, each.type, CastContext.ASSIGNMENT), each.engine_name) for value, each in zip(values, columns)]
+    outputs = [as_output(coerce(value, each.type, CastContext.ASSIGNMENT), each.engine_name) for value, each in zip(values, columns)]
     source = exp.From(this=bound.tree.subquery(state.query_name(), copy=False))
     return BoundQuery(tree=exp.Select(expressions=outputs, from_=source), columns=tuple(columns))
 
@@ -86,7 +86,7 @@ def _behind_barrier(state: QueryState, bound: BoundQuery) -> BoundQuery:
     The engine moves no condition below a LIMIT.
     """
     inner = {state.engine_name(): each for each in bound.columns}
-    outputs = [exp.alias_(column(each.engine_name, each.type, nullable=each.nullable, ordinal=0), name) for name, each in inner.items()]
+    outputs = [as_output(column(each.engine_name, each.type, nullable=each.nullable, ordinal=0), name) for name, each in inner.items()]
     source = exp.From(this=bound.tree.subquery(state.query_name(), copy=False))
     tree = exp.Select(expressions=outputs, from_=source, limit=exp.Limit(expression=constant(_ALL_ROWS, BIGINT)))
     columns = [msgspec.structs.replace(each, engine_name=name) for name, each in inner.items()]

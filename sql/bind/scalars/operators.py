@@ -9,7 +9,19 @@ from decimal import Decimal
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import balanced, column, conjunction, constant, constant_of, integer_type, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import (
+    as_output,
+    balanced,
+    column,
+    conjunction,
+    constant,
+    constant_of,
+    integer_type,
+    is_constant,
+    mark,
+    nullable_of,
+    type_of,
+)
 from dsdb.sql.bind.scalars.arrays import as_array, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
@@ -260,7 +272,7 @@ def _comparable_with_query(class_: type[exp.Expr], left: exp.Expr, query: exp.Ex
     if converted is value:
         return left, query
     source = exp.From(this=query.this.subquery(f"of_{name}", copy=False))
-    outer = exp.Select(expressions=[exp.alias_(converted, f"{name}_compared", copy=False)], from_=source)
+    outer = exp.Select(expressions=[as_output(converted, f"{name}_compared")], from_=source)
     return left, mark(exp.Subquery(this=outer), type_of(converted))
 
 

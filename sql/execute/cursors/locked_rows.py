@@ -8,8 +8,10 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 import pyarrow as pa
 
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
-from dsdb.sql.execute.query.select_for_update import LockingJoinPlan, LockingSelectPlan
+from dsdb.sql.execute.operators.locks import key_finder
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.plan.tree.effects import with_locked_keys
 from dsdb.sql.ports import Transaction
 from dsdb.sql.rows.result_columns import batch_of_rows
 
@@ -21,10 +23,11 @@ class _InMemory(WaitingBatches):
         """Do nothing."""
 
 
-async def locked_batches(plan: LockingSelectPlan | LockingJoinPlan, execution: Execution) -> WaitingBatches:
+async def locked_batches(plan: QueryPlan, execution: Execution) -> WaitingBatches:
     """Run a query that locks its rows.  Return them one in a batch, so that each is checked when it is fetched."""
-    found = await plan.locked_rows(execution)
-    keys = [plan.keys_of(row) for row in found]
+    query, tables = with_locked_keys(plan.query)
+    found = await QueryPlan(query).rows(execution)
+    keys = list(map(key_finder(tables, query.tree.named_selects), found))
     every = list(dict.fromkeys(key for of_row in keys for key in of_row))
     stored = dict(zip(every, await execution.txn.get(every)))
     batch = batch_of_rows([row[: len(plan.columns)] for row in found], plan.columns)

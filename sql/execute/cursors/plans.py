@@ -5,16 +5,19 @@ from contextlib import aclosing
 
 import pyarrow as pa
 
-from dsdb.sql.errors import NoActiveTransactionError
+from dsdb.sql.errors import NoActiveTransactionError, SqlError
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.cursors.locked_rows import locked_batches
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.port_failures import translate_errors
-from dsdb.sql.execute.query.select_for_update import LockingJoinPlan, LockingSelectPlan
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Notice, Result, as_batches
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.parse.session.cursors import CloseStatement, CursorOptions, FetchStatement, Way
 from dsdb.sql.rows.result_columns import ResultColumn
+
+_ERRORS_OF_ROWS = ("21", "22")
+"""Classes of the errors that FETCH reports, as in PostgreSQL, even if DECLARE has computed the rows."""
 
 
 class DeclarePlan:
@@ -49,11 +52,21 @@ class DeclarePlan:
 
     async def _begin(self, execution: Execution) -> tuple[tuple[ResultColumn, ...], WaitingBatches, tuple[Notice, ...]]:
         query, options = self._query, self._options
-        if isinstance(query, LockingSelectPlan | LockingJoinPlan) and not options.is_held and not options.is_scrollable:
+        if isinstance(query, QueryPlan) and query.query.tree.args.get("locks") and not options.is_held and not options.is_scrollable:
             return query.columns, await locked_batches(query, execution), ()
-        found = await query.run(execution)
+        try:
+            found = await query.run(execution)
+        except SqlError as error:
+            if not isinstance(query, QueryPlan) or query.has_effects or error.sqlstate[:2] not in _ERRORS_OF_ROWS:
+                raise
+            found = Result("SELECT", columns=query.columns, batches=_failing(error))
         batches = as_batches(found) if found.batches is None else translate_errors(found.batches, execution.catalog, execution.access)
         return found.columns, execution.services.waiting(batches, found.columns), found.notices
+
+
+async def _failing(error: SqlError) -> AsyncIterator[pa.RecordBatch]:
+    raise error
+    yield
 
 
 class FetchPlan:

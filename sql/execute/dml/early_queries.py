@@ -15,11 +15,11 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.scalars.type_names import type_node
 from dsdb.sql.errors import CardinalityViolationError, FeatureNotSupportedError, ProgramLimitError, SqlError, SqlSyntaxError
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import ParsedStatement, position_of
-from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
@@ -69,7 +69,7 @@ class EarlyQueriesPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Run the sub-queries, then the statement with their values."""
-        found = [await self._binder.query_rows(query, execution) for query in self._queries]
+        found = [await query.rows(execution) for query in self._queries]
         return await self._with_values(found, self._binder.for_catalog(execution.catalog)).run(execution)
 
     def _with_values(self, found: Sequence[Sequence[Row]], binder: StatementBinder) -> Plan:
@@ -84,7 +84,7 @@ def without_early_queries(tree: exp.Expr, binder: StatementBinder) -> exp.Expr:
     return _with_rows(tree, queries, [[(None,)] for _ in queries])
 
 
-def _with_rows(tree: exp.Expr, queries: Sequence[SelectPlan], found: Sequence[Sequence[Row]]) -> exp.Expr:
+def _with_rows(tree: exp.Expr, queries: Sequence[QueryPlan], found: Sequence[Sequence[Row]]) -> exp.Expr:
     tree = tree.copy()
     for item in list(tree.args["returning"].expressions) if tree.args.get("returning") else ():
         if not isinstance(item, exp.Alias) and any(map(_is_place, item.walk())):
@@ -96,7 +96,7 @@ def _with_rows(tree: exp.Expr, queries: Sequence[SelectPlan], found: Sequence[Se
     return tree
 
 
-def _planned(place: exp.Expr, binder: StatementBinder) -> SelectPlan:
+def _planned(place: exp.Expr, binder: StatementBinder) -> QueryPlan:
     if isinstance(place.parent, exp.Any | exp.All):
         raise FeatureNotSupportedError("ANY and ALL with a sub-query are not supported in RETURNING", position=position_of(place))
     node = place.args["query"] if isinstance(place, exp.In) else place.this if isinstance(place, exp.Exists) else place

@@ -34,10 +34,11 @@ from dsdb.sql.execute.dml.on_conflict import OnConflict
 from dsdb.sql.execute.dml.target_table import Returning, RowRules, Target, bind_target, bind_writer, compile_default
 from dsdb.sql.execute.dml.whole_rows import WholeRows, assignment
 from dsdb.sql.execute.dml.write_rights import check_default, check_used, check_write
+from dsdb.sql.execute.query.engine_runs import row_parts
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.sequences.row_calls import NumberedColumn, RowCalls, row_call
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.statement_binder import Compiled, StatementBinder, row_parts
+from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.ports import NewRows
@@ -149,7 +150,7 @@ class QueryRows:
 
     async def table(self, execution: Execution) -> pa.Table:
         """Run the query and return its rows."""
-        found = await self._binder.query_table(self._query, execution)
+        found = await self._query.table(execution)
         return found if self._calls is None else await self._calls.apply(found, execution)
 
     async def parts_of(self, found: pa.Table) -> AsyncGenerator[Sequence[SourceRow], None]:

@@ -23,12 +23,12 @@ from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.engine.spool import Spool
 from dsdb.sql.execute.query.index_entries import TooManyEntriesError, read_row_keys
 from dsdb.sql.execute.query.lock_found import lock_found
-from dsdb.sql.execute.query.query_plan import run_query
+from dsdb.sql.execute.query.query_plan import QueryPlan
+from dsdb.sql.execute.result import as_batches
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.memory_budget import HeldRows, tied
 from dsdb.sql.plan.index_paths import IndexPath, best_path, index_paths
-from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.spans import KeyAccess, key_access
 from dsdb.sql.ports import LeafStage
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
@@ -46,12 +46,12 @@ class RowFinder:
     In a small table it reads and filters all rows.  In a large one it runs a query, which filters them on their nodes.
     """
 
-    def __init__(self, where: exp.Expr | None, target: Target, binder: StatementBinder, query: Callable[[], SelectPlan]) -> None:
+    def __init__(self, where: exp.Expr | None, target: Target, binder: StatementBinder, query: Callable[[], QueryPlan]) -> None:
         """query: plans a SELECT of the same rows."""
         self._target = target
         self._binder = binder
         self._plan_query = query
-        self._query: SelectPlan | None = None
+        self._query: QueryPlan | None = None
         conjuncts = conjuncts_of(where)
         self._access: KeyAccess = key_access(target.table, conjuncts, target.columns)
         self.is_point = self._access.is_point
@@ -84,7 +84,7 @@ class RowFinder:
 
         If there are few rows, they are locked (`lock_found_rows`).
         """
-        if self._path is not None and await execution.may_use_indexes():
+        if self._path is not None and execution.may_use_indexes():
             try:
                 yield await self._by_index(self._path, execution)
                 return
@@ -158,9 +158,8 @@ class RowFinder:
         if self._query is None:
             self._query = self._plan_query()
         try:
-            result = await run_query(self._query, execution)
-            assert result.batches is not None, "a query of whole rows gives batches"
-            return await _gather(result.batches, execution.services.engine.spool()), ()
+            result = await self._query.result(execution)
+            return await _gather(as_batches(result), execution.services.engine.spool()), ()
         except NumericOutOfRangeError:
             # A number has more digits than the engine supports.  The evaluator supports them all.
             return await self._read(execution), self.filters

@@ -33,10 +33,10 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
     concerning,
 )
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.services import find_table_or_view, table_parts
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder, with_hidden_named
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.references import references_of
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
@@ -154,7 +154,7 @@ def bind_index(index: IndexDescriptor, target: Target, binder: StatementBinder) 
 
 def plan_rows_where(
     binder: StatementBinder, target: Target, table: exp.Expr, where: exp.Expr | None, commands: Sequence[str]
-) -> SelectPlan:
+) -> QueryPlan:
     """Plan a query for the complete rows that satisfy a condition, to change them.
 
     table: the table as the statement names it; commands: those whose policies hold.

@@ -88,7 +88,7 @@ class _QueriedRows:
 
         async def look() -> dict[bytes, Row]:
             outputs: dict[bytes, Row] = {}
-            for given in await binder.query_rows(self._query, execution):
+            for given in await self._query.rows(execution):
                 outputs.setdefault(rows.key_of(given[: self._width]), given[self._width :])
             return outputs
 

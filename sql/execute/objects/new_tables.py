@@ -24,6 +24,7 @@ from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.like_clause import LikeSource, expand_like, with_copies
 from dsdb.sql.execute.objects.new_place import add_own_sequences, check_storable, checked_parts, names_for_new, new_place
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.services import Execution, table_parts
@@ -31,7 +32,6 @@ from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.tables.storage_clauses import UNLOGGED, parameters_of
 from dsdb.sql.parse.temporary_words import temporary_of
-from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.types.sql_type import TEXT, TypeName, stored_type
 
 
@@ -141,7 +141,7 @@ class CreateTableAsPlan:
         place = new_place(names, editor.catalog, self._parts, if_not_exists=self._if_not_exists)
         if isinstance(place, Notice):
             return Result("CREATE TABLE AS", notices=(place,))
-        found = await self._binder.snapshot_table(self._query, execution) if self._has_data else None
+        found = await self._query.snapshot_table(execution) if self._has_data else None
         await _create_table(self._plan, self._parts, execution, False, self._on_commit)(editor)
         check_changes(editor, execution.session)
         execution.note_edited(editor)
@@ -158,7 +158,7 @@ def untyped_columns(names: Sequence[str]) -> list[exp.Expr]:
     return [exp.ColumnDef(this=exp.to_identifier(name, quoted=True), kind=exp.DataType(this=exp.DType.TEXT)) for name in names]
 
 
-async def fill_table(table_id: int, found: pa.Table, query: SelectPlan, binder: StatementBinder, execution: Execution) -> int:
+async def fill_table(table_id: int, found: pa.Table, query: QueryPlan, binder: StatementBinder, execution: Execution) -> int:
     """Write the rows of a query to an empty table that this transaction has created or emptied.  Return their number."""
     table = execution.catalog.table_by_id(table_id)
     assert table is not None, "in the draft"

@@ -15,6 +15,7 @@ from dsdb.sql.bind.queries.reads import used_columns
 from dsdb.sql.bind.queries.references import named_tables
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState
+from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
@@ -27,7 +28,6 @@ from dsdb.sql.execute.ddl.stored_definitions import text_to_store
 from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import parse_expression, position_of
-from dsdb.sql.plan.select import query_state
 from dsdb.sql.rows.client_tables import is_given
 
 _replace = msgspec.structs.replace

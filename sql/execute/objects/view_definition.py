@@ -5,6 +5,7 @@ import msgspec
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.reads import check_reads
 from dsdb.sql.bind.queries.state import Environment
+from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import DuplicateColumnError, SqlSyntaxError
@@ -12,7 +13,6 @@ from dsdb.sql.execute.objects.new_place import check_storable
 from dsdb.sql.execute.objects.stored_queries import stored_query
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.view_statements import CreateViewStatement
-from dsdb.sql.plan.select import plan_bound, query_state
 from dsdb.sql.types.sql_type import stored_type
 
 
@@ -60,5 +60,4 @@ def read_view(statement: CreateViewStatement, binder: StatementBinder) -> ViewDe
         ColumnDescriptor(column_id=number, name=name, type=stored_type(found.type))
         for number, (name, found) in enumerate(zip(names, stored.bound.columns), start=1)
     ]
-    plan_bound(state, bound)
     return ViewDefinition(columns=tuple(columns), query=stored.text, references=stored.references)

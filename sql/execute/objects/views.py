@@ -144,7 +144,7 @@ class CreateMaterializedPlan:
         plan = read_table(statement.name[-1], untyped_columns([column.name for column in definition.columns]), binder)
         for column, described in zip(plan.columns, definition.columns):
             column.descriptor = _replace(column.descriptor, type=described.type)
-        found = None if self._query is None else await binder.snapshot_table(self._query, execution)
+        found = None if self._query is None else await self._query.snapshot_table(execution)
         editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
         table_id = await editor.new_id()
         ids = await add_own_sequences(plan, editor, table_id, names.database_id, place)
@@ -207,7 +207,7 @@ class RefreshPlan:
         with binder.context.policy_values.gathered():
             query = binder.plan_view(view)
         await run_policy_queries(binder, execution)
-        found = await binder.snapshot_table(query, execution) if self._statement.has_data else None
+        found = await query.snapshot_table(execution) if self._statement.has_data else None
         editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
         editor.replace_table(view, _replace(with_new_indexes(view), version=view.version + 1, is_populated=found is not None))
         check_changes(editor, execution.session)

@@ -96,9 +96,6 @@ def columns_of(statement: ParsedStatement, binder: StatementBinder) -> tuple[Res
         rest = without
     with binder.context.policy_values.gathered():
         if isinstance(rest, exp.Query | exp.Values):
-            if rest.args.get("locks"):
-                rest = rest.copy()
-                rest.set("locks", None)
             return binder.plan_query(rest).columns
         if rest.args.get("returning") is None:
             return None

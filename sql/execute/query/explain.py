@@ -6,32 +6,23 @@ Not here: the stages of a query (`dsdb.sql.plan.explain`).
 import time
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.dml.early_queries import EarlyQueriesPlan
 from dsdb.sql.execute.dml.insert import InsertPlan
 from dsdb.sql.execute.dml.update import DeletePlan, UpdatePlan
-from dsdb.sql.execute.query.few_rows import FewRowsPlan
-from dsdb.sql.execute.query.index_lookup import use_indexes
-from dsdb.sql.execute.query.key_extremes import KeyExtremesPlan
-from dsdb.sql.execute.query.key_order import KeyOrderPlan
-from dsdb.sql.execute.query.point_lookup import PointSelectPlan
+from dsdb.sql.execute.query.engine_runs import indexed_stages, run_strategy
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.query.report import QueryReport
-from dsdb.sql.execute.query.select_for_update import LockingJoinPlan, LockingSelectPlan
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import ExplainStatement
 from dsdb.sql.plan.explain import StageLines, explain_stages, gateway_counts, json_text, stage_counts, text_lines
-from dsdb.sql.plan.select import SelectPlan
+from dsdb.sql.plan.operators import Adaptive, Operator, Scan, Subplan, parts_of
 from dsdb.sql.plan.strategy import RunLocally, Strategy, choose_strategy
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT
-
-_BY_ROWS = (PointSelectPlan, KeyOrderPlan, KeyExtremesPlan)
-"""Plans of queries that read by key, without stages."""
 
 
 class ExplainPlan:
@@ -41,43 +32,30 @@ class ExplainPlan:
     is_reading = True  # the catalogue, under its lease
 
     def __init__(self, statement: ExplainStatement, inner: Plan, binder: StatementBinder) -> None:
-        inner = inner.by_stages if isinstance(inner, FewRowsPlan) else inner.plan if isinstance(inner, EarlyQueriesPlan) else inner
+        inner = inner.plan if isinstance(inner, EarlyQueriesPlan) else inner
         self._inner = inner
         self._is_json = statement.is_json
         self._is_analyzing = statement.analyze
-        tree = statement.statement.tree
-        self._query: SelectPlan | None = None
-        if isinstance(inner, QueryPlan):
-            self._query = inner.query
-        elif isinstance(tree, exp.Query | exp.Values) and not isinstance(inner, (*_BY_ROWS, LockingSelectPlan, LockingJoinPlan)):
-            # It calls functions whose values are not known before it runs.
-            self._query = binder.plan_query(tree)
-        if statement.analyze and not isinstance(inner, (*_BY_ROWS, QueryPlan)):
+        if statement.analyze and not isinstance(inner, QueryPlan):
             raise FeatureNotSupportedError(
                 "EXPLAIN ANALYZE is supported of plain queries only", hint="EXPLAIN shows the plan without running it."
             )
 
     async def run(self, execution: Execution) -> Result:
         """Describe the plan."""
-        if self._query is not None:
+        tree = await self._inner.tree(execution) if isinstance(self._inner, QueryPlan) else None
+        if tree is not None and tree.in_engine is not None and (tree.trials is None or tree.trials.engine_runs):
             runner, statistics_of = execution.services.runner, execution.services.statistics.of
-            query, choices = await use_indexes(self._query, execution)
+            query, choices = await indexed_stages(tree.in_engine, execution)
             strategy = await choose_strategy(query, execution.parameters, runner, statistics_of)
             stages = await explain_stages(strategy, execution.parameters, runner, statistics_of, choices)
             if self._is_analyzing:
                 await self._run_query(strategy, stages, execution)
             return _result([json_text(stages)] if self._is_json else text_lines(stages))
         match self._inner:
-            case (
-                PointSelectPlan()
-                | KeyOrderPlan()
-                | KeyExtremesPlan()
-                | LockingSelectPlan()
-                | LockingJoinPlan()
-                | UpdatePlan()
-                | DeletePlan()
-                | InsertPlan()
-            ):
+            case QueryPlan() if tree is not None:
+                lines = _tree_lines(tree.root.by_rows if isinstance(tree.root, Adaptive) else tree.root)
+            case UpdatePlan() | DeletePlan() | InsertPlan():
                 lines = list(self._inner.explain())
             case _:
                 lines = ["Utility Statement"]
@@ -90,7 +68,7 @@ class ExplainPlan:
     async def _run_query(self, strategy: Strategy, stages: list[StageLines], execution: Execution) -> None:
         assert isinstance(self._inner, QueryPlan), "as checked"
         report, begun = QueryReport(), time.perf_counter()
-        rows = await _drained(await self._inner.run(execution, strategy=strategy, report=report))
+        rows = await _drained(await run_strategy(strategy.plan, execution, strategy, report))
         seconds = time.perf_counter() - begun
         if isinstance(strategy, RunLocally) and not report.is_local:
             stages[0].actual.append("it ran where its ranges are led, as it does not fit here: EXPLAIN shows how")
@@ -106,6 +84,13 @@ class ExplainPlan:
             gathered_bytes=report.gathered_bytes,
             bytes_in_files=report.bytes_in_files,
         )
+
+
+def _tree_lines(operator: Operator, depth: int = 0) -> list[str]:
+    index = f" using {operator.index.index.name}" if isinstance(operator, Scan) and operator.index else ""
+    name = f"Scan{index} on {operator.table.name}" if isinstance(operator, Scan) else type(operator).__name__
+    parts = [part.plan if isinstance(part, Subplan) else part for part in parts_of(operator)]
+    return ["  " * depth + name, *(line for part in parts for line in _tree_lines(part, depth + 1))]
 
 
 async def _drained(result: Result) -> int:

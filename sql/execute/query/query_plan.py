@@ -1,46 +1,50 @@
-"""The plan of a query as a statement: run by the strategy that suits the moment, or described for EXPLAIN."""
+"""A query as a statement, or as the source of another: plans its operators at its first run, and runs them.
 
-from collections.abc import AsyncIterator
-from contextlib import aclosing
+    bound query ─▶ tree of operators ─▶ functions ─▶ result: tuples if they are few, else record batches
+
+Invariants:
+- The tree is planned again when the statistics that it rests on have changed.
+"""
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import ExitStack, aclosing
 
 import pyarrow as pa
 
 from dsdb.sql.bind.bound import call_of
-from dsdb.sql.bind.scalars.calls import catalog_calls
-from dsdb.sql.catalog.system_tables import shows_catalog
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.rewriting import is_effect
+from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.changes.query_inputs import ChangeInputs
+from dsdb.sql.execute.engine.spool import SpoolPart
+from dsdb.sql.execute.operators.compiler import compile_operator
+from dsdb.sql.execute.operators.engine import Trials
+from dsdb.sql.execute.operators.run import ALL, Producer, Run, begin_run
 from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
-from dsdb.sql.execute.query.index_lookup import use_indexes
-from dsdb.sql.execute.query.report import QueryReport
-from dsdb.sql.execute.query.select import QueryRun
+from dsdb.sql.execute.query.engine_runs import PART_ROWS_MAX, row_parts, run_stages, table_of
+from dsdb.sql.execute.query.select import batches_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.show.system_rows import VirtualTables
-from dsdb.sql.functions.catalog_functions import Caller
-from dsdb.sql.plan.select import SelectPlan
-from dsdb.sql.plan.strategy import Strategy
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.memory_budget import HeldRows
+from dsdb.sql.plan.operators import Adaptive, EngineQuery
+from dsdb.sql.plan.tree.queries import plan_tree
+from dsdb.sql.plan.tree.scope import Executor, Options
+from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.worker_thread import run_in_thread_if_heavy
 
 
-async def run_query(
-    query: SelectPlan, execution: Execution, *, strategy: Strategy | None = None, report: QueryReport | None = None
-) -> Result:
-    """Run a query of a statement; strategy: one that was chosen for it already; report: is told what was done."""
-    services = execution.services
-    if strategy is None:
-        query, _ = await use_indexes(query, execution)
-    run = QueryRun(
-        execution.parameters,
-        execution.txn,
-        services.runner,
-        services.engine,
-        virtual_rows=VirtualTables(execution).rows,
-        given=execution.session.inputs.tables,
-        changes=ChangeInputs(execution),
-        statistics_of=services.statistics.of,
-        report=report,
-    )
-    return await run.result(query, strategy)
+class CompiledTree:
+    """The operators of a query, ready to run.  Its root is the engine's, or the row executor's, or tries the one before the other."""
+
+    def __init__(self, query: WholeQuery, options: Options) -> None:
+        self.root, self.statistics = plan_tree(query, options)
+        root = self.root
+        self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
+        self.in_engine = root.in_engine if isinstance(root, Adaptive) else root if isinstance(root, EngineQuery) else None
+        self.by_rows = compile_operator(root) if self.in_engine is None else None
 
 
 class QueryPlan:
@@ -48,40 +52,102 @@ class QueryPlan:
 
     is_writing = False
 
-    def __init__(self, query: SelectPlan, *, as_of: str | None) -> None:
-        if query.virtual and as_of is not None:
+    def __init__(self, query: WholeQuery, *, as_of: str | None = None) -> None:
+        tables = [source.table for source in query.sources]
+        if as_of is not None and any(map(is_virtual, tables)):
             raise FeatureNotSupportedError("virtual tables have no past: AS OF SYSTEM TIME is not supported for them")
         self.query = query
-        calls = () if query.gateway is None else map(call_of, query.gateway.walk())
-        self._fetching = FETCHING_FUNCTIONS.intersection(key.partition("(")[0] for key in calls if key is not None)
-        self._reads_catalog = query.gateway is not None and bool(catalog_calls(query.gateway))
-        self.is_reading = bool(query.leaves or query.changes) or any(shows_catalog(virtual.table) for virtual in query.virtual)
+        self.columns = query.columns
+        nodes = [node for tree in (query.tree, *(each for source in query.sources for each in source.filters)) for node in tree.walk()]
+        calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
+        self._fetching = FETCHING_FUNCTIONS.intersection(call.name for call in calls)
+        self.has_effects = any(map(is_effect, nodes))
+        self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
+        self._trees: dict[tuple[str, bool], CompiledTree] = {}
+        """By the setting `executor`, and by whether they use indexes."""
 
-    async def run(self, execution: Execution, *, strategy: Strategy | None = None, report: QueryReport | None = None) -> Result:
-        """Run it as `run_query` does."""
-        if self.is_reading:
-            await execution.check_and_release_catalog()
+    async def tree(self, execution: Execution) -> CompiledTree:
+        """Return the operators for a run.  Raises FeatureNotSupportedError."""
+        key = executor, uses_indexes = execution.session.settings["executor"], execution.may_use_indexes()
+        tree, statistics_of = self._trees.get(key), execution.services.statistics.of
+        if tree is None or any(statistics_of(table) is not known for table, known in tree.statistics):
+            known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
+            options = Options(Executor(executor), uses_indexes, lambda table: known[table.table_id], execution.parameters)
+            tree = self._trees[key] = await run_in_thread_if_heavy(CompiledTree, self.query, options)
+        return tree
+
+    async def run(self, execution: Execution) -> Result:
+        """Run it as a statement."""
+        return await self.result(execution, is_statement=True)
+
+    async def result(self, execution: Execution, *, is_statement: bool = False) -> Result:
+        """Run it.  is_statement: nothing follows it, so a query in the engine, which may be long, need not delay schema changes."""
         if self._fetching and isinstance(reader := execution.session.caller.reader, StatementReader):
             await reader.fetch(self._fetching)
-        if not self._reads_catalog:
-            return await run_query(self.query, execution, strategy=strategy, report=report)
-        # The engine computes rows while the client fetches them, when the session has another reader or none.
-        caller, parameters = Caller(), execution.parameters
-        caller.reader, execution.parameters = execution.session.caller.reader, (*parameters[:-1], caller.number)
-        try:
-            result = await run_query(self.query, execution, strategy=strategy, report=report)
-        finally:
-            execution.parameters = parameters
-        if result.batches is not None:
-            result.batches = _batches_of(caller, result.batches)
-        return result
+        tree, run = await self.tree(execution), begin_run(execution)
+        if tree.by_rows is not None:
+            return await self._gathered(tree.by_rows, run)
+        if tree.trials is not None and (rows := await tree.trials.rows(run)) is not None:
+            return self._of_rows(rows)
+        if is_statement and self.is_reading:
+            await execution.check_and_release_catalog()
+        assert tree.in_engine is not None, "one of the executors runs it"
+        return await run_stages(tree.in_engine, execution)
 
+    def _of_rows(self, rows: list[Row]) -> Result:
+        # A query without columns has one for the engine.
+        return Result(f"SELECT {len(rows)}", columns=self.columns, rows=rows if self.columns else [()] * len(rows), row_count=len(rows))
 
-async def _batches_of(caller: Caller, batches: AsyncIterator[pa.RecordBatch]) -> AsyncIterator[pa.RecordBatch]:
-    """Yield the batches, and keep their caller until they end."""
-    try:
-        async with aclosing(batches) as stream:  # type: ignore[type-var]
-            async for batch in stream:
-                yield batch
-    finally:
-        caller.reader = None
+    async def _gathered(self, produce: Producer, run: Run) -> Result:
+        """Run operators to their end.  Many rows become record batches, which may wait in a file."""
+        rows: HeldRows[Row] = HeldRows("the rows of the result need")
+        part: SpoolPart | None = None
+        with ExitStack() as stack:
+
+            async def take(batch: Sequence[Row]) -> int:
+                nonlocal rows, part
+                rows.take(batch)
+                if len(rows) > PART_ROWS_MAX:
+                    part = part or stack.enter_context(run.execution.services.engine.spool().part(arrow_schema(self.columns)))
+                    await part.add(batch_of_rows(rows, self.columns))
+                    rows = HeldRows("the rows of the result need")
+                return ALL
+
+            await produce(run, take, ALL)
+            if part is None:
+                return self._of_rows(rows)
+            await part.add(batch_of_rows(rows, self.columns))
+            table = part.table()
+        return Result("SELECT", columns=self.columns, batches=batches_of(table), row_count=table.num_rows)
+
+    async def table(self, execution: Execution) -> pa.Table:
+        """Run it to its end, and return its rows as a table."""
+        return await table_of(await self.result(execution), execution)
+
+    async def snapshot_table(self, execution: Execution) -> pa.Table:
+        """Run a query whose rows make up a new table, or the new contents of a materialised view.
+
+        If the statement is a transaction of its own, the query is another one that reads as of its beginning.  So writes to the tables of
+        the query do not disturb it: nobody can have seen the new rows in between.
+        """
+        if not execution.is_alone or self.has_effects:
+            return await self.table(execution)
+        return await self.table(execution.within(execution.services.begin(read_ts=await execution.txn.read_timestamp())))
+
+    async def parts(self, execution: Execution) -> AsyncGenerator[list[Row], None]:
+        """Run it to its end, then yield its rows in parts.  So the caller may write between two parts without affecting the query."""
+        result = await self.result(execution)
+        if result.rows is not None:
+            yield result.rows
+            return
+        async with aclosing(row_parts(await table_of(result, execution), self.columns)) as parts:
+            async for part in parts:
+                yield part
+
+    async def rows(self, execution: Execution) -> list[Row]:
+        """Run it, and return its rows.  Raises OutOfMemoryError."""
+        rows: HeldRows[Row] = HeldRows("the rows that the statement reads need")
+        async with aclosing(self.parts(execution)) as parts:
+            async for part in parts:
+                rows.take(part)
+        return rows

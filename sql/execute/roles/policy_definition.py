@@ -13,10 +13,10 @@ from dsdb.sql.bind.policy_values import is_below_connectors, query_of, query_pla
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Environment
+from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import parse_expression
-from dsdb.sql.plan.select import query_state
 
 _REWRITTEN = frozenset({"kind", "expressions", "from_", "joins", "where", "distinct"})
 """Clauses of sub-queries that can do without columns of the policy's table."""

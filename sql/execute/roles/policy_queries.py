@@ -17,11 +17,11 @@ from dsdb.sql.asked_items import AskedItems, NeededItemsError
 from dsdb.sql.bind.policy_values import PolicyQuery, Value
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import CardinalityViolationError, NumericOutOfRangeError
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.memory_budget import HeldRows
-from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.ports import Transaction
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
@@ -132,9 +132,9 @@ def _put(value: Any, execution: Execution, client_values: int) -> None:
     execution.parameters = (*given[:client_values], value, *given[client_values:])
 
 
-async def _rows(plan: SelectPlan, binder: StatementBinder, execution: Execution) -> Sequence[Row]:
+async def _rows(plan: QueryPlan, binder: StatementBinder, execution: Execution) -> Sequence[Row]:
     rows: HeldRows[Row] = HeldRows("the rows of a policy's sub-query need")
-    async for part in binder.query_parts(plan, execution):
+    async for part in plan.parts(execution):
         rows.take(part)
     return rows
 

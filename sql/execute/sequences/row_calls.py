@@ -132,5 +132,5 @@ async def select_with_calls(query: exp.Select, binder: StatementBinder, executio
     with binder.context.policy_values.gathered():
         plan = binder.plan_query(query)
     await run_policy_queries(binder, execution)
-    found = await calls.apply(await binder.query_table(plan, execution), execution)
+    found = await calls.apply(await plan.table(execution), execution)
     return Result("SELECT", columns=plan.columns[: found.num_columns], batches=batches_of(found), row_count=found.num_rows)

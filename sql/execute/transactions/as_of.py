@@ -68,7 +68,7 @@ async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read
 
     read_columns: ids of columns by table id.  Raises ObjectNotInStateError.
     """
-    if await execution.may_use_indexes():
+    if execution.may_use_indexes():
         return  # the catalogue has not changed since
     for table_id in table_ids:
         present = execution.catalog.table_by_id(table_id)

@@ -16,11 +16,9 @@ from collections.abc import Callable, Sequence
 from dsdb.sql.asked_items import NeededItemsError
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.direct_runs import ROW_BYTES_MAX, ROWS_MAX, DirectRun, direct_plan
+from dsdb.sql.execute.direct_runs import ROWS_MAX, DirectRun, direct_plan
 from dsdb.sql.execute.dml.update import UpdatePlan
-from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.planning import StatementPlanner
-from dsdb.sql.execute.query.point_lookup import PointSelectPlan
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import SessionState
@@ -28,7 +26,7 @@ from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.execute.transactions.session_transaction import SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
-from dsdb.sql.ports import BegunReads, BegunRequests
+from dsdb.sql.ports import BegunRequests
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import CorruptionError, UnknownLayoutError
@@ -61,46 +59,6 @@ class BlockRun(DirectRun):
         result = await self._runs.transactions.run(self._session, self._statement, self._parameters, Begin.NO)
         assert result is not None, "its transaction is open"
         return result
-
-
-class _Read(BlockRun):
-    __slots__ = ("cached", "catalog", "request", "transaction")
-
-    cached: CachedPlan
-    catalog: Catalog
-    """Is held until the run ends."""
-    request: BegunReads
-    transaction: OpenTransaction
-
-    def when_answered(self, callback: Callable[[object], None]) -> bool:
-        return self.request.when_answered(callback)
-
-    def result_nowait(self) -> Result | None:
-        found, transaction, plan = self.request.peek(), self.transaction, self.cached.plan
-        if found is None or (transaction.catalog is None and found[0] > self.catalog.lease_expiration):
-            return None
-        assert type(plan) is PointSelectPlan
-        result = _selected(plan, found[1])
-        if result is not None:
-            self.request.keep()
-            if transaction.catalog is None:
-                transaction.use_catalog(self.catalog)
-            transaction.note_rows(self._statement, self.cached.tables)
-            self._runs.catalogs.release(self.catalog)
-        return result
-
-    async def finish(self) -> Result:
-        result = None
-        try:
-            await self.request.wait()
-            result = self.result_nowait()
-        except BaseException:
-            self._session.fail_transaction()
-            raise
-        finally:
-            if result is None:
-                self._runs.catalogs.release(self.catalog)
-        return result or await super().finish()
 
 
 class _Commit(BlockRun):
@@ -163,7 +121,7 @@ class DirectBlockRuns:
             return None if transaction is None else self._begin_commit(session, statement, transaction, catalog)
         cached = direct_plan(self._planner, session, statement, parameters, catalog)
         plan = None if cached is None else cached.plan
-        if cached is None or not isinstance(plan, PointSelectPlan | UpdatePlan):
+        if cached is None or not isinstance(plan, UpdatePlan):
             return None
         transaction = transaction or self.transactions.begin(session, is_implicit=begin is Begin.IMPLICIT)
         result = None
@@ -175,11 +133,7 @@ class DirectBlockRuns:
         if 0 < len(keys) <= ROWS_MAX:
             stored = None if transaction.catalog is None else transaction.txn.get_nowait(keys)
             if stored is not None:
-                result = _selected(plan, stored) if isinstance(plan, PointSelectPlan) else self._update(plan, stored, values, transaction)
-            elif type(plan) is PointSelectPlan and (request := transaction.txn.begin_get(keys)) is not None:
-                read = _Read(self, session, statement, parameters)
-                read.cached, read.catalog, read.request, read.transaction = cached, catalog, request, transaction
-                return read
+                result = self._update(plan, stored, values, transaction)
         run = BlockRun(self, session, statement, parameters)
         if result is not None:
             run.result = result
@@ -221,11 +175,3 @@ class DirectBlockRuns:
         commit = _Commit(self, session, statement, ())
         commit.catalog, commit.request = catalog, request
         return commit
-
-
-def _selected(plan: PointSelectPlan, stored: Sequence[bytes | None]) -> Result | None:
-    """Return the result of a SELECT, or None if it needs an ordinary attempt."""
-    try:
-        return None if sum(map(len, filter(None, stored))) > ROW_BYTES_MAX else plan.result_of(stored)
-    except _ERRORS:
-        return None

@@ -1,4 +1,4 @@
-"""Aggregate and window functions: their types, and their SQL for the engine, which alone runs them.
+"""Aggregate and window functions: their types, their SQL for the engine, and their folds for the row executor.
 
 In the SQL `{d}` stands for DISTINCT, `{o}` for an ORDER BY inside the call, `{c}` for FILTER and OVER after the call, and `{t}` for the
 engine's type of the result.
@@ -10,9 +10,11 @@ Invariants:
 Not here: variances and regressions (`statistics`).
 """
 
+import operator
 from collections.abc import Callable, Sequence
 
 from dsdb.sql.functions import decimals
+from dsdb.sql.functions.aggregates import folds
 from dsdb.sql.functions.aggregates.window_errors import NthValueError
 from dsdb.sql.functions.registry import FunctionKind, define
 from dsdb.sql.functions.sort_keys import engine_extreme
@@ -52,31 +54,33 @@ _INTERVAL_SUM = (
 
 
 def _define_sums() -> None:
-    _aggregate("count() -> int8", "count(*){c}", never_null=True)
-    _aggregate("count(each) -> int8", "count({d}{0}){c}", never_null=True)
+    _aggregate("count() -> int8", "count(*){c}", never_null=True, fold=folds.plain(folds.count))
+    _aggregate("count(each) -> int8", "count({d}{0}){c}", never_null=True, fold=folds.plain(folds.count))
     for code in ("int2", "int4"):
-        _aggregate(f"sum({code}) -> int8", "CAST(sum({d}{0}){c} AS BIGINT)")
-    _aggregate("sum(int8) -> numeric", "CAST(sum({d}{0}){c} AS DECIMAL(38,0))", result_rule=decimals.sum_aggregate_type)
-    _aggregate("sum(numeric) -> numeric", _total, result_rule=decimals.sum_aggregate_type)
-    _aggregate("sum(float4) -> float4", "CAST(sum({d}{0}){c} AS FLOAT)")
-    _aggregate("sum(float8) -> float8", "sum({d}{0}){c}")
-    _aggregate("sum(interval) -> interval", _INTERVAL_SUM)
-    _aggregate("avg(interval) -> interval", f'"py /(interval,float8)"({_INTERVAL_SUM}, CAST(count({{0}}){{c}} AS DOUBLE))')
+        _aggregate(f"sum({code}) -> int8", "CAST(sum({d}{0}){c} AS BIGINT)", fold=folds.total)
+    _aggregate("sum(int8) -> numeric", "CAST(sum({d}{0}){c} AS DECIMAL(38,0))", result_rule=decimals.sum_aggregate_type, fold=folds.total)
+    _aggregate("sum(numeric) -> numeric", _total, result_rule=decimals.sum_aggregate_type, fold=folds.total)
+    _aggregate("sum(float4) -> float4", "CAST(sum({d}{0}){c} AS FLOAT)", fold=folds.total)
+    _aggregate("sum(float8) -> float8", "sum({d}{0}){c}", fold=folds.total)
+    _aggregate("sum(interval) -> interval", _INTERVAL_SUM, fold=folds.total)
+    engine = f'"py /(interval,float8)"({_INTERVAL_SUM}, CAST(count({{0}}){{c}} AS DOUBLE))'
+    _aggregate("avg(interval) -> interval", engine, fold=folds.average)
     for code in ("int2", "int4", "int8", "numeric"):
-        _aggregate(f"avg({code}) -> numeric", _average, result_rule=decimals.plain_type)
+        _aggregate(f"avg({code}) -> numeric", _average, result_rule=decimals.plain_type, fold=folds.average)
     for code in ("float4", "float8"):
-        _aggregate(f"avg({code}) -> float8", "avg({d}{0}){c}")
-    for name in ("min", "max"):
-        _aggregate(f"{name}(any) -> any", _extreme(name))
+        _aggregate(f"avg({code}) -> float8", "avg({d}{0}){c}", fold=folds.average)
+    for name, choose in (("min", min), ("max", max)):
+        _aggregate(f"{name}(any) -> any", _extreme(name), fold=folds.extreme(choose))
     _aggregate("grouping(each...) -> int4", "CAST(GROUPING({all}){c} AS INTEGER)", never_null=True)
-    _aggregate("any_value(any) -> any", "any_value({0}){c}")
-    for name, engine in (("bool_and", "bool_and"), ("every", "bool_and"), ("bool_or", "bool_or")):
-        _aggregate(f"{name}(bool) -> bool", f"{engine}({{0}}){{c}}")
+    _aggregate("any_value(any) -> any", "any_value({0}){c}", fold=folds.plain(folds.of_values(operator.itemgetter(0))))
+    for name, engine, test in (("bool_and", "bool_and", all), ("every", "bool_and", all), ("bool_or", "bool_or", any)):
+        _aggregate(f"{name}(bool) -> bool", f"{engine}({{0}}){{c}}", fold=folds.plain(folds.of_values(test)))
     for code in ("int2", "int4", "int8"):
-        for name in ("bit_and", "bit_or", "bit_xor"):
-            _aggregate(f"{name}({code}) -> {code}", f"{name}({{d}}{{0}}){{c}}")
-    _aggregate("string_agg(text, text) -> text", "string_agg({d}{0}, coalesce({1}, ''){o}){c}")
-    _aggregate("string_agg(bytea, bytea) -> bytea", "unhex(string_agg({d}hex({0}), coalesce(hex({1}), ''){o}){c})")
+        for name, operation in (("bit_and", operator.and_), ("bit_or", operator.or_), ("bit_xor", operator.xor)):
+            _aggregate(f"{name}({code}) -> {code}", f"{name}({{d}}{{0}}){{c}}", fold=folds.reducing(operation))
+    joined = folds.plain(folds.joined)
+    _aggregate("string_agg(text, text) -> text", "string_agg({d}{0}, coalesce({1}, ''){o}){c}", fold=joined)
+    _aggregate("string_agg(bytea, bytea) -> bytea", "unhex(string_agg({d}hex({0}), coalesce(hex({1}), ''){o}){c})", fold=joined)
 
 
 def _define_ordered_sets() -> None:

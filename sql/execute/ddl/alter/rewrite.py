@@ -64,7 +64,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     select.set("from_", exp.From(this=exp.table_(exp.to_identifier(old.name, quoted=True), db=exp.to_identifier(schema, quoted=True))))
     query = binder.for_catalog(execution.catalog).as_root().plan_query(select, unhide=old)
     types = [stored_type(column.type) for column in query.columns]
-    found = await binder.query_table(query, execution)
+    found = await query.table(execution)
     execution.note_job_rows(found.num_rows)
     editor.replace_table(old, _replace(new, version=old.version + 1))
     check_changes(editor, execution.session)

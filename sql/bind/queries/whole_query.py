@@ -1,0 +1,70 @@
+"""Binds the query of a statement, checks the rights that it needs, and gives all that the planner must know about it."""
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.output_names import result_column
+from dsdb.sql.bind.queries.query import bind_query, cast_query
+from dsdb.sql.bind.queries.reads import check_reads, used_columns
+from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
+from dsdb.sql.bind.queries.state import Environment, QueryState
+from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.scalars.binder import BindContext
+from dsdb.sql.catalog.dependencies import record_columns
+from dsdb.sql.ports import CatalogSnapshot
+from dsdb.sql.rows.result_columns import ResultColumn, with_origin
+
+
+class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """A bound query that is no part of another.  columns: of its result; sources: the base tables that it reads."""
+
+    tree: exp.Query
+    columns: tuple[ResultColumn, ...]
+    sources: tuple[BaseSource, ...]
+
+
+def bind_whole_query(
+    tree: exp.Expr,
+    catalog: CatalogSnapshot,
+    database_id: int,
+    context: BindContext,
+    *,
+    unchecked: int | None = None,
+    changed: Mapping[int, Sequence[str]] = {},
+) -> WholeQuery:
+    """Bind a query.  unchecked: id of a table that the user need not have the right to read; changed: as of `QueryState`.
+
+    Raises SqlErrors about the query.
+    """
+    state = query_state(catalog, database_id, context)
+    state.changed = changed
+    bound = bind_query(state, tree, Environment())
+    check_reads(state, bound, unchecked)
+    return whole_query(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))
+
+
+def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext) -> QueryState:
+    """Make the state for binding one statement's queries; sub-queries in its scalars are bound by it too."""
+    name = next((found.name for found in catalog.databases() if found.database_id == database_id), "")
+    return QueryState(catalog, database_id, name, context, bind_query)
+
+
+def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
+    """Complete a bound query, and record the columns on which its plans depend."""
+    used = used_columns(state, bound) | column_names([source.policy for source in state.sources if source.policy is not None])
+    for source in state.sources:
+        record_columns(state.catalog, source.table, [position for name, position in source.positions.items() if name in used])
+    outputs = [output.unalias() for output in bound.tree.expressions] if isinstance(bound.tree, exp.Select) else []
+    is_plain = len(outputs) == len(bound.columns) and all("type" in output.meta for output in outputs)
+    columns = tuple(
+        _with_origin(state, result_column(found.name, outputs[place]), outputs[place]) if is_plain else ResultColumn(found.name, found.type)
+        for place, found in enumerate(bound.columns)
+    )
+    return WholeQuery(tree=bound.tree, columns=columns, sources=tuple(state.sources))
+
+
+def _with_origin(state: QueryState, column: ResultColumn, output: exp.Expr) -> ResultColumn:
+    source = next((source for source in state.sources if output.name in source.positions), None) if isinstance(output, exp.Column) else None
+    return column if source is None else with_origin(column, source.table, source.positions[output.name])

@@ -1,0 +1,84 @@
+"""Inspects bound trees, and makes changed copies of them.
+
+Invariants:
+- No function here changes a tree that it is given.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, is_constant
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.registry import Volatility
+
+
+def rewritten(node: exp.Expr, replace: Callable[[exp.Expr], exp.Expr | None]) -> exp.Expr:
+    """Return a tree with some nodes replaced; the tree itself if there are none.
+
+    replace: returns a new node for a node, the node itself to keep all of it, or None to look at its parts.
+    """
+    found = replace(node)
+    if found is not None or is_constant(node) or isinstance(node, exp.Column | exp.Parameter):
+        return node if found is None else found
+    changed = {id(part): new for part in node.iter_expressions() if (new := rewritten(part, replace)) is not part}
+    if not changed:
+        return node
+
+    def part_of(value: Any) -> Any:
+        if isinstance(value, list):
+            return list(map(part_of, value))
+        return value if not isinstance(value, exp.Expr) else changed[id(value)] if id(value) in changed else value.copy()
+
+    made = type(node)(**{name: part_of(value) for name, value in node.args.items()})
+    made._meta = node._meta
+    return made
+
+
+def with_columns(node: exp.Expr, values: Mapping[str, exp.Expr]) -> exp.Expr:
+    """Return a tree with expressions in place of some columns, by engine name."""
+    return rewritten(node, lambda part: values[part.name].copy() if isinstance(part, exp.Column) and part.name in values else None)
+
+
+def with_clauses(query: exp.Expr, **clauses: Any) -> exp.Expr:
+    """Copy a query with other clauses, which become parts of the copy.  None removes one."""
+    kept = {name: value for name, value in query.args.items() if value and name not in clauses}
+    copies = {name: [part.copy() for part in value] if isinstance(value, list) else value for name, value in kept.items()}
+    copies = {name: value.copy() if isinstance(value, exp.Expr) else value for name, value in copies.items()}
+    return type(query)(**copies, **{name: value for name, value in clauses.items() if value is not None})
+
+
+def column_names(nodes: Iterable[exp.Expr]) -> set[str]:
+    """Return the engine names of all columns in some trees, also in their sub-queries."""
+    return {found.name for node in nodes for found in node.find_all(exp.Column)}
+
+
+def own_nodes(node: exp.Expr) -> Iterator[exp.Expr]:
+    """Yield the nodes of a scalar, without those inside its sub-queries."""
+    return node.walk(prune=lambda part: isinstance(part, exp.Query))
+
+
+def is_effect(node: exp.Expr) -> bool:
+    """Tell whether a node locks rows, or calls a function that must be awaited, such as nextval()."""
+    key = call_of(node)
+    return isinstance(node, exp.Lock) if key is None else OVERLOADS[key].has_effect
+
+
+def is_volatile(node: exp.Expr) -> bool:
+    """Tell whether a node has an effect, or may have another value each time."""
+    key = call_of(node)
+    return is_effect(node) or (key is not None and OVERLOADS[key].volatility is Volatility.VOLATILE)
+
+
+def from_items(select: exp.Expr) -> list[exp.Expr]:
+    """Return the operands of a bound SELECT's FROM and joins."""
+    first = select.args.get("from_")
+    return [] if first is None else [first.this, *(join.this for join in select.args.get("joins") or ())]
+
+
+def clause_of(query: exp.Expr, name: str) -> exp.Expr | None:
+    """Return the expression of WHERE, HAVING, LIMIT or OFFSET, if the query has that clause."""
+    clause = query.args.get(name)
+    found: exp.Expr | None = None if clause is None else clause.expression if name in ("limit", "offset") else clause.this
+    return found

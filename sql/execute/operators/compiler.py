@@ -1,0 +1,36 @@
+"""Turns a tree of operators into the functions that run it (`run.Producer`)."""
+
+from collections.abc import Callable
+from typing import Any
+
+from dsdb.sql.execute.operators import engine, groups, joins, locks, scans, sets, steps
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.run import Producer
+from dsdb.sql.plan import operators
+
+COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = {
+    operators.Values: steps.compile_values,
+    operators.Scan: scans.compile_scan,
+    operators.EngineQuery: engine.compile_engine_query,
+    operators.Adaptive: engine.compile_adaptive,
+    operators.CteScan: sets.compile_cte_scan,
+    operators.Filter: steps.compile_filter,
+    operators.Project: steps.compile_project,
+    operators.Aggregate: groups.compile_aggregate,
+    operators.Sort: groups.compile_sort,
+    operators.Distinct: steps.compile_distinct,
+    operators.Limit: steps.compile_limit,
+    operators.With: sets.compile_with,
+    operators.LockRows: locks.compile_lock_rows,
+    operators.SkipLocked: locks.compile_skip_locked,
+    operators.NestedLoop: joins.compile_nested_loop,
+    operators.HashJoin: joins.compile_hash_join,
+    operators.Append: sets.compile_append,
+    operators.SetOperation: sets.compile_set_operation,
+    operators.RecursiveUnion: sets.compile_recursive_union,
+}
+
+
+def compile_operator(operator: operators.Operator) -> Producer:
+    """Compile an operator and those below it."""
+    return COMPILERS[type(operator)](operator, compile_operator)

@@ -1,0 +1,79 @@
+"""The engine as an operator, and the choice between the two executors when a query runs.
+
+    Adaptive    by rows, within a budget ─┬─ it suffices      give the rows
+                                          └─ it is used up    drop them, run the query in the engine, and do so at once for some runs
+
+So an estimate that is too low costs the budget, about one query in the engine, and less and less often.  One that is too high costs a run
+in the engine.
+
+Invariants:
+- The row executor gives no row before it has all, so the engine can always take over.
+"""
+
+from contextlib import aclosing
+
+from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.run import Consumer, Meter, OverBudgetError, Producer, Run, collect, give
+from dsdb.sql.execute.query.engine_runs import row_parts, run_stages, table_of
+from dsdb.sql.plan.operators import Adaptive, EngineQuery
+from dsdb.sql.table.table_rows import Row
+
+ENGINE_RUNS_MAX = 64
+"""The row executor tries a query again after so many runs in the engine, at the latest."""
+
+
+class Trials:
+    """The row executor's tries at one query, for all sessions that share its plan."""
+
+    def __init__(self, adaptive: Adaptive, compile_: Compile) -> None:
+        self._budget = adaptive.budget
+        self._by_rows = compile_(adaptive.by_rows)
+        self._is_unlikely = adaptive.estimate.cost > adaptive.budget
+        self.engine_runs = int(self._is_unlikely)
+        """How many of the next runs go to the engine at once."""
+        self._failures = 0
+        """Tries that have failed since the last success."""
+
+    async def rows(self, run: Run) -> list[Row] | None:
+        """Return the query's rows, or None if the engine must run it."""
+        if self.engine_runs:
+            self.engine_runs -= 1
+            return None
+        trial = run.fork()
+        trial.meter = Meter(self._budget)
+        try:
+            rows = await collect(self._by_rows, trial)
+        except (OverBudgetError, NumericOutOfRangeError):
+            # The engine also copes with a joined value that is too wide for the key that it is looked up in.
+            self._failures += 1
+            self.engine_runs = ENGINE_RUNS_MAX if self._is_unlikely else min(2 ** min(self._failures, 8) - 2, ENGINE_RUNS_MAX)
+            return None
+        self._failures, self._is_unlikely = 0, False
+        run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
+        return rows
+
+
+def compile_engine_query(query: EngineQuery, compile_: Compile) -> Producer:
+    """Compile a query in the engine.  It runs to its end first, so that its consumer may lock and write."""
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        result = await run_stages(query, run.execution.with_parameters(run.values))
+        async with aclosing(row_parts(await table_of(result, run.execution), result.columns)) as parts:
+            async for rows in parts:
+                if (wanted := await give(rows, run, consume, wanted)) <= 0:
+                    break
+        return wanted
+
+    return produce
+
+
+def compile_adaptive(adaptive: Adaptive, compile_: Compile) -> Producer:
+    """Compile the choice between the executors."""
+    trials, in_engine = Trials(adaptive, compile_), compile_(adaptive.in_engine)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        rows = await trials.rows(run)
+        return await (in_engine(run, consume, wanted) if rows is None else give(rows, run, consume, wanted))
+
+    return produce

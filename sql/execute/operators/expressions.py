@@ -1,0 +1,195 @@
+"""Evaluates planned scalars, also those that must wait: for a sub-query, or for a call with an effect.
+
+    a + (SELECT …)                await the operands that need it, from left to right ▸ the evaluator computes the rest
+    CASE WHEN a THEN nextval(…)   AND, OR, CASE and COALESCE await only what decides their value
+
+Invariants:
+- An operand is evaluated at most once, and only if PostgreSQL would evaluate it.
+"""
+
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from typing import Any, TypeAlias, assert_never
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, column, type_of
+from dsdb.sql.bind.rewriting import is_effect, rewritten
+from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.errors import CardinalityViolationError
+from dsdb.sql.execute.operators.effects import EFFECTS
+from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
+from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.plan.operators import Operator, Subplan, SubplanKind, subplan_of, subplans_in
+from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
+from dsdb.sql.table.table_rows import Row, picker
+
+Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
+"""Returns the value of a scalar for a row."""
+Compile: TypeAlias = Callable[[Operator], Producer]
+"""Compiles an operator and those below it."""
+
+_ROWS_NEEDED = {SubplanKind.EXISTS: 1, SubplanKind.VALUE: 2}
+
+
+def positions_of(columns: Sequence[str]) -> dict[str, int]:
+    """Return the position of each column in a row."""
+    return {name: position for position, name in enumerate(columns)}
+
+
+def has_effects(scalars: Iterable[exp.Expr]) -> bool:
+    """Tell whether evaluating some planned scalars has effects, so that it must be done for one row after another."""
+    return any(any(map(is_effect, node.walk())) or any(subplan.has_effects for subplan in subplans_in(node)) for node in scalars)
+
+
+def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Awaited:
+    """Compile a planned scalar over rows with some columns."""
+    if is_immediate(node):
+        evaluate = compile_scalar(node, positions_of(columns))
+
+        async def immediate(row: Row, run: Run) -> Any:
+            return evaluate(row, run.values)
+
+        return immediate
+
+    def part(operand: exp.Expr) -> Awaited:
+        return compile_awaited(operand, columns, compile_)
+
+    if (subplan := subplan_of(node)) is not None:
+        return _subplan(subplan, list(map(part, node.expressions)), positions_of(columns), compile_)
+    if is_effect(node):
+        return _call(node, list(map(part, node.expressions)))
+    if isinstance(node, exp.And | exp.Or):
+        return _connector(list(map(part, node.flatten())), decisive=isinstance(node, exp.Or))
+    if isinstance(node, exp.Case):
+        return _case([(part(branch.this), part(branch.args["true"])) for branch in node.args["ifs"]], part(node.args["default"]))
+    if isinstance(node, exp.Coalesce):
+        return _coalesce(list(map(part, [node.this, *node.expressions])))
+    return _after_operands(node, columns, part)
+
+
+def _after_operands(node: exp.Expr, columns: Sequence[str], part: Callable[[exp.Expr], Awaited]) -> Awaited:
+    """Compile a node that needs all its operands.  The awaited ones become further columns of the row."""
+    operands: dict[str, Awaited] = {}
+
+    def replace(operand: exp.Expr) -> exp.Expr | None:
+        if operand is node or is_immediate(operand):
+            return None if operand is node else operand
+        name = f"operand {len(operands)}"
+        operands[name] = part(operand)
+        return column(name, type_of(operand), nullable=True, ordinal=0)
+
+    rest = compile_scalar(rewritten(node, replace), positions_of([*columns, *operands]))
+
+    async def evaluate(row: Row, run: Run) -> Any:
+        return rest((*row, *[await operand(row, run) for operand in operands.values()]), run.values)
+
+    return evaluate
+
+
+def _call(node: exp.Expr, operands: Sequence[Awaited]) -> Awaited:
+    function = EFFECTS[call_of(node) or ""]
+
+    async def evaluate(row: Row, run: Run) -> Any:
+        return await function(run.execution, [await operand(row, run) for operand in operands])
+
+    return evaluate
+
+
+def _connector(operands: Sequence[Awaited], *, decisive: bool) -> Awaited:
+    async def evaluate(row: Row, run: Run) -> bool | None:
+        result: bool | None = not decisive
+        for operand in operands:
+            value = await operand(row, run)
+            if value is decisive:
+                return bool(value)
+            if value is None:
+                result = None
+        return result
+
+    return evaluate
+
+
+def _case(branches: Sequence[tuple[Awaited, Awaited]], default: Awaited) -> Awaited:
+    async def evaluate(row: Row, run: Run) -> Any:
+        for condition, value in branches:
+            if await condition(row, run):
+                return await value(row, run)
+        return await default(row, run)
+
+    return evaluate
+
+
+def _coalesce(operands: Sequence[Awaited]) -> Awaited:
+    async def evaluate(row: Row, run: Run) -> Any:
+        for operand in operands:
+            if (value := await operand(row, run)) is not None:
+                return value
+        return None
+
+    return evaluate
+
+
+def _subplan(subplan: Subplan, operands: Sequence[Awaited], positions: Mapping[str, int], compile_: Compile) -> Awaited:
+    produce, wanted = compile_(subplan.plan), _ROWS_NEEDED.get(subplan.kind, ALL)
+    names, after = subplan.arguments
+    arguments, result_of = picker([positions[name] for name in names]), _result_of(subplan)
+
+    async def result(row: Row, run: Run) -> Any:
+        if names:
+            if run.meter.spend(int(RUN_COST)):
+                await run.pause()
+            return result_of(await collect(produce, run.with_arguments(arguments(row), after), wanted))
+        cache = run.shared if subplan.is_constant else run.local
+        if result not in cache:
+            cache[result] = result_of(await collect(produce, run, wanted))
+        return cache[result]
+
+    async def compared(row: Row, run: Run) -> Any:
+        value = await operands[0](row, run)
+        return (await result(row, run))(value)
+
+    return compared if operands else result
+
+
+def _result_of(subplan: Subplan) -> Callable[[Sequence[Row]], Any]:
+    """Return the function from a sub-query's rows to its value; for ANY and ALL, to a function that tests a value."""
+    match subplan.kind:
+        case SubplanKind.VALUE:
+            return _only_value
+        case SubplanKind.EXISTS:
+            return bool
+        case SubplanKind.ARRAY:
+            return lambda rows: tuple([row[0] for row in rows])
+        case SubplanKind.ANY | SubplanKind.ALL:
+            assert subplan.comparison is not None, "as planned"
+            return _quantified(subplan.comparison, decisive=subplan.kind is SubplanKind.ANY)
+        case _:
+            assert_never(subplan.kind)
+
+
+def _only_value(rows: Sequence[Row]) -> Any:
+    if len(rows) > 1:
+        raise CardinalityViolationError("more than one row returned by a subquery used as an expression")
+    return rows[0][0] if rows else None
+
+
+def _quantified(comparison: exp.Expr, *, decisive: bool) -> Callable[[Sequence[Row]], Callable[[Any], bool | None]]:
+    """Compile ANY, which one true comparison decides, or ALL, which a false one decides."""
+    compare = compile_scalar(comparison, {"left": 0, "right": 1})
+    key = comparison_key(type_of(comparison.this)) or comparison_key(type_of(comparison.expression)) or (lambda value: value)
+    is_hashed = isinstance(comparison, exp.EQ if decisive else exp.NEQ)
+
+    def test_of(rows: Sequence[Row]) -> Callable[[Any], bool | None]:
+        items = [row[0] for row in rows if row[0] is not None]
+        otherwise = None if len(items) < len(rows) else not decisive
+        known = set(map(key, items)) if is_hashed else ()
+
+        def test(value: Any) -> bool | None:
+            if value is None:
+                return None if rows else not decisive
+            is_decided = key(value) in known if is_hashed else any(compare((value, item), ()) is decisive for item in items)
+            return decisive if is_decided else otherwise
+
+        return test
+
+    return test_of

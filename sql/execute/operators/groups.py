@@ -1,0 +1,114 @@
+"""Operators that need all rows before they give the first: Sort and Aggregate."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
+from dsdb.sql.execute.operators.steps import SeenRows, Step, equality_key, filtering, projecting
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.memory_budget import HeldRows
+from dsdb.sql.plan.operators import Aggregate, Sort
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.worker_thread import run_in_thread
+
+ROWS_AT_ONCE_MAX = 10_000
+"""More rows are sorted or folded in a thread."""
+
+
+def sorter(order: Sequence[exp.Expr]) -> Callable[[Sequence[Row]], list[int]]:
+    """Return a function from the values of an ORDER BY for some rows to the numbers of these rows in that order.  Ties keep theirs."""
+    elements = [(comparison_key(type_of(each.this)), bool(each.args.get("desc")), bool(each.args.get("nulls_first"))) for each in order]
+
+    def numbers_of(rows: Sequence[Row]) -> list[int]:
+        numbers = list(range(len(rows)))
+        for position, (key, is_descending, nulls_first) in reversed(list(enumerate(elements))):
+            values: list[Any] = [row[position] if key is None or row[position] is None else key(row[position]) for row in rows]
+            nulls = [number for number in numbers if values[number] is None]
+            others = [number for number in numbers if values[number] is not None] if nulls else numbers
+            others.sort(key=values.__getitem__, reverse=is_descending)
+            numbers = nulls + others if nulls_first else others + nulls
+        return numbers
+
+    return numbers_of
+
+
+async def with_keys(source: Producer, keys: Step, run: Run) -> tuple[list[Row], list[Row]]:
+    """Return all rows of a source, and their keys."""
+    rows: HeldRows[Row] = HeldRows("the rows that the statement sorts or groups need")
+    found: list[Row] = []
+
+    async def take(batch: Sequence[Row]) -> int:
+        rows.take(batch)
+        found.extend(await keys(batch, run))
+        return ALL
+
+    await source(run, take, ALL)
+    return rows, found
+
+
+def compile_sort(sort: Sort, compile_: Compile) -> Producer:
+    """Compile a sort."""
+    source, numbers_of = compile_(sort.source), sorter(sort.order)
+    keys = projecting([element.this for element in sort.order], sort.source.columns, compile_)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        rows, values = await with_keys(source, keys, run)
+        numbers = await run_in_thread(numbers_of, values) if len(rows) > ROWS_AT_ONCE_MAX else numbers_of(values)
+        return await give([rows[number] for number in numbers], run, consume, wanted)
+
+    return produce
+
+
+def compile_aggregate(aggregate: Aggregate, compile_: Compile) -> Producer:
+    """Compile grouping and aggregates."""
+    source, columns = compile_(aggregate.source), aggregate.source.columns
+    keys, key_of = projecting(aggregate.keys, columns, compile_), equality_key(list(map(type_of, aggregate.keys)))
+    calls = [compile_call(node, columns, compile_) for node in aggregate.aggregates]
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        rows, values = await with_keys(source, keys, run)
+        groups: dict[object, tuple[Row, list[Row]]] = {} if aggregate.keys else {(): ((), rows)}
+        for row, key in zip(rows, values) if aggregate.keys else ():
+            groups.setdefault(key_of(key), (key, []))[1].append(row)
+        found = []
+        for key, members in groups.values():
+            found.append((*key, *[await call(members, run) for call in calls]))
+            if run.meter.spend(len(calls)):
+                await run.pause()
+        return await give(found, run, consume, wanted)
+
+    return produce
+
+
+def compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Callable[[Sequence[Row], Run], Awaitable[Any]]:
+    """Compile a planned aggregate, with its FILTER, ORDER BY and DISTINCT, to a function of a group's rows."""
+    call = node.this if isinstance(node, exp.Filter) else node
+    passing = filtering([node.expression.this], columns, compile_) if isinstance(node, exp.Filter) else None
+    operands: list[exp.Expr] = list(call.expressions)
+    order: list[exp.Expr] = list(call.args["order"].expressions) if call.args.get("order") else []
+    overload, is_distinct = OVERLOADS[call_of(call) or ""], bool(call.meta.get("distinct"))
+    if len(operands) < len(overload.arguments):
+        operands.append(order[0].this)  # WITHIN GROUP gives the last argument
+    if is_distinct and not order:
+        order = [exp.Ordered(this=operand.copy()) for operand in operands]  # PostgreSQL sorts to find the distinct values
+    assert overload.fold is not None, "as planned"
+    types = list(map(type_of, operands))
+    fold, key_of, numbers_of = overload.fold(types, type_of(call)), equality_key(types), sorter(order)
+    arguments, keys = projecting(operands, columns, compile_), projecting([element.this for element in order], columns, compile_)
+
+    def result(values: Sequence[Row], sort_keys: Sequence[Row]) -> Any:
+        if order:
+            values = [values[number] for number in numbers_of(sort_keys)]
+        return fold(SeenRows().new(values, list(map(key_of, values))) if is_distinct else values)
+
+    async def evaluate(rows: Sequence[Row], run: Run) -> Any:
+        rows = rows if passing is None else await passing(rows, run)
+        values, sort_keys = await arguments(rows, run), await keys(rows, run) if order else ()
+        return await run_in_thread(result, values, sort_keys) if len(rows) > ROWS_AT_ONCE_MAX else result(values, sort_keys)
+
+    return evaluate

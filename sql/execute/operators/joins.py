@@ -1,0 +1,115 @@
+"""The nested loop, which is also the lookup join, and the hash join.  Both keep the order of their source's rows."""
+
+from collections.abc import Awaitable, Callable, Sequence
+
+from dsdb.sql.bind.bound import type_of
+from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
+from dsdb.sql.execute.operators.expressions import Compile, positions_of
+from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run, collect, give
+from dsdb.sql.execute.operators.steps import equality_key, filtering, projecting
+from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.plan.operators import HashJoin, JoinKind, NestedLoop
+from dsdb.sql.plan.tree.scalars import RUN_COST
+from dsdb.sql.table.table_rows import Row, picker
+
+
+def compile_nested_loop(join: NestedLoop, compile_: Compile) -> Producer:
+    """Compile a nested loop."""
+    source, inner = compile_(join.source), compile_(join.inner)
+    positions, (names, after) = positions_of(join.source.columns), join.arguments
+    arguments = picker([positions[name] for name in names])
+    unmatched: list[Row] = [(None,) * len(join.inner.columns)] if join.kind is JoinKind.LEFT else []
+
+    async def matches(row: Row, run: Run) -> list[Row]:
+        return [row + other for other in await collect(inner, run.with_arguments(arguments(row), after)) or unmatched]
+
+    async def stream(row: Row, run: Run, consume: Consumer, wanted: int) -> int:
+        """Join one row.  The inner plan can then stop as soon as the consumer has enough."""
+        is_matched = False
+
+        def take(others: Sequence[Row]) -> Awaitable[int]:
+            nonlocal is_matched
+            is_matched = True
+            return consume([row + other for other in others])
+
+        wanted = await inner(run.with_arguments(arguments(row), after), take, wanted)
+        return await take(unmatched) if unmatched and not is_matched else wanted
+
+    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal wanted
+            width = 1 if join.has_effects or join.inner.estimate.rows > 2 * wanted else RUNS_MAX
+            for at in range(0, len(rows), width):
+                part = rows[at : at + width]
+                if run.meter.spend(int(len(part) * RUN_COST)):
+                    await run.pause()
+                if len(part) == 1:
+                    wanted = await stream(part[0], run, consume, wanted)
+                else:
+                    wanted = await give([row for found in await for_each(part, run, matches) for row in found], run, consume, wanted)
+                if wanted <= 0:
+                    break
+            return wanted
+
+        return source(run, take, wanted)
+
+    return produce
+
+
+def compile_hash_join(join: HashJoin, compile_: Compile) -> Producer:
+    """Compile a hash join."""
+    return _CompiledHashJoin(join, compile_).produce
+
+
+class _CompiledHashJoin:
+    def __init__(self, join: HashJoin, compile_: Compile) -> None:
+        self._kind = join.kind
+        self._source, self._inner = compile_(join.source), compile_(join.inner)
+        self._source_keys = projecting([ours for ours, _ in join.keys], join.source.columns, compile_)
+        self._inner_keys = projecting([theirs for _, theirs in join.keys], join.inner.columns, compile_)
+        key_of = equality_key([type_of(ours if comparison_key(type_of(ours)) else theirs) for ours, theirs in join.keys])
+        self._key_of: Callable[[Row], object] = lambda values: None if None in values else key_of(values)
+        self._passing = filtering(join.conditions, join.columns, compile_) if join.conditions else None
+        self._no_source, self._no_inner = (None,) * len(join.source.columns), (None,) * len(join.inner.columns)
+
+    async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
+        """Give the joined rows."""
+        others = await collect(self._inner, run)
+        if not others and self._kind is JoinKind.INNER:
+            return wanted
+        numbers: dict[object, list[int]] = {}
+        for begin in range(0, len(others), BATCH_ROWS_MAX):
+            for number, values in enumerate(await self._inner_keys(others[begin : begin + BATCH_ROWS_MAX], run), begin):
+                numbers.setdefault(self._key_of(values), []).append(number)
+            if begin:
+                await run.pause()
+        numbers.pop(None, None)
+        matched: set[int] = set()
+
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal wanted
+            joined: list[Row] = []
+            for row, values in zip(rows, await self._source_keys(rows, run)):
+                joined += await self._matches(row, numbers.get(self._key_of(values), ()), others, matched, run)
+                if len(joined) >= BATCH_ROWS_MAX:
+                    wanted, joined = await give(joined, run, consume, wanted), []
+                    if wanted <= 0:
+                        break
+            wanted = await give(joined, run, consume, wanted)
+            return wanted
+
+        await self._source(run, take, wanted)
+        if self._kind is not JoinKind.FULL or wanted <= 0:
+            return wanted
+        return await give([self._no_source + other for number, other in enumerate(others) if number not in matched], run, consume, wanted)
+
+    async def _matches(self, row: Row, numbers: Sequence[int], others: Sequence[Row], matched: set[int], run: Run) -> Sequence[Row]:
+        """Join a row with the inner rows that have its key.  matched: gets the numbers of those that a full join has used."""
+        if run.meter.spend(len(numbers) // 2):
+            await run.pause()
+        pairs = [row + others[number] for number in numbers]
+        passed = pairs if self._passing is None or not pairs else await self._passing(pairs, run)
+        if self._kind is JoinKind.FULL:
+            ids = set(map(id, passed))
+            matched.update([number for number, pair in zip(numbers, pairs) if id(pair) in ids])
+        return passed or ([] if self._kind is JoinKind.INNER else [row + self._no_inner])

@@ -1,0 +1,110 @@
+"""Locks the rows of a query until the transaction ends.
+
+    LockRows     search, unrecorded ─▶ lock the rows ─┬─ the read timestamp is unchanged    record the reads
+                                                      └─ the wait for locks has moved it    search again; rows that are locked stay so
+    SkipLocked   search for keys, unrecorded ─▶ lock those that are free ─▶ run the query for each of these ─▶ until there are enough
+
+With recorded reads, a transaction that has waited for a lock would find that the row it read has changed, and would have to start again.
+SKIP LOCKED cannot be serializable in what it leaves out: only the rows that it gives count as read.
+
+Invariants:
+- Every row of the answer is locked, and the query gives it at the transaction's read timestamp.
+- No lock is taken while reads are unrecorded, because a lock may move the read timestamp, which must check all recorded reads.
+- SKIP LOCKED locks no more rows than LIMIT and OFFSET ask for, but for those that had changed.
+"""
+
+from collections.abc import Callable, Sequence
+
+from dsdb.sql.errors import ProgramLimitError
+from dsdb.sql.execute.operators.expressions import Compile, positions_of
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
+from dsdb.sql.execute.operators.steps import compile_counts
+from dsdb.sql.plan.operators import LockedTable, LockRows, SkipLocked
+from dsdb.sql.ports import RowWait
+from dsdb.sql.table.table_rows import Row, picker, rows_of
+
+LOCKED_ROWS_MAX = 100_000
+"""Rows that one statement may lock."""
+CANDIDATES_MIN = 32
+"""Keys that SKIP LOCKED looks for first, when a LIMIT asks for fewer: most of the time some of them are free."""
+
+
+def key_finder(tables: Sequence[LockedTable], columns: Sequence[str]) -> Callable[[Row], list[bytes]]:
+    """Return the function that gives a row's key in each of some tables."""
+    positions = positions_of(columns)
+    finders = [(rows_of(each.table).key_of, picker([positions[name] for name in each.key])) for each in tables]
+    return lambda row: [key_of(values(row)) for key_of, values in finders]
+
+
+def _check_count(rows: int) -> None:
+    if rows > LOCKED_ROWS_MAX:
+        raise ProgramLimitError(f"a statement that locks more than {LOCKED_ROWS_MAX} rows", hint="Lock the rows in several statements.")
+
+
+def _search(run: Run) -> Run:
+    """Return a run whose cached results are forgotten with it, because its reads may never be recorded."""
+    search = run.fork()
+    search.shared = dict(run.shared)
+    return search
+
+
+def compile_lock_rows(lock: LockRows, compile_: Compile) -> Producer:
+    """Compile FOR UPDATE, with or without NOWAIT."""
+    source, keys_of = compile_(lock.source), key_finder(lock.tables, lock.source.columns)
+
+    async def lock_all(rows: Sequence[Row], run: Run) -> None:
+        _check_count(len(rows))
+        if rows:
+            await run.execution.lock(list(dict.fromkeys(key for row in rows for key in keys_of(row))), lock.wait)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        txn = run.execution.txn
+        if lock.has_effects:
+            rows = await collect(source, run)
+            await lock_all(rows, run)
+            return await give(rows, run, consume, wanted)
+        while True:
+            with txn.unrecorded() as reads:
+                rows = await collect(source, _search(run), LOCKED_ROWS_MAX + 1)
+            read_ts = txn.read_ts
+            await lock_all(rows, run)
+            if txn.read_ts == read_ts:
+                reads.keep()
+                return await give(rows, run, consume, wanted)
+
+    return produce
+
+
+def compile_skip_locked(skip: SkipLocked, compile_: Compile) -> Producer:
+    """Compile FOR UPDATE SKIP LOCKED."""
+    source, candidates = compile_(skip.source), compile_(skip.candidates)
+    keys_of, counts = key_finder(skip.tables, skip.candidates.columns), compile_counts(skip.limit, skip.offset, compile_)
+
+    async def free_rows(part: Sequence[Row], run: Run) -> dict[Row, list[Row]]:
+        """Lock the candidates that are free, and return the rows that the query still gives for them."""
+        keys = list(dict.fromkeys(key for row in part for key in keys_of(row)))
+        locked = {key for key, (is_locked, _) in zip(keys, await run.execution.lock(keys, RowWait.SKIP)) if is_locked}
+        return {row: await collect(source, run.with_arguments(row, skip.after)) if locked.issuperset(keys_of(row)) else [] for row in part}
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        limit, offset = await counts(run)
+        missing, tried = min(limit + offset, ALL) if limit else 0, dict[Row, list[Row]]()
+        count = max(missing, CANDIDATES_MIN)
+        while missing > 0:
+            count = min(count, LOCKED_ROWS_MAX + 1)
+            with run.execution.txn.unrecorded():
+                found = await collect(candidates, _search(run).with_arguments((count,), skip.after))
+            # A row of one table is a candidate once for each row that it joins with.
+            waiting = [row for row in found if row not in tried]
+            while waiting and missing > 0:
+                part, waiting = waiting[:missing], waiting[missing:]
+                _check_count(len(tried) + len(part))
+                tried |= await free_rows(list(dict.fromkeys(row for row in part if row not in tried)), run)
+                missing -= sum(bool(tried[row]) for row in part)
+            if len(found) < count:
+                break
+            _check_count(count if missing > 0 else 0)
+            count *= 8
+        return await give([row for rows in tried.values() for row in rows], run, consume, wanted)
+
+    return produce

@@ -1,0 +1,139 @@
+"""One run of a plan, and the protocol between its operators.
+
+    await produce(run, consume, wanted)      an operator calls `await consume(rows)` for each of its batches
+                                             `consume` returns how many more rows it wants; at 0 or less the operator stops
+
+So a LIMIT stops the scan below it, and no operator has anything to clean up.  A batch may have more rows than are wanted, unless making
+them has effects.  A producer returns the last answer of its consumer.
+
+Invariants:
+- Operators read only through `Run.reader`, so that the runs of an inner plan can share their requests (`batching`).
+- No operator changes a batch that it is given.
+"""
+
+import sys
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Protocol, TypeAlias
+
+import trio
+
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.memory_budget import HeldRows
+from dsdb.sql.ports import SpanScan
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.worker_thread import is_statement_heavy
+from dsdb.storage.datum import Datum
+
+ALL = sys.maxsize
+"""The number of rows that a consumer without a limit wants."""
+BATCH_ROWS_MAX = 256
+PAUSE_COST = 1_000
+"""Other tasks run after so much work, which takes some milliseconds."""
+
+
+class Reader(Protocol):
+    """The reads of a transaction."""
+
+    def get(self, keys: Sequence[bytes]) -> Awaitable[list[bytes | None]]:
+        """See `Transaction.get`."""
+
+    def scan_many(self, scans: Sequence[SpanScan]) -> Awaitable[list[list[tuple[bytes, bytes]]]]:
+        """See `Transaction.scan_many`."""
+
+
+class OverBudgetError(Exception):
+    """The row executor has done more work for a query than the engine would need."""
+
+
+class Meter:
+    """Counts the work of a run, in the unit of `Estimate.cost`."""
+
+    __slots__ = ("_pause_at", "is_heavy", "left")
+
+    def __init__(self, budget: int) -> None:
+        self.left = budget
+        self._pause_at = budget - PAUSE_COST
+        self.is_heavy = is_statement_heavy()
+        """Whether values are so large that expressions must be evaluated in a thread."""
+
+    def spend(self, cost: int) -> bool:
+        """Count work.  Return whether the run must `pause`.  Raises OverBudgetError."""
+        self.left -= cost
+        if self.left < 0:
+            raise OverBudgetError
+        if self.left > self._pause_at:
+            return False
+        self._pause_at = self.left - PAUSE_COST
+        return True
+
+
+class Run:
+    """The context of operators: a statement's, or that of one run of an inner plan."""
+
+    __slots__ = ("ctes", "execution", "local", "meter", "reader", "shared", "values")
+
+    def __init__(
+        self,
+        execution: Execution,
+        values: Sequence[Datum],
+        reader: Reader,
+        meter: Meter,
+        shared: dict[object, Any],
+        ctes: "Mapping[str, Callable[[Run], Awaitable[Sequence[Row]]]]",
+    ) -> None:
+        self.execution = execution
+        self.values = values
+        """The parameters (`dsdb.sql.plan.tree.scope`)."""
+        self.reader = reader
+        self.meter = meter
+        self.shared = shared
+        """Cache of the results of sub-queries that hold for the whole statement."""
+        self.local: dict[object, Any] = {}
+        """Cache of those that hold for these parameters."""
+        self.ctes = ctes
+        """Gives the rows of each query of WITH."""
+
+    def fork(self) -> "Run":
+        """Return a copy with an empty local cache, for the caller to change."""
+        return Run(self.execution, self.values, self.reader, self.meter, self.shared, self.ctes)
+
+    def with_arguments(self, arguments: Row, after: int) -> "Run":
+        """Return the run of an inner plan.  after: the number of parameters before its arguments."""
+        values = self.values
+        return Run(self.execution, (*values[:after], *arguments, *values[after:]), self.reader, self.meter, self.shared, self.ctes)
+
+    async def pause(self) -> None:
+        """Let other tasks run."""
+        await trio.lowlevel.checkpoint()
+
+
+def begin_run(execution: Execution) -> Run:
+    """Return the run of a statement's outermost plan."""
+    return Run(execution, execution.parameters, execution.txn, Meter(ALL), {}, {})
+
+
+Consumer: TypeAlias = Callable[[Sequence[Row]], Awaitable[int]]
+Producer: TypeAlias = Callable[[Run, Consumer, int], Awaitable[int]]
+
+
+async def collect(produce: Producer, run: Run, wanted: int = ALL) -> list[Row]:
+    """Return the rows of an operator: all, or at least as many as are wanted.  Raises OutOfMemoryError."""
+    found: HeldRows[Row] = HeldRows("the rows that the statement reads need")
+
+    async def take(rows: Sequence[Row]) -> int:
+        found.take(rows)
+        return wanted - len(found)
+
+    await produce(run, take, wanted)
+    return found
+
+
+async def give(rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:
+    """Pass rows to a consumer, in batches that grow from as many as it wants.  Return its last answer."""
+    at, size = 0, min(wanted, BATCH_ROWS_MAX)
+    while at < len(rows) and wanted > 0:
+        if at and run.meter.spend(size // 4):
+            await run.pause()
+        wanted = await consume(rows[at : at + size])
+        at, size = at + size, min(4 * size, BATCH_ROWS_MAX)
+    return wanted

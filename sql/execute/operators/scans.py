@@ -1,0 +1,129 @@
+"""Reads the rows of a table, by key or by scanning spans, from its primary key or through an index.
+
+    whole keys   get ────────────────────────────────────────┐
+    spans        scan some rows, then four times as many … ──┴─▶ of an index that lacks columns: get the rows ─▶ conditions
+
+Invariants:
+- The transaction records what a scan has read, also of an index.  So a concurrent insert of a matching row is a conflict.
+- An ordered scan gives its rows in key order, also if they lie in several buckets.
+"""
+
+from collections.abc import Sequence
+
+from dsdb.sql.execute.operators.batching import BATCHED
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
+from dsdb.sql.execute.operators.steps import filtering
+from dsdb.sql.plan.operators import Scan
+from dsdb.sql.plan.spans import SPANS_MAX
+from dsdb.sql.plan.tree.scans import LOOKUP_COST
+from dsdb.sql.ports import SpanScan
+from dsdb.sql.table.table_rows import Row, picker, rows_of
+from dsdb.sql.worker_thread import BYTES_MAX, run_in_thread
+from dsdb.storage.keys import Span, key_after, prefix_span
+
+FILTERED_ROWS_MIN = 32
+"""A scan with conditions reads at least so many rows at first, and a run among others (`batching`) at most twice as many."""
+SPAN_ROWS_MIN = 16
+"""Least share of a batch for each of several spans."""
+SPANS_AT_ONCE = 64
+BYTES_OF_ROW = 256
+"""So many bytes of values cost as much as a row."""
+
+
+def compile_scan(scan: Scan, compile_: Compile) -> Producer:
+    """Compile a scan."""
+    compiled = _CompiledScan(scan, compile_)
+    return compiled.by_keys if scan.access.is_point else compiled.by_spans
+
+
+class _CompiledScan:
+    def __init__(self, scan: Scan, compile_: Compile) -> None:
+        self._scan = scan
+        self._entries = rows_of(scan.access.table)
+        """The codec of what lies in the spans."""
+        self._rows = rows_of(scan.table)
+        self._row_key = None if scan.index is None or scan.is_covering else picker(scan.index.row_key)
+        self._keys = scan.access.key_finder()
+        self._has_array = scan.access.has_array
+        self._passing = filtering(scan.conditions, scan.columns, compile_) if scan.conditions else None
+
+    async def by_keys(self, run: Run, consume: Consumer, wanted: int) -> int:
+        """Give the rows at whole keys.  Up to SPANS_MAX of them cost nothing, because the engine would not read them faster."""
+        if self._has_array:
+            self._spend_on_list(run)
+        keys = await run_in_thread(self._keys, run.values) if run.meter.is_heavy else self._keys(run.values)
+        if not keys:
+            return wanted
+        if self._scan.lock is None:
+            stored = await run.reader.get(keys)
+        else:
+            # SKIP LOCKED gives no value for rows that others have locked.
+            stored = [value for _, value in await run.execution.lock(keys, self._scan.lock)]
+        for at in range(0, len(stored), BATCH_ROWS_MAX):
+            if at:
+                await run.pause()
+            rows = await self._rows_of([value for value in stored[at : at + BATCH_ROWS_MAX] if value is not None], run)
+            if rows and (wanted := await consume(rows)) <= 0:
+                break
+        return wanted
+
+    def _spend_on_list(self, run: Run) -> None:
+        count = self._scan.access.count_prefixes(run.values)
+        if count > SPANS_MAX:
+            run.meter.spend(int(count * LOOKUP_COST))
+
+    async def by_spans(self, run: Run, consume: Consumer, wanted: int) -> int:
+        """Give the rows of spans."""
+        scan = self._scan
+        if self._has_array:
+            self._spend_on_list(run)
+        spans = list(await run_in_thread(scan.access.spans, run.values) if run.meter.is_heavy else scan.access.spans(run.values))
+        if scan.is_ordered and spans == [self._entries.span]:
+            spans = [prefix_span(start) for start in self._entries.starts(())]
+        count = max(wanted, FILTERED_ROWS_MIN) if self._passing else wanted
+        count = min(count, 2 * FILTERED_ROWS_MIN if run.reader is BATCHED else BATCH_ROWS_MAX)
+        while spans and wanted > 0:
+            stored, spans = await (self._merged if scan.is_ordered and len(spans) > 1 else self._next)(spans, count, run)
+            if run.meter.spend(len(stored)):
+                await run.pause()
+            if rows := await self._rows_of(stored, run):
+                wanted = await consume(rows)
+            count = min(4 * count, 4 * BATCH_ROWS_MAX)
+        return wanted
+
+    async def _next(self, spans: list[Span], count: int, run: Run) -> tuple[list[bytes], list[Span]]:
+        """Read about `count` values from the first spans.  Return them, and the spans that are left."""
+        first = spans[:SPANS_AT_ONCE]
+        limit = max(count // len(first), min(count, SPAN_ROWS_MIN))
+        found = await run.reader.scan_many([SpanScan(span, limit, self._scan.is_backwards) for span in first])
+        left = [self._after(span, pairs[-1][0]) for span, pairs in zip(first, found) if len(pairs) == limit]
+        return [value for pairs in found for _, value in pairs], left + spans[SPANS_AT_ONCE:]
+
+    async def _merged(self, spans: list[Span], count: int, run: Run) -> tuple[list[bytes], list[Span]]:
+        """Read the first `count` values of all buckets together.  Return as `_next` does."""
+        found = await run.reader.scan_many([SpanScan(span, count, self._scan.is_backwards) for span in spans])
+        offset = self._entries.columns_offset
+        merged = [(key[offset:], at, key, value) for at, pairs in enumerate(found) for key, value in pairs]
+        merged.sort(reverse=self._scan.is_backwards)
+        last = {at: key for _, at, key, _ in merged[:count]}
+        left = [self._after(span, last[at]) if at in last else span for at, span in enumerate(spans) if found[at]]
+        return [value for *_, value in merged[:count]], left if len(merged) >= count else []
+
+    def _after(self, span: Span, key: bytes) -> Span:
+        return Span(span.start, key) if self._scan.is_backwards else Span(key_after(key), span.end)
+
+    async def _rows_of(self, stored: Sequence[bytes], run: Run) -> Sequence[Row]:
+        """Return the rows for the values of some keys, as far as they satisfy the conditions."""
+        decode = self._entries.decode
+        if self._row_key is not None and stored:
+            key_of, row_key = self._rows.key_of, self._row_key
+            run.meter.spend(int((len(stored) - 1) * LOOKUP_COST))
+            stored = [value for value in await run.reader.get([key_of(row_key(decode(entry))) for entry in stored]) if value is not None]
+            decode = self._rows.decode
+        size = sum(map(len, stored))
+        if size > BYTES_MAX:
+            run.meter.spend(size // BYTES_OF_ROW)
+            run.meter.is_heavy = run.meter.is_heavy or max(map(len, stored)) > BYTES_MAX
+        rows = list(map(decode, stored))
+        return rows if self._passing is None else await self._passing(rows, run)

@@ -1,0 +1,222 @@
+"""Operators that pass rows on as they come: Values, Filter, Project, Distinct and Limit.  Also the steps that others build from scalars.
+
+Invariants:
+- A step with effects gets one row at a time, and only if its consumer wants another.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
+from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
+from dsdb.sql.execute.operators.expressions import Awaited, Compile, compile_awaited, has_effects, positions_of
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
+from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.memory_budget import HeldRows
+from dsdb.sql.plan.operators import Distinct, Filter, Limit, Project, Values, subplans_in
+from dsdb.sql.plan.tree.scalars import is_immediate
+from dsdb.sql.table.table_rows import Row, picker
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.worker_thread import run_in_thread
+from dsdb.storage.datum import Datum
+
+Step: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]]
+"""Turns a batch into another."""
+
+
+def _immediate(work: Callable[[Sequence[Row], Sequence[Datum]], Sequence[Row]]) -> Step:
+    async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        return await run_in_thread(work, rows, run.values) if run.meter.is_heavy else work(rows, run.values)
+
+    return step
+
+
+def _for_rows(evaluate: Awaited, scalars: Sequence[exp.Expr]) -> Callable[[Sequence[Row], Run], Awaitable[list[Any]]]:
+    """Return a function that evaluates scalars for each row of a batch, with shared requests if they have correlated sub-queries."""
+    subplans = [subplan for node in scalars for subplan in subplans_in(node)]
+    width = RUNS_MAX if any(subplan.arguments.columns for subplan in subplans) and not has_effects(scalars) else 1
+    # The first row runs the uncorrelated sub-queries alone, or each row of its batch would.
+    first = width if all(subplan.arguments.columns for subplan in subplans) else 1
+
+    async def values(rows: Sequence[Row], run: Run) -> list[Any]:
+        found: list[Any] = []
+        while len(found) < len(rows):
+            found += await for_each(rows[len(found) : len(found) + (width if found else first)], run, evaluate)
+        return found
+
+    return values
+
+
+def filtering(conditions: Sequence[exp.Expr], columns: Sequence[str], compile_: Compile) -> Step:
+    """Compile the step that keeps the rows which satisfy planned conditions."""
+    tests = [compile_scalar(condition, positions_of(columns)) for condition in conditions if is_immediate(condition)]
+    awaited = [condition for condition in conditions if not is_immediate(condition)]
+
+    def passing(rows: Sequence[Row], values: Sequence[Datum]) -> Sequence[Row]:
+        for holds in tests:
+            rows = [row for row in rows if holds(row, values) is True]
+        return rows
+
+    first = _immediate(passing)
+    later = [_for_rows(compile_awaited(condition, columns, compile_), [condition]) for condition in awaited]
+
+    async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        rows = await first(rows, run)
+        for truths in later:
+            rows = [row for row, truth in zip(rows, await truths(rows, run)) if truth is True]
+        return rows
+
+    return step if later else first
+
+
+def projecting(scalars: Sequence[exp.Expr], columns: Sequence[str], compile_: Compile) -> Step:
+    """Compile the step that turns each row into the values of planned scalars."""
+    positions = positions_of(columns)
+    if all(isinstance(node, exp.Column) for node in scalars):
+        pick = picker([positions[node.name] for node in scalars])
+
+        async def picked(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+            return list(map(pick, rows))
+
+        return picked
+    if all(map(is_immediate, scalars)):
+        compiled = [compile_scalar(node, positions) for node in scalars]
+        return _immediate(lambda rows, values: [tuple([value(row, values) for value in compiled]) for row in rows])
+    awaited = [compile_awaited(node, columns, compile_) for node in scalars]
+
+    async def evaluate(row: Row, run: Run) -> Row:
+        return tuple([await value(row, run) for value in awaited])
+
+    return _for_rows(evaluate, scalars)
+
+
+def through(source: Producer, step: Step, *, is_lazy: bool) -> Producer:
+    """Return the operator that passes its source's batches through a step.  is_lazy: the step has effects."""
+
+    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal wanted
+            for part in [(row,) for row in rows] if is_lazy else (rows,):
+                if made := await step(part, run):
+                    wanted = await consume(made)
+                    if wanted <= 0:
+                        break
+            return wanted
+
+        return source(run, take, wanted)
+
+    return produce
+
+
+def equality_key(types: Sequence[SqlType]) -> Callable[[Row], object]:
+    """Return a function whose results are equal for rows that DISTINCT takes for the same."""
+    keys = [comparison_key(type_) for type_ in types]
+    if not any(keys):
+        return tuple
+    return lambda row: tuple([value if key is None or value is None else key(value) for key, value in zip(keys, row)])
+
+
+class SeenRows:
+    """The keys of the rows that an operator has given, with their memory."""
+
+    def __init__(self) -> None:
+        self._keys: set[object] = set()
+        self._rows: HeldRows[Row] = HeldRows("the distinct rows need")
+
+    def new(self, rows: Sequence[Row], keys: Sequence[object]) -> list[Row]:
+        """Return the rows whose keys are new, and remember these.  Raises OutOfMemoryError."""
+        found = []
+        for row, key in zip(rows, keys):
+            if key not in self._keys:
+                self._keys.add(key)
+                found.append(row)
+        self._rows.take(found)
+        return found
+
+
+def compile_values(values: Values, compile_: Compile) -> Producer:
+    """Compile VALUES."""
+    steps = [projecting(row, (), compile_) for row in values.rows]
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        return await give([(await step([()], run))[0] for step in steps], run, consume, wanted)
+
+    return produce
+
+
+def compile_filter(filter_: Filter, compile_: Compile) -> Producer:
+    """Compile a filter."""
+    step = filtering(filter_.conditions, filter_.source.columns, compile_)
+    return through(compile_(filter_.source), step, is_lazy=has_effects(filter_.conditions))
+
+
+def compile_project(project: Project, compile_: Compile) -> Producer:
+    """Compile a projection.  One that changes no row costs nothing."""
+    source, columns, values = compile_(project.source), project.source.columns, project.values
+    kept = [node.name if isinstance(node, exp.Column) else None for node in values]
+    if not project.keeps_source and tuple(kept) == columns:
+        return source
+    compute = projecting(values, columns, compile_)
+
+    async def extend(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+        return [row + more for row, more in zip(rows, await compute(rows, run))]
+
+    return through(source, extend if project.keeps_source else compute, is_lazy=has_effects(values))
+
+
+def compile_distinct(distinct: Distinct, compile_: Compile) -> Producer:
+    """Compile DISTINCT."""
+    source, keys = compile_(distinct.source), projecting(distinct.keys, distinct.source.columns, compile_)
+    key_of = equality_key(list(map(type_of, distinct.keys)))
+
+    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
+        seen = SeenRows()
+
+        async def firsts(rows: Sequence[Row], run: Run) -> Sequence[Row]:
+            return seen.new(rows, list(map(key_of, await keys(rows, run))))
+
+        return through(source, firsts, is_lazy=False)(run, consume, wanted)
+
+    return produce
+
+
+def compile_counts(limit: exp.Expr | None, offset: exp.Expr | None, compile_: Compile) -> Callable[[Run], Awaitable[tuple[int, int]]]:
+    """Compile LIMIT and OFFSET.  The function raises InvalidLimitError, InvalidOffsetError."""
+    limit_of, offset_of = (None if node is None else compile_awaited(node, (), compile_) for node in (limit, offset))
+
+    async def counts(run: Run) -> tuple[int, int]:
+        skipped = 0 if offset_of is None else await offset_of((), run) or 0
+        most = None if limit_of is None else await limit_of((), run)
+        if skipped < 0:
+            raise InvalidOffsetError("OFFSET must not be negative")
+        if most is not None and most < 0:
+            raise InvalidLimitError("LIMIT must not be negative")
+        return ALL if most is None else most, skipped
+
+    return counts
+
+
+def compile_limit(limit: Limit, compile_: Compile) -> Producer:
+    """Compile LIMIT and OFFSET."""
+    source, counts = compile_(limit.source), compile_counts(limit.limit, limit.offset, compile_)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        left, skipped = await counts(run)
+
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal left, skipped, wanted
+            given = rows[skipped : skipped + left]
+            left, skipped = left - len(given), max(skipped - len(rows), 0)
+            if given:
+                wanted = await consume(given)
+            return min(left, wanted) + skipped
+
+        if left:
+            await source(run, take, min(left, wanted) + skipped)
+        return wanted
+
+    return produce

@@ -1,0 +1,79 @@
+"""Runs the engine's part of a statement, and converts its result."""
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+
+import pyarrow as pa
+import trio
+
+from dsdb.sql.execute.changes.query_inputs import ChangeInputs
+from dsdb.sql.execute.query.report import QueryReport
+from dsdb.sql.execute.query.select import QueryRun
+from dsdb.sql.execute.result import Result, as_batches
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.show.system_rows import VirtualTables
+from dsdb.sql.plan.index_choice import IndexedQuery, with_indexes
+from dsdb.sql.plan.operators import EngineQuery
+from dsdb.sql.plan.select import SelectPlan
+from dsdb.sql.plan.strategy import Strategy
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
+from dsdb.sql.slices import SLICE_ROWS_MAX
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.worker_thread import run_in_thread_if_heavy
+
+PART_ROWS_MAX = 4_096
+"""Rows of one part of a query's result, for callers that process the result in parts."""
+
+
+async def indexed_stages(query: EngineQuery, execution: Execution) -> IndexedQuery:
+    """Return the stages of a query for this run.  Raises SqlErrors about a parameter's value."""
+    stages = await run_in_thread_if_heavy(query.stages)
+    return with_indexes(stages, execution.parameters, execution.services.statistics.of, may_use=execution.may_use_indexes())
+
+
+async def run_stages(query: EngineQuery, execution: Execution) -> Result:
+    """Run a query in the engine."""
+    return await run_strategy((await indexed_stages(query, execution)).query, execution)
+
+
+async def run_strategy(
+    stages: SelectPlan, execution: Execution, strategy: Strategy | None = None, report: QueryReport | None = None
+) -> Result:
+    """Run stages.  strategy: one that was chosen for them already; report: is told what was done."""
+    services = execution.services
+    run = QueryRun(
+        execution.parameters,
+        execution.txn,
+        services.runner,
+        services.engine,
+        virtual_rows=VirtualTables(execution).rows,
+        given=execution.session.inputs.tables,
+        changes=ChangeInputs(execution),
+        statistics_of=services.statistics.of,
+        report=report,
+    )
+    return await run.result(stages, strategy)
+
+
+async def table_of(result: Result, execution: Execution) -> pa.Table:
+    """Read a result to its end.  Rows that exceed the memory limit are in a file that is mapped into memory."""
+    with execution.services.engine.spool().part(arrow_schema(result.columns)) as part:
+        async with aclosing(as_batches(result)) as batches:  # type: ignore[type-var]
+            async for batch in batches:
+                await part.add(batch)
+        return part.table()
+
+
+async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGenerator[list[Row], None]:
+    """Yield the rows of a table in parts, and free each batch after use."""
+    batches = found.to_batches()[::-1]
+    del found
+    while batches:
+        batch = batches.pop()
+        for begin in range(0, batch.num_rows, PART_ROWS_MAX):
+            part: list[Row] = []
+            for at in range(begin, min(begin + PART_ROWS_MAX, batch.num_rows), SLICE_ROWS_MAX):
+                size = min(SLICE_ROWS_MAX, begin + PART_ROWS_MAX - at)
+                part += rows_of_batch(batch.slice(at, size), columns)
+                await trio.lowlevel.checkpoint()
+            yield part

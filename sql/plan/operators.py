@@ -1,0 +1,306 @@
+"""The operators that a query's plan consists of.  The executor runs this tree, and EXPLAIN prints it.
+
+    SELECT o.id, c.name FROM orders o JOIN customers c ON c.id = o.customer ORDER BY o.id DESC LIMIT 20
+
+    Adaptive ─┬─ Project ◀─ Limit ◀─ NestedLoop ◀─┬─ Scan of orders, backwards
+              │                                   └─ Scan of customers, id = $1      runs for each order, with its customer as $1
+              └─ EngineQuery                                                         runs instead, if the rows are too many
+
+A row is a tuple.  Scalars are bound trees (`dsdb.sql.bind.bound`) over the columns of an operator's source.  A column of an outer query
+is a parameter there (`Arguments`), and a sub-query is a node with a `Subplan`.
+
+Invariants:
+- A tree holds no parameter's value, and no run changes it.
+- The two sides of an `Adaptive` have no effects, and give the same rows.
+
+Not here: how a tree is chosen (`tree`), and how it runs (`dsdb.sql.execute.operators`).
+"""
+
+import enum
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.plan.index_paths import IndexPath
+from dsdb.sql.plan.select import SelectPlan
+from dsdb.sql.plan.spans import KeyAccess
+from dsdb.sql.ports import RowWait
+from dsdb.sql.types.sql_type import SqlType
+
+
+class Estimate(NamedTuple):
+    """The expected work of one run of an operator, with its sources.  A cost of 1 is that of scanning one row.
+
+    startup: the part of the cost that comes before the first row.  is_single: it certainly gives at most one row.
+    """
+
+    rows: float
+    cost: float
+    startup: float = 0.0
+    is_single: bool = False
+
+    def cost_of_first(self, rows: float) -> float:
+        """Return the cost of giving only the first rows."""
+        return self.startup + (self.cost - self.startup) * min(rows / max(self.rows, 1.0), 1.0)
+
+
+class Operator(msgspec.Struct, frozen=True, kw_only=True, eq=False):
+    """A step of a plan.  columns: the engine names of the values in its rows."""
+
+    columns: tuple[str, ...]
+    estimate: Estimate
+
+
+class Arguments(NamedTuple):
+    """Columns of a row that an inner plan gets as parameters.  after: the number of parameters before them."""
+
+    columns: tuple[str, ...]
+    after: int
+
+
+class SubplanKind(enum.Enum):
+    """What an expression makes of the rows of a sub-query."""
+
+    VALUE = enum.auto()
+    EXISTS = enum.auto()
+    ARRAY = enum.auto()
+    ANY = enum.auto()
+    ALL = enum.auto()
+
+
+class Subplan(msgspec.Struct, frozen=True, kw_only=True, eq=False):
+    """A sub-query in an expression.
+
+    comparison: of ANY and ALL, over the columns `left` and `right`.  is_constant: it has the same value in the whole statement.
+    """
+
+    kind: SubplanKind
+    plan: Operator
+    arguments: Arguments
+    is_constant: bool
+    has_effects: bool
+    comparison: exp.Expr | None = None
+
+
+# ---- Sources ----
+
+
+class Values(Operator, frozen=True, kw_only=True, eq=False):
+    """Rows of expressions.  A SELECT without FROM has one empty row."""
+
+    rows: tuple[tuple[exp.Expr, ...], ...]
+
+
+class Scan(Operator, frozen=True, kw_only=True, eq=False):
+    """Reads the rows of a table that lie in some spans of its primary key, or of an index.
+
+    access: gives the spans, of the index if there is one.  is_covering: the rows are the entries of the index, and the table is not read.
+    conditions: those that the spans do not decide.  is_ordered: the rows must come in key order, also if they lie in several spans.
+    lock: lock the rows at its keys as they are read.
+    """
+
+    input_name: str
+    table: TableDescriptor
+    access: KeyAccess
+    conditions: tuple[exp.Expr, ...]
+    index: IndexPath | None = None
+    is_covering: bool = False
+    is_ordered: bool = False
+    is_backwards: bool = False
+    lock: RowWait | None = None
+
+
+class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
+    """A query that runs in stages, in the engine.  stages: plans them at the first call."""
+
+    stages: Callable[[], SelectPlan]
+
+
+class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
+    """Runs a query by rows, or in the engine if the rows cost more than the budget."""
+
+    by_rows: Operator
+    in_engine: EngineQuery
+    budget: int
+
+
+class CteScan(Operator, frozen=True, kw_only=True, eq=False):
+    """The rows of a query of `With`, or the newest rows of a `RecursiveUnion`."""
+
+    name: str
+
+
+# ---- Operators with one source ----
+
+
+class Unary(Operator, frozen=True, kw_only=True, eq=False):
+    """An operator that works on the rows of a source."""
+
+    source: Operator
+
+
+class Filter(Unary, frozen=True, kw_only=True, eq=False):
+    """Keeps the rows that satisfy all conditions, which it tests in their order."""
+
+    conditions: tuple[exp.Expr, ...]
+
+
+class Project(Unary, frozen=True, kw_only=True, eq=False):
+    """Computes values for each row.  keeps_source: they follow the source's columns."""
+
+    values: tuple[exp.Expr, ...]
+    keeps_source: bool = False
+
+
+class Aggregate(Unary, frozen=True, kw_only=True, eq=False):
+    """Gives a row of keys and aggregates for each group.  Without keys, all rows are one group, also if there are none."""
+
+    keys: tuple[exp.Expr, ...]
+    aggregates: tuple[exp.Expr, ...]
+
+
+class Sort(Unary, frozen=True, kw_only=True, eq=False):
+    """Sorts rows.  order: elements of ORDER BY."""
+
+    order: tuple[exp.Expr, ...]
+
+
+class Distinct(Unary, frozen=True, kw_only=True, eq=False):
+    """Keeps the first of the rows that have equal keys."""
+
+    keys: tuple[exp.Expr, ...]
+
+
+class Limit(Unary, frozen=True, kw_only=True, eq=False):
+    """Skips some rows, and stops its source after some more."""
+
+    limit: exp.Expr | None
+    offset: exp.Expr | None = None
+
+
+class With(Unary, frozen=True, kw_only=True, eq=False):
+    """Names queries for the `CteScan`s of its source.  Each runs when it is first read."""
+
+    queries: tuple[tuple[str, Operator], ...]
+
+
+class LockedTable(NamedTuple):
+    """A table whose rows are locked.  key: the columns that have the primary key of its row."""
+
+    table: TableDescriptor
+    key: tuple[str, ...]
+
+
+class LockRows(Unary, frozen=True, kw_only=True, eq=False):
+    """Locks the rows of tables that the source's rows come from.  has_effects: the source must not run twice."""
+
+    tables: tuple[LockedTable, ...]
+    wait: RowWait
+    has_effects: bool
+
+
+class SkipLocked(Unary, frozen=True, kw_only=True, eq=False):
+    """Locks those rows that no other transaction has locked, until it has enough for a LIMIT and OFFSET.
+
+    candidates: gives the keys of all tables, in the query's order; its parameter limits their number.  source: gives the rows for one
+    candidate, whose values are its parameters.  after: the number of parameters before these.
+    """
+
+    candidates: Operator
+    tables: tuple[LockedTable, ...]
+    limit: exp.Expr | None
+    offset: exp.Expr | None
+    after: int
+
+
+# ---- Operators with several sources ----
+
+
+class JoinKind(enum.Enum):
+    """Which sides of a join keep their rows without a match."""
+
+    INNER = "Inner"
+    LEFT = "Left"
+    FULL = "Full"
+
+
+class NestedLoop(Unary, frozen=True, kw_only=True, eq=False):
+    """Joins each row of the source with the rows that the inner plan gives for it, in the source's order.
+
+    The runs of the inner plan for a batch of rows share their requests, unless it has effects.  So this is also the lookup join.
+    """
+
+    inner: Operator
+    arguments: Arguments
+    kind: JoinKind
+    has_effects: bool
+
+
+class HashJoin(Unary, frozen=True, kw_only=True, eq=False):
+    """Runs the inner plan once, and joins the source's rows with its rows, in the source's order.
+
+    keys: pairs of equal values, of the source and of the inner plan; without any, all rows meet.  conditions: on the joined rows.
+    """
+
+    inner: Operator
+    keys: tuple[tuple[exp.Expr, exp.Expr], ...]
+    conditions: tuple[exp.Expr, ...]
+    kind: JoinKind
+
+
+class Append(Operator, frozen=True, kw_only=True, eq=False):
+    """Gives the rows of one source after another."""
+
+    sources: tuple[Operator, ...]
+
+
+class SetOperation(Unary, frozen=True, kw_only=True, eq=False):
+    """INTERSECT or EXCEPT of the source's rows with those of another plan.  is_all: equal rows are counted."""
+
+    other: Operator
+    types: tuple[SqlType, ...]
+    is_except: bool
+    is_all: bool
+
+
+class RecursiveUnion(Unary, frozen=True, kw_only=True, eq=False):
+    """Gives the source's rows, and then those of a step over the newest rows, until it gives none.  name: of these rows in the step."""
+
+    name: str
+    step: Operator
+    types: tuple[SqlType, ...]
+    is_distinct: bool
+
+
+def subplan_of(node: exp.Expr) -> Subplan | None:
+    """Return the plan of a node that stands for a sub-query."""
+    found: Subplan | None = node.meta.get("subplan") if node._meta else None
+    return found
+
+
+def subplans_in(node: exp.Expr) -> list[Subplan]:
+    """Return the plans of the sub-queries in a scalar."""
+    return [found for part in node.find_all(exp.Anonymous) if (found := subplan_of(part)) is not None]
+
+
+def parts_of(operator: Operator) -> Iterator[Operator | Subplan]:
+    """Yield the operators and subplans directly below an operator."""
+    waiting = list(reversed(msgspec.structs.astuple(operator)))
+    while waiting:
+        part = waiting.pop()
+        if isinstance(part, Operator):
+            yield part
+        elif isinstance(part, exp.Expr):
+            yield from subplans_in(part)
+        elif type(part) is tuple:
+            waiting += reversed(part)
+
+
+def walk(operator: Operator) -> Iterator[Operator]:
+    """Yield an operator and all below it."""
+    yield operator
+    for part in parts_of(operator):
+        yield from walk(part.plan if isinstance(part, Subplan) else part)

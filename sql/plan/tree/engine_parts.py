@@ -1,0 +1,89 @@
+"""Makes the engine's operator for a part of a query, and decides whether the row executor tries that part first.
+
+Invariants:
+- The stages of a part are planned only when it runs or is explained, because most parts with an `Adaptive` never need them.
+"""
+
+from collections.abc import Sequence
+from functools import cache, partial
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import as_output, conjunction, conjuncts_of, type_of
+from dsdb.sql.bind.queries.from_clause import push_down
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.queries.select import filler
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.rewriting import clause_of, from_items, rewritten
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, Estimate, Operator, RecursiveUnion, Scan, walk
+from dsdb.sql.plan.select import SelectPlan, plan_select
+from dsdb.sql.plan.tree.scope import Executor, Request, Scope, parameter
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.types.sql_type import BOOL
+
+ENGINE_COST = 1_000
+"""The least cost of a query in the engine, and that of each table in it: about 3 ms."""
+ENGINE_ROWS = 300
+"""The engine scans so many rows at the cost of one in the row executor."""
+UNKNOWN = Estimate(1_000.0, 5.0 * ENGINE_COST, 5.0 * ENGINE_COST)
+"""Of a query that only the engine can run."""
+
+
+def as_query(node: exp.Expr, scope: Scope, request: Request) -> exp.Expr:
+    """Return a query for an item of FROM with the conditions and order of a request; any other query as it is."""
+    if not request.is_derived:
+        return node.unnest() if isinstance(node, exp.Subquery) else node
+    planning = scope.planning
+    names = [name for name in planning.names_of(node) if name in planning.used and name in planning.types]
+    where = conjunction([condition.copy() for condition in request.conditions])
+    return exp.Select(
+        expressions=[as_output(planning.column(name), name) for name in names] or [filler("nothing")],
+        from_=exp.From(this=node.copy()),
+        where=None if where is None else exp.Where(this=where),
+        order=exp.Order(expressions=[element.copy() for element in request.order]) if request.order else None,
+    )
+
+
+def engine_query(query: exp.Expr, scope: Scope, estimate: Estimate, columns: Sequence[ResultColumn] | None = None) -> EngineQuery:
+    """Make the operator that runs a query in the engine.  columns: of the statement's result, if it is that query."""
+    names = scope.planning.names_of(query)
+    if columns is None:
+        columns = [ResultColumn(name, scope.planning.types.get(name, BOOL)) for name in names]
+    return EngineQuery(columns=tuple(names), estimate=estimate, stages=cache(partial(_stages, query, scope, tuple(columns))))
+
+
+def _stages(query: exp.Expr, scope: Scope, columns: tuple[ResultColumn, ...]) -> SelectPlan:
+    def replace(node: exp.Expr) -> exp.Expr | None:
+        return parameter(scope.outer[node.name], type_of(node)) if isinstance(node, exp.Column) and node.name in scope.outer else None
+
+    tree = (rewritten(query, replace) if scope.outer else query).copy()
+    assert isinstance(tree, exp.Query), tree
+    named = {table.name for table in tree.find_all(exp.Table)}
+    sources = [source.copy() for name, source in scope.planning.sources.items() if name in named]
+    _push_to_table(tree, sources)
+    return plan_select(WholeQuery(tree=tree, columns=columns, sources=tuple(sources)))
+
+
+def _push_to_table(tree: exp.Query, sources: Sequence[BaseSource]) -> None:
+    """Move conditions that an outer plan has added to the only table of a SELECT, where they can narrow its spans."""
+    items = from_items(tree)
+    if len(items) == 1 and isinstance(items[0], exp.Table) and tree.args.get("where"):
+        table = [source for source in sources if source.input_name == items[0].name and source.is_stored]
+        kept = conjunction(push_down(conjuncts_of(clause_of(tree, "where")), table))
+        tree.set("where", None if kept is None else exp.Where(this=kept))
+
+
+def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operator:
+    """Return the plan of a query that both executors can run."""
+    executor = scope.planning.options.executor
+    if executor is not Executor.AUTO:
+        return by_rows if executor is Executor.ROWS else in_engine
+    operators = list(walk(by_rows))
+    scans = [each for each in operators if isinstance(each, Scan)]
+    are_listed = all(scan.access.is_point and not scan.access.has_array for scan in scans)
+    is_cheap = by_rows.estimate.cost <= ENGINE_COST or len(scans) == 1
+    if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion) for each in operators):
+        return by_rows
+    known = [scope.planning.statistics_of(scan.table) for scan in scans]
+    budget = ENGINE_COST * (1 + len(scans)) + sum(statistics.rows for statistics in known if statistics is not None) // ENGINE_ROWS
+    return Adaptive(columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine, budget=budget)

@@ -1,0 +1,181 @@
+"""Plans any query, and any item of FROM, and chooses its executor.
+
+The engine gets the largest parts of a statement that have no effects and need no rows from outside.  For most statements that is all of
+it.  If the row executor can run such a part too, both plans stand below an `Adaptive`.  The row executor runs whatever is above.
+"""
+
+from collections import Counter
+from typing import NamedTuple
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.rewriting import is_volatile, with_clauses, with_columns
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.plan.operators import Append, CteScan, Estimate, Operator, Project, RecursiveUnion, SetOperation, Values, With
+from dsdb.sql.plan.tree.blocks import distinct, plan_block
+from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
+from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, engine_query
+from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, projected, with_scalars
+from dsdb.sql.plan.tree.scans import plan_scan
+from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.statistics.table import TableStatistics
+
+RECURSION_STEPS = 10
+"""Steps that a recursive query is expected to take."""
+
+
+class Tree(NamedTuple):
+    """The plan of a query.  statistics: those that it rests on, each with its table."""
+
+    root: Operator
+    statistics: tuple[tuple[TableDescriptor, TableStatistics | None], ...]
+
+
+def plan_tree(query: WholeQuery, options: Options) -> Tree:
+    """Plan the query of a statement.  Raises FeatureNotSupportedError."""
+    planning = Planning([query.tree], query.sources, options, plan_query)
+    planning.types.update({name: column.type for name, column in zip(planning.names_of(query.tree), query.columns)} | planning.types)
+    root = plan_query(query.tree, planning.scope(), Request(), query.columns)
+    return Tree(root, tuple(planning.statistics.values()))
+
+
+def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:
+    """Plan a query or an item of FROM.  columns: of the result, if it is the whole statement.  Raises EngineOnlyError, NoOrderError."""
+    if scope.is_trial or not scope.suits_engine(node):
+        return _by_rows(node, scope, request)
+    kept = [condition for condition in request.conditions if not scope.suits_engine(condition)]
+    request = request._replace(conditions=tuple(filter(scope.suits_engine, request.conditions)))
+    query = as_query(node, scope, request)
+    try:
+        by_rows = _by_rows(node, msgspec.structs.replace(scope, is_trial=True), request)
+    except EngineOnlyError:
+        if request.order:
+            raise NoOrderError from None
+        return filtered(engine_query(query, scope, UNKNOWN, columns), kept, scope)
+    in_engine = engine_query(query, scope, by_rows.estimate, columns)
+    if request.is_derived and scope.planning.options.executor is not Executor.ROWS:
+        by_rows = projected(by_rows, [(output.alias, output.this) for output in query.expressions], scope)
+    return filtered(adaptive(by_rows, in_engine, scope), kept, scope)
+
+
+def _by_rows(node: exp.Expr, scope: Scope, request: Request) -> Operator:
+    """Plan the outermost step of a query for the row executor."""
+    if isinstance(node, exp.Subquery):
+        return _by_rows(node.this, scope, request)
+    if isinstance(node, exp.Table) and node.name in scope.planning.sources:
+        return plan_scan(scope.planning.sources[node.name], scope, request)
+    if isinstance(node, exp.Table) and node.name in scope.ctes:
+        return _plan_reference(node, scope, request)
+    if isinstance(node, exp.Select) and not scope.is_trial and (plan := _plan_effects(node, scope, request)) is not None:
+        return plan
+    if node.args.get("with_"):
+        return _plan_with(node, scope, request)
+    if isinstance(node, exp.Select):
+        return plan_block(node, scope, request)
+    if request.order:
+        raise NoOrderError
+    if isinstance(node, exp.SetOperation):
+        return _plan_set_operation(node, scope, request)
+    if not isinstance(node, exp.Values):
+        raise EngineOnlyError("a set-returning function")
+    rows = tuple([tuple([plan_scalar(value, (), scope) for value in row.expressions]) for row in node.expressions])
+    estimate = with_scalars(Estimate(1.0, len(rows) / 10), [value for row in rows for value in row])._replace(rows=len(rows))
+    return filtered(Values(columns=tuple(node.alias_column_names), estimate=estimate, rows=rows), request.conditions, scope)
+
+
+def _plan_effects(select: exp.Select, scope: Scope, request: Request) -> Operator | None:
+    """Plan a SELECT with locks, or with effects in its outputs; None for others."""
+    ctes = [cte.alias for cte in select.ctes]
+    if any(table.name in ctes for output in select.expressions for table in output.find_all(exp.Table)):
+        return None
+    plan = plan_calls_last(select, scope)
+    if plan is None and select.args.get("locks") and not ctes:
+        plan = plan_locking(select, scope)
+    if plan is not None and request.order:
+        raise NoOrderError
+    return None if plan is None else filtered(plan, request.conditions, scope)
+
+
+def _renamed(plan: Operator, names: list[str], scope: Scope) -> Operator:
+    """Give the columns of a query other names."""
+    values = tuple([scope.planning.column(name) for name in plan.columns])
+    return Project(columns=tuple(names), estimate=plan.estimate, source=plan, values=values)
+
+
+def _with_names(request: Request, names: list[str], query: exp.Expr, scope: Scope) -> Request:
+    """Translate a request on some columns to the outputs of a query, which correspond to them by position."""
+    outputs = {name: scope.planning.column(own) for name, own in zip(names, scope.planning.names_of(query))}
+    conditions, order = (tuple([with_columns(node, outputs) for node in nodes]) for nodes in (request.conditions, request.order))
+    return Request(conditions, order, request.rows)
+
+
+def _plan_set_operation(node: exp.SetOperation, scope: Scope, request: Request) -> Operator:
+    names = scope.planning.names_of(node)
+    is_distinct = bool(node.args.get("distinct"))
+    # Only in a trial can both sides test conditions: the engine's operator takes them for items of FROM alone.
+    pushed = Request(request.conditions if scope.is_trial and not node.find(exp.Exists, exp.In) else ())
+    left, right = (scope.plan(side, _with_names(pushed, names, side, scope)) for side in (node.this, node.expression))
+    estimate = Estimate(left.estimate.rows + right.estimate.rows, left.estimate.cost + right.estimate.cost, left.estimate.startup)
+    plan: Operator
+    if isinstance(node, exp.Union):
+        plan = Append(columns=left.columns, estimate=estimate, sources=(left, right))
+        plan = distinct(plan, [scope.planning.column(name) for name in names], scope) if is_distinct else plan
+    else:
+        types = tuple([scope.planning.types[name] for name in names])
+        is_except = isinstance(node, exp.Except)
+        plan = SetOperation(
+            columns=left.columns, estimate=estimate, source=left, other=right, types=types, is_except=is_except, is_all=not is_distinct
+        )
+    return plan if pushed.conditions else filtered(plan, request.conditions, scope)
+
+
+def _plan_with(node: exp.Expr, scope: Scope, request: Request) -> Operator:
+    """Plan a query with WITH.  A query that is used once is planned where it is used, so that conditions reach its tables."""
+    uses = Counter(table.name for table in node.find_all(exp.Table))
+    queries: list[tuple[str, Operator]] = []
+    for cte in node.args["with_"].expressions:
+        name, query = cte.alias, cte.this
+        is_recursive = any(table.name == name for table in query.find_all(exp.Table))
+        has_effects = scope.has_effects(query)
+        if uses[name] <= 1 and not (is_recursive or has_effects or cte.args.get("materialized") or any(map(is_volatile, query.walk()))):
+            scope = scope.with_cte(name, WithQuery(query))
+        elif uses[name]:
+            plan = _plan_recursive(name, query, scope) if is_recursive else scope.plan(query)
+            queries.append((name, plan))
+            scope = scope.with_cte(name, WithQuery(None, plan.estimate.rows, has_effects))
+    source = _by_rows(with_clauses(node, with_=None), scope, request)
+    if not queries:
+        return source
+    cost = sum(plan.estimate.cost for _, plan in queries)
+    estimate = source.estimate._replace(cost=source.estimate.cost + cost, startup=source.estimate.startup + cost)
+    return With(columns=source.columns, estimate=estimate, source=source, queries=tuple(queries))
+
+
+def _plan_recursive(name: str, union: exp.Expr, scope: Scope) -> Operator:
+    start = scope.plan(union.this)
+    step = scope.with_cte(name, WithQuery(None, start.estimate.rows)).plan(union.expression)
+    ours, theirs = start.estimate, step.estimate
+    return RecursiveUnion(
+        columns=start.columns,
+        estimate=Estimate(ours.rows + RECURSION_STEPS * theirs.rows, ours.cost + RECURSION_STEPS * theirs.cost, ours.startup),
+        source=start,
+        name=name,
+        step=step,
+        types=tuple([scope.planning.types[column] for column in start.columns]),
+        is_distinct=bool(union.args.get("distinct")),
+    )
+
+
+def _plan_reference(node: exp.Table, scope: Scope, request: Request) -> Operator:
+    cte, names = scope.ctes[node.name], node.alias_column_names
+    if cte.inlined is not None and scope.is_trial:
+        return _renamed(scope.plan(cte.inlined, _with_names(request, names, cte.inlined, scope)), names, scope)
+    if request.order:
+        raise NoOrderError
+    if cte.inlined is not None:
+        return filtered(_renamed(scope.plan(cte.inlined), names, scope), request.conditions, scope)
+    scan = CteScan(columns=tuple(names), estimate=Estimate(cte.rows, cte.rows / 10), name=node.name)
+    return filtered(scan, request.conditions, scope)

@@ -1,0 +1,110 @@
+"""Plans the scalars of operators: turns the columns of outer queries into parameters, and sub-queries into subplans.
+
+Also makes the operators that only evaluate scalars, with their estimates.
+"""
+
+from collections.abc import Collection, Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, column, is_constant, mark, type_of
+from dsdb.sql.bind.rewriting import is_effect, rewritten
+from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.plan.operators import Estimate, Filter, Operator, Project, Subplan, SubplanKind, subplan_of, subplans_in
+from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Request, Scope, parameter
+from dsdb.sql.types.sql_type import BOOL
+
+RUN_COST = 3.0
+"""Cost of starting an inner plan."""
+CONDITION_SHARE = 0.5
+"""Share of the rows that pass a condition of which nothing is known."""
+
+
+def plan_scalar(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.Expr:
+    """Plan a bound scalar over rows with some columns.  Raises EngineOnlyError."""
+
+    def replace(part: exp.Expr) -> exp.Expr | None:
+        if is_constant(part):
+            return part
+        if isinstance(part, exp.Var | exp.Window) or (isinstance(part, exp.Func | exp.Column) and _is_engine_sql(part)):
+            raise EngineOnlyError("a window function" if isinstance(part, exp.Window) else "a set-returning function")
+        if isinstance(part, exp.Column) and part.name not in columns:
+            if part.name not in scope.outer:
+                raise EngineOnlyError("this use of a grouped column")
+            return parameter(scope.outer[part.name], type_of(part), part.name)
+        key = call_of(part)
+        if key is not None and OVERLOADS[key].kind is not FunctionKind.SCALAR:
+            raise EngineOnlyError(f"{OVERLOADS[key].name}()")
+        return _of_subquery(part, columns, scope)
+
+    return rewritten(node, replace)
+
+
+def _is_engine_sql(node: exp.Expr) -> bool:
+    """Tell whether the binder has written a call or a column for the engine alone."""
+    return "type" not in node.meta and not isinstance(node, exp.If)
+
+
+def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.Expr | None:
+    """Return the node for an expression that takes the rows of a sub-query; None for other expressions."""
+    right = node.args.get("expression")
+    comparison: type[exp.Expr] | None = None
+    if isinstance(node, exp.In) and node.args.get("query") is not None:
+        kind, query, comparison = SubplanKind.ANY, node.args["query"], exp.EQ
+    elif isinstance(right, exp.Any | exp.All):
+        kind, query, comparison = SubplanKind.ANY if isinstance(right, exp.Any) else SubplanKind.ALL, right.this, type(node)
+    elif isinstance(node, exp.Array):
+        kind, query = SubplanKind.ARRAY, node.expressions[0]
+    elif isinstance(node, exp.Exists | exp.Subquery):
+        kind, query = SubplanKind.EXISTS if isinstance(node, exp.Exists) else SubplanKind.VALUE, node.this
+    else:
+        return None
+    names = scope.names_in(query)
+    inner, arguments = scope.with_arguments(names.intersection(columns))
+    subplan = Subplan(
+        kind=kind,
+        plan=inner.plan(query, Request(rows=1 if kind is SubplanKind.EXISTS else ALL_ROWS)),
+        arguments=arguments,
+        is_constant=names.isdisjoint(inner.outer) and not scope.ctes_in(query),
+        has_effects=scope.has_effects(query),
+        comparison=None if comparison is None else mark(comparison(this=_side("left", node.this), expression=_side("right", query)), BOOL),
+    )
+    operands = [] if comparison is None else [plan_scalar(node.this, columns, scope).copy()]
+    return mark(exp.Anonymous(this="SubPlan", expressions=operands), type_of(node), subplan=subplan)
+
+
+def _side(name: str, value: exp.Expr) -> exp.Expr:
+    return column(name, type_of(value), nullable=True, ordinal=0)
+
+
+def is_immediate(node: exp.Expr) -> bool:
+    """Tell whether a scalar has its value without waiting: it has no sub-query, planned or not, and no call with an effect."""
+    return not any(isinstance(part, exp.Query) or subplan_of(part) is not None or is_effect(part) for part in node.walk())
+
+
+def with_scalars(source: Estimate, scalars: Sequence[exp.Expr], share: float = 1.0) -> Estimate:
+    """Add the cost of evaluating planned scalars for each row.  share: of the rows that remain."""
+    once = each = 0.0
+    for subplan in [subplan for node in scalars for subplan in subplans_in(node)]:
+        cost = RUN_COST + subplan.plan.estimate.cost_of_first(1 if subplan.kind is SubplanKind.EXISTS else ALL_ROWS)
+        once, each = (once, each + cost) if subplan.arguments.columns else (once + cost, each)
+    return Estimate(max(source.rows * share, 1.0), source.cost + once + source.rows * each, source.startup + once, source.is_single)
+
+
+def filtered(source: Operator, conditions: Sequence[exp.Expr], scope: Scope) -> Operator:
+    """Return the rows of a plan that satisfy bound conditions.  Those without sub-queries and effects are tested first."""
+    if not conditions:
+        return source
+    planned = tuple([plan_scalar(each, source.columns, scope) for each in sorted(conditions, key=is_immediate, reverse=True)])
+    estimate = with_scalars(source.estimate, planned, CONDITION_SHARE ** min(len(planned), 3))
+    return Filter(columns=source.columns, estimate=estimate, source=source, conditions=planned)
+
+
+def projected(source: Operator, outputs: Sequence[tuple[str, exp.Expr]], scope: Scope, *, keeps_source: bool = False) -> Operator:
+    """Return a plan that computes bound outputs, each with its name, for the rows of another."""
+    if keeps_source and not outputs:
+        return source
+    known = frozenset(source.columns)
+    values = tuple([plan_scalar(value, known, scope) for _, value in outputs])
+    columns = (*(source.columns if keeps_source else ()), *(name for name, _ in outputs))
+    return Project(columns=columns, estimate=with_scalars(source.estimate, values), source=source, values=values, keeps_source=keeps_source)

@@ -1,0 +1,138 @@
+"""Chooses how the row executor reads one table: by its primary key or by an index, whichever costs least.
+
+The estimates do not depend on the values of parameters, so one choice serves all runs.  If a run finds far more rows, the engine takes
+over (`operators.Adaptive`).
+
+Invariants:
+- Any path that the conditions narrow is preferred to reading the whole table.  The transaction then conflicts with fewer others.
+"""
+
+import math
+from collections.abc import Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.plan.estimate import ROWS_DEFAULT
+from dsdb.sql.plan.index_paths import IndexPath, index_paths
+from dsdb.sql.plan.key_direction import key_direction
+from dsdb.sql.plan.operators import Estimate, Operator, Scan
+from dsdb.sql.plan.spans import NULL_VALUE, Items, KeyAccess, Value, key_access
+from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, filtered, is_immediate, plan_scalar
+from dsdb.sql.plan.tree.scope import EngineOnlyError, NoOrderError, Request, Scope
+from dsdb.sql.statistics.table import TableStatistics
+
+LOOKUP_COST = 3.0
+"""Cost of reading a row by its key."""
+SPAN_COST = 8.0
+"""Cost of beginning to scan a span."""
+EQUAL_SHARE = 0.005
+"""Share of the rows that have one value of a column without statistics, or lie between two bounds.  PostgreSQL assumes the same."""
+BOUND_SHARE = 1 / 3
+"""Share of the rows beyond one bound."""
+PREDICATE_SHARE = 0.1
+"""Share of the rows that a partial index has."""
+ARRAY_ITEMS = 10
+"""Items of an array parameter."""
+BUCKETS_MERGED_MAX = 16
+"""Buckets of a hash-sharded key that a scan merges to give their order."""
+
+
+def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
+    """Plan the rows of a table that satisfy its filters and a request.  Raises EngineOnlyError, NoOrderError."""
+    table, positions = source.table, source.positions
+    if not source.is_stored:
+        raise EngineOnlyError(f'reading "{table.name}"')
+    conditions = [*source.conditions(), *request.conditions]
+    immediate = [plan_scalar(each, positions, scope) for each in conditions if is_immediate(each)]
+    access = key_access(table, immediate, positions)
+    paths: list[IndexPath | None] = [None]
+    statistics = None
+    if not access.is_point or (request.order and not access.is_single):
+        paths += index_paths(table, immediate, positions) if scope.planning.options.uses_indexes else []
+        statistics = scope.planning.statistics_of(table)
+    scans = [scan for path in paths if (scan := _scan(source, access, path, request.order, statistics, scope)) is not None]
+    if not scans:
+        raise NoOrderError
+    best = min(scans, key=lambda scan: (not _is_narrowed(scan.access, scan.index), scan.estimate.cost, -len(scan.access.equal)))
+    return filtered(best, [each for each in conditions if not is_immediate(each)], scope)
+
+
+def _is_narrowed(access: KeyAccess, index: IndexPath | None) -> bool:
+    return bool(access.equal or access.lower or access.upper or (index is not None and index.predicate))
+
+
+def _scan(
+    source: BaseSource,
+    of_table: KeyAccess,
+    index: IndexPath | None,
+    order: Sequence[exp.Expr],
+    statistics: TableStatistics | None,
+    scope: Scope,
+) -> Scan | None:
+    """Return the scan by the primary key or an index; None if it lacks the order, or has no advantage."""
+    access, positions = (of_table, source.positions) if index is None else (index.access, index.columns)
+    is_backwards: bool | None = False
+    if order and not access.is_single:
+        is_backwards = key_direction(order if index is None else list(map(index.translated, order)), positions, access)
+        if is_backwards is None or (access.is_scattered and access.table.primary.buckets > BUCKETS_MERGED_MAX):
+            return None
+    elif index is not None and not index.is_narrowed:
+        return None
+    needed = scope.planning.used.intersection(source.positions) | column_names(access.residual)
+    is_covering = index is not None and needed.issubset(index.columns)
+    conditions = access.residual if index is None or is_covering else index.row_conditions
+    names = {position: name for name, position in (positions if is_covering else source.positions).items()}
+    width = len((access.table if is_covering else source.table).columns)
+    share = math.prod(_condition_share(condition, source, statistics) for condition in conditions)
+    return Scan(
+        columns=tuple([names.get(position, "") for position in range(width)]),
+        estimate=_estimate(access, index, is_covering, share, statistics),
+        input_name=source.input_name,
+        table=source.table,
+        access=access,
+        conditions=tuple(conditions),
+        index=index,
+        is_covering=is_covering,
+        is_ordered=bool(order),
+        is_backwards=bool(is_backwards),
+    )
+
+
+def _estimate(access: KeyAccess, index: IndexPath | None, is_covering: bool, share: float, statistics: TableStatistics | None) -> Estimate:
+    """Estimate a scan.  share: of the rows in its spans that pass its conditions."""
+    total = ROWS_DEFAULT if statistics is None else max(statistics.rows, 1)
+    spans = math.prod(map(_count, access.equal)) if access.listed is None else len(access.listed)
+    if access.is_point:
+        read, startup, cost = float(spans), spans * LOOKUP_COST, 0.0
+    else:
+        pinned = zip(access.table.primary.columns, access.equal)
+        narrowed = math.prod(_equal_share(part.column_id, statistics, is_null=NULL_VALUE in values) for part, values in pinned)
+        narrowed *= EQUAL_SHARE if access.lower and access.upper else BOUND_SHARE if access.lower or access.upper else 1.0
+        narrowed *= PREDICATE_SHARE if index is not None and index.predicate else 1.0
+        read, startup = max(total * min(narrowed * spans, 1.0), 1.0), spans * SPAN_COST
+        # A small table may have grown since its statistics were collected.
+        cost = read if _is_narrowed(access, index) else max(read, ROWS_DEFAULT)
+    cost += read * LOOKUP_COST if index is not None and not is_covering else 0.0
+    return Estimate(max(read * share, 1.0), startup + cost, startup, access.is_single)
+
+
+def _count(values: Sequence[Value]) -> int:
+    return sum(ARRAY_ITEMS if isinstance(value, Items) else 1 for value in values)
+
+
+def _equal_share(column_id: int, statistics: TableStatistics | None, *, is_null: bool = False) -> float:
+    known = None if statistics is None else statistics.column(column_id)
+    if known is not None and is_null:
+        return known.null_share
+    return EQUAL_SHARE if known is None or known.distinct is None else (1 - known.null_share) / max(known.distinct, 1.0)
+
+
+def _condition_share(condition: exp.Expr, source: BaseSource, statistics: TableStatistics | None) -> float:
+    """Return the share of the rows that pass a condition."""
+    names = column_names([condition]) if isinstance(condition, exp.EQ | exp.In) else ()
+    position = source.positions.get(min(names)) if len(names) == 1 else None
+    if position is None:
+        return CONDITION_SHARE
+    return min(_equal_share(source.table.columns[position].column_id, statistics) * max(len(condition.expressions), 1), 1.0)

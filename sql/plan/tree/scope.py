@@ -1,0 +1,209 @@
+"""What the planner knows about a statement, and about the place of a query in it.
+
+    parameters of a run:   the statement's │ arguments of the outer plans, outermost first │ statement values
+
+Invariants:
+- Engine names are unique in a statement.  So a query refers to an outer one exactly if it names one of its columns.
+"""
+
+import enum
+import itertools
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import column, mark, type_of
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.rewriting import column_names, from_items, is_effect
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.plan.estimate import StatisticsOf
+from dsdb.sql.plan.operators import Arguments, Operator
+from dsdb.sql.statistics.table import TableStatistics
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Datum
+
+ALL_ROWS = float("inf")
+
+
+class Executor(enum.Enum):
+    """The values of the setting `executor`: who runs the parts of a statement that both executors can run."""
+
+    AUTO = "auto"
+    ROWS = "rows"
+    ENGINE = "engine"
+
+
+class EngineOnlyError(FeatureNotSupportedError):
+    """The row executor cannot run a part of a query.  Users see it only if the engine cannot run that part either."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__(
+            f"{what} is not supported together with row locks or calls that have effects", hint="Move one of them into a sub-query."
+        )
+
+
+class Options(NamedTuple):
+    """What a plan depends on besides its query.
+
+    uses_indexes: false for reads that are older than an index.  values: the parameters of the first run, which only suggest a LIMIT.
+    """
+
+    executor: Executor
+    uses_indexes: bool
+    statistics_of: StatisticsOf
+    values: Sequence[Datum]
+
+
+class Request(NamedTuple):
+    """What an outer plan asks of a query.
+
+    conditions: on its outputs.  order: the elements of an ORDER BY that an index must give.  rows: how many are probably read.
+    is_derived: the query stands in FROM, so that its columns are found by name, and unused ones may be missing.
+    """
+
+    conditions: tuple[exp.Expr, ...] = ()
+    order: tuple[exp.Expr, ...] = ()
+    rows: float = ALL_ROWS
+    is_derived: bool = False
+
+
+WHOLE = Request()
+"""Asks for all rows, in any order."""
+
+
+class NoOrderError(Exception):
+    """No index gives the order of a request."""
+
+
+class Planning:
+    """The planning of one statement.
+
+    trees: all its bound queries and scalars.  plan_query: plans any query of it.
+    """
+
+    def __init__(
+        self,
+        trees: Iterable[exp.Expr],
+        sources: Sequence[BaseSource],
+        options: Options,
+        plan_query: "Callable[[exp.Expr, Scope, Request], Operator]",
+    ) -> None:
+        self.options = options
+        self.plan_query = plan_query
+        self.sources = {source.input_name: source for source in sources}
+        self.used: set[str] = set()
+        """The columns that are named outside the filters of tables."""
+        self.types: dict[str, SqlType] = {}
+        """The types of the used columns, and of the outputs of queries."""
+        self.parameter_count = 0
+        """The highest number of a parameter."""
+        self.statistics: dict[int, tuple[TableDescriptor, TableStatistics | None]] = {}
+        """Those that the plan rests on, by table id."""
+        self.items_planned = 0
+        """Counts the plans for items of FROM, of which most are discarded."""
+        self._numbers = itertools.count(1)
+        for node in itertools.chain.from_iterable(tree.walk() for tree in trees):
+            self._note(node)
+        for condition in [condition for source in sources for condition in source.conditions()]:
+            for node in condition.find_all(exp.Parameter):
+                self._note(node)
+
+    def _note(self, node: exp.Expr) -> None:
+        if isinstance(node, exp.Column):
+            self.used.add(node.name)
+            if "type" in node.meta:
+                self.types.setdefault(node.name, type_of(node))
+        elif isinstance(node, exp.Parameter):
+            self.parameter_count = max(self.parameter_count, node.meta.get("parameter", 0))
+        elif isinstance(node, exp.Alias) and "type" in node.this.meta:
+            self.types[node.alias] = type_of(node.this)
+        elif isinstance(node, exp.Values):
+            self.types.update(zip(node.alias_column_names, map(type_of, node.expressions[0].expressions)))
+
+    def scope(self) -> "Scope":
+        """Return the scope of the outermost query."""
+        return Scope(planning=self, count=self.parameter_count)
+
+    def statistics_of(self, table: TableDescriptor) -> TableStatistics | None:
+        """Return a table's statistics, and note that the plan rests on them."""
+        return self.statistics.setdefault(table.table_id, (table, self.options.statistics_of(table)))[1]
+
+    def column(self, name: str) -> exp.Expr:
+        """Make the node for a used column or an output."""
+        return column(name, self.types[name], nullable=True, ordinal=0)
+
+    def new_column(self, type_: SqlType) -> exp.Expr:
+        """Make the node for a column that the plan adds."""
+        name = f"v{next(self._numbers)}"
+        self.types[name] = type_
+        self.used.add(name)
+        return self.column(name)
+
+    def names_of(self, node: exp.Expr) -> list[str]:
+        """Return the engine names of the columns of a query, or of an item of FROM."""
+        if isinstance(node, exp.Select):
+            inner = [name for item in from_items(node) for name in self.names_of(item)] if node.is_star else []
+            return [*inner, *(output.alias for output in node.expressions if isinstance(output, exp.Alias))]
+        if isinstance(node, exp.Table) and node.name in self.sources:
+            return list(self.sources[node.name].positions)
+        return self.names_of(node.this) if isinstance(node, exp.Subquery | exp.SetOperation) else node.alias_column_names
+
+
+class WithQuery(NamedTuple):
+    """A query of WITH.  inlined: its tree, if it is planned where it is used; else it runs once, and has so many `rows`."""
+
+    inlined: exp.Expr | None
+    rows: float = 1.0
+    has_effects: bool = False
+
+
+class Scope(msgspec.Struct, frozen=True, kw_only=True):
+    """The place of a query in its statement.
+
+    count: the number of parameters before the statement values.  outer: the parameter's number for each column of outer plans.
+    ctes: the queries of WITH around it, by engine name.  is_trial: an `Adaptive` is above, so the engine takes all of it or nothing.
+    """
+
+    planning: Planning
+    count: int
+    outer: Mapping[str, int] = {}
+    ctes: Mapping[str, WithQuery] = {}
+    is_trial: bool = False
+
+    def plan(self, query: exp.Expr, request: Request = WHOLE) -> Operator:
+        """Plan a query here.  Raises EngineOnlyError, NoOrderError."""
+        return self.planning.plan_query(query, self, request)
+
+    def with_arguments(self, names: Iterable[str]) -> "tuple[Scope, Arguments]":
+        """Return the scope of an inner plan that gets some columns as parameters."""
+        arguments = Arguments(tuple(sorted(names)), self.count)
+        outer = {**self.outer, **{name: number for number, name in enumerate(arguments.columns, self.count + 1)}}
+        return msgspec.structs.replace(self, count=self.count + len(arguments.columns), outer=outer), arguments
+
+    def with_cte(self, name: str, query: WithQuery) -> "Scope":
+        """Return the scope in which a query of WITH is known."""
+        return msgspec.structs.replace(self, ctes={**self.ctes, name: query})
+
+    def ctes_in(self, node: exp.Expr) -> list[WithQuery]:
+        """Return the outer queries of WITH that a tree reads."""
+        return [self.ctes[table.name] for table in node.find_all(exp.Table) if table.name in self.ctes] if self.ctes else []
+
+    def names_in(self, node: exp.Expr) -> set[str]:
+        """Return the columns that a tree names, also through the queries of WITH that are planned in it."""
+        return column_names([node]).union(*(self.names_in(cte.inlined) for cte in self.ctes_in(node) if cte.inlined is not None))
+
+    def has_effects(self, node: exp.Expr) -> bool:
+        """Tell whether a tree locks rows or makes calls with effects, also through queries of WITH."""
+        return any(map(is_effect, node.walk())) or any(cte.has_effects for cte in self.ctes_in(node))
+
+    def suits_engine(self, node: exp.Expr) -> bool:
+        """Tell whether the engine can run a query on its own."""
+        return not self.ctes_in(node) and not any(map(is_effect, node.walk()))
+
+
+def parameter(number: int, type_: SqlType, name: str | None = None) -> exp.Expr:
+    """Make the node for a parameter that an operator passes to an inner plan.  name: of the outer column that it stands for."""
+    return mark(exp.Parameter(this=exp.Literal.number(number)), type_, parameter=number, column=name)
