@@ -31,6 +31,7 @@ from dsdb.backup.own_session import OwnSession
 from dsdb.backup.placing import Placing, warning
 from dsdb.backup.row_source import RowSource
 from dsdb.backup.threads import in_thread
+from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
@@ -47,7 +48,6 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.execute.copy.ingest import open_ingest
-from dsdb.sql.execute.dml.target_table import Target, bind_index
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.services import Execution, current_database

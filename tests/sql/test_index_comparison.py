@@ -5,13 +5,13 @@ from collections.abc import Awaitable, Callable
 import pytest
 import trio
 
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID, TableDescriptor
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.execute.ddl.index_comparison import PAGE_ROWS
 from dsdb.sql.execute.ddl.index_correction import correct_index
 from dsdb.sql.execute.ddl.work_parts import OnlineParts
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.table.index_table import index_table

@@ -15,12 +15,12 @@ import msgspec
 import pyarrow as pa
 import trio
 
+from dsdb.sql.bind.writes.target_table import Target, bind_writer, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.cluster_ports import ImportEnd, ImportJob
 from dsdb.sql.errors import ObjectNotInStateError, ProgramLimitError, QueryCanceledError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.copy.ingest import open_ingest
-from dsdb.sql.execute.dml.target_table import Target, bind_writer, find_written
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import StatementBinder

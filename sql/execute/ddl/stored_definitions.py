@@ -19,10 +19,10 @@ from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.bind.stored.writing import Bind, resolved, stored_text
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, StoredText, Use, texts_of
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, UndefinedParameterError
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.sequences.calls import has_sequence_calls
 from dsdb.sql.execute.show.backend_calls import session_call
 from dsdb.sql.execute.statement_binder import StatementBinder

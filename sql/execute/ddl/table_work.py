@@ -13,6 +13,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_generated, bind_index, bind_writer, compile_default
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.transition import Work, WorkKind
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
@@ -21,7 +22,6 @@ from dsdb.sql.execute.ddl.index_correction import correct_index
 from dsdb.sql.execute.ddl.index_fill import load_index
 from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.dml.foreign_keys import check_parents
-from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_generated, bind_index, bind_writer, compile_default
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.statement_binder import StatementBinder

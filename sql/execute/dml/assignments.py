@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.writes.target_table import Target, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, GeneratedAlwaysError, SqlSyntaxError
-from dsdb.sql.execute.dml.target_table import Target, compile_default
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.types.sql_type import TypeName

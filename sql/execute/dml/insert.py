@@ -22,6 +22,7 @@ from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.bind.scalars.session_formats import Formats, formats_of, in_formats
 from dsdb.sql.bind.scalars.type_names import type_node
+from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT, SELECT
 from dsdb.sql.catalog.roles import Right
@@ -31,7 +32,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.copy.ingest import write_many
 from dsdb.sql.execute.dml.assignments import generated_always, is_default
 from dsdb.sql.execute.dml.on_conflict import OnConflict
-from dsdb.sql.execute.dml.target_table import Returning, RowRules, Target, bind_target, bind_writer, compile_default
+from dsdb.sql.execute.dml.returning import Returning, bind_target
 from dsdb.sql.execute.dml.whole_rows import WholeRows, assignment
 from dsdb.sql.execute.dml.write_rights import check_default, check_used, check_write
 from dsdb.sql.execute.query.engine_runs import row_parts

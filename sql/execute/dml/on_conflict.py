@@ -17,6 +17,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjuncts_of
 from dsdb.sql.bind.queries.state import refuse_clauses
+from dsdb.sql.bind.writes.target_table import RowRules, Target
 from dsdb.sql.catalog.policies import SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.texts import Use
@@ -28,7 +29,6 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
 )
 from dsdb.sql.execute.dml.assignments import assigned_value, assignments
-from dsdb.sql.execute.dml.target_table import RowRules, Target
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.parse.parser import position_of

@@ -16,10 +16,10 @@ from typing import Generic, TypeAlias, TypeVar
 
 import trio
 
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
 from dsdb.sql.execute.dml.row_finder import RowFinder
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum

@@ -17,9 +17,9 @@ import pyarrow as pa
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import conjuncts_of
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.dml.lock_found_rows import FOUND_ROWS_LOCKED_MAX, find_and_lock, lock_rows
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.engine.spool import Spool
 from dsdb.sql.execute.query.index_entries import TooManyEntriesError, read_row_keys
 from dsdb.sql.execute.query.lock_found import lock_found

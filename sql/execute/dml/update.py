@@ -20,6 +20,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import conjunction, conjuncts_of
 from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.queries.state import refuse_clauses
+from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.catalog.policies import DELETE, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
@@ -27,22 +28,14 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.dml.assignments import assigned_value, assignments, generated_always, is_default
 from dsdb.sql.execute.dml.lock_found_rows import find_and_lock
 from dsdb.sql.execute.dml.point_runs import PointRuns
+from dsdb.sql.execute.dml.returning import Returning, bind_target, plan_rows_where
 from dsdb.sql.execute.dml.row_finder import RowFinder
-from dsdb.sql.execute.dml.target_table import (
-    Returning,
-    RowRules,
-    Target,
-    bind_target,
-    bind_writer,
-    compile_default,
-    plan_rows_where,
-)
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.dml.write_rights import check_default, check_used, check_write
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.sequences.row_calls import NumberedColumn
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.statement_binder import Compiled, NotEvaluableError, StatementBinder
+from dsdb.sql.execute.statement_binder import Compiled, NotEvaluableError, StatementBinder, with_hidden_named
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.ports import Transaction
 from dsdb.sql.slices import pause, slices
@@ -70,7 +63,8 @@ class _QueriedRows:
         self._target = target
         self._width = len(target.rows.key_positions)
         alias = exp.to_identifier(target.relation.alias, quoted=True)
-        keys = [exp.column(exp.to_identifier(name, quoted=True), alias.copy()) for name in target.key_names()]
+        names = [with_hidden_named(column).name for column in target.rows.key_columns()]
+        keys = [exp.column(exp.to_identifier(name, quoted=True), alias.copy()) for name in names]
         select = exp.Select(expressions=[*keys, *(output.copy() for output in outputs)])
         select.set("from_", exp.From(this=node.this.copy()))
         if others:

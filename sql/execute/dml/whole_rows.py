@@ -16,11 +16,11 @@ import pyarrow.compute as pc
 import trio
 
 from dsdb.sql.bind.scalars.session_formats import assignment_function, text_parser
+from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_generated, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DatatypeMismatchError, InvalidDataError, NotNullViolationError, SqlError, concerning
-from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_generated, compile_default
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function

@@ -8,9 +8,9 @@ from collections.abc import Collection, Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.statement_binder import StatementBinder
 
 

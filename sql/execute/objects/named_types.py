@@ -21,6 +21,7 @@ from dsdb.sql.bind.stored.object_names import used_types
 from dsdb.sql.bind.stored.printer import parse_query
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.bind.stored.writing import resolved, stored_text
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -28,7 +29,6 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA, StoredText, Use, texts_of, with_texts
 from dsdb.sql.errors import DependentObjectsError, ObjectInUseError
 from dsdb.sql.execute.ddl.stored_definitions import enums_by_label
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.objects.stored_queries import bind_alone, row_scope
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.statement_binder import StatementBinder

@@ -14,12 +14,12 @@ import pyarrow as pa
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.state import refuse_clauses
+from dsdb.sql.bind.writes.target_table import Target, bind_writer
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, SqlSyntaxError
 from dsdb.sql.execute.copy.ingest import write_new
 from dsdb.sql.execute.ddl.create_table import TablePlan, read_table
-from dsdb.sql.execute.dml.target_table import Target, bind_writer
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.like_clause import LikeSource, expand_like, with_copies

@@ -20,12 +20,12 @@ from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.ddl.stored_definitions import text_to_store
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.rows.client_tables import is_given

@@ -18,7 +18,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.dml.early_queries import has_early_queries, without_early_queries
 from dsdb.sql.execute.dml.insert import insert_target
-from dsdb.sql.execute.dml.target_table import Returning, bind_target
+from dsdb.sql.execute.dml.returning import Returning, bind_target
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.sequences.calls import has_sequence_calls, without_sequence_calls
 from dsdb.sql.execute.services import Execution, Plan

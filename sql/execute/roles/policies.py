@@ -12,6 +12,7 @@ from typing import assert_never
 import msgspec
 
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, PolicyDescriptor
@@ -20,7 +21,6 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlSyntaxError, UndefinedObjectError
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.stored_queries import row_scope, stored_query
 from dsdb.sql.execute.result import Notice

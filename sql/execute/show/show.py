@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.showing import display_for_dumps
+from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
@@ -11,7 +12,6 @@ from dsdb.sql.catalog.system_tables import STATISTICS_COLUMNS, SYSTEM_SCHEMA, SY
 from dsdb.sql.cluster_ports import ProblemInfo, RangeInfo
 from dsdb.sql.errors import DatatypeMismatchError, InvalidColumnReferenceError, SqlSyntaxError
 from dsdb.sql.execute.ddl.index_comparison import compare_indexes
-from dsdb.sql.execute.dml.target_table import Target
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.sequences.show_sequences import SEQUENCE_COLUMNS, sequence_rows

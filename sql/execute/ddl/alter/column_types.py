@@ -8,6 +8,7 @@ converted    everything else, and each change with USING
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import check_classes
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -18,7 +19,6 @@ from dsdb.sql.execute.ddl.alter.dependents import check_no_view_uses
 from dsdb.sql.execute.ddl.alter.stored_expressions import columns_in
 from dsdb.sql.execute.ddl.constraints import check_key_types
 from dsdb.sql.execute.ddl.stored_definitions import check_immutable, key_type
-from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.execute.sequences.options import column_sequence, retyped
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import parse_expression

@@ -16,13 +16,13 @@ from collections.abc import Mapping
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.writes.target_table import Target, bind_writer
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import CheckViolationError, NotNullViolationError, SqlError, UniqueViolationError
 from dsdb.sql.execute.copy.ingest import write_new
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.dml.target_table import Target, bind_writer
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.services import BlockNeededError, Execution

@@ -1,6 +1,6 @@
 """The expressions in a table's descriptor (CHECK, generated columns, indexes), which name its columns by text.
 
-Not here: binding and computing them (`dsdb.sql.execute.dml.target_table`), and the queries of views.
+Not here: binding and computing them (`dsdb.sql.bind.writes.target_table`), and the queries of views.
 """
 
 from collections.abc import Mapping

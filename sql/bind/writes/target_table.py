@@ -9,22 +9,23 @@ Invariants:
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Protocol
 
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.output_names import output_name, result_column
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
-from dsdb.sql.bind.scalars.coerce import as_shown
+from dsdb.sql.bind.scalars.binder import Scope
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.policies import SELECT
-from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, refuse_system
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     CheckViolationError,
     DatatypeMismatchError,
     DuplicateColumnError,
-    FeatureNotSupportedError,
     InsufficientPrivilegeError,
     NotNullViolationError,
     ObjectNotInStateError,
@@ -33,20 +34,33 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
     concerning,
 )
-from dsdb.sql.execute.query.query_plan import QueryPlan
-from dsdb.sql.execute.services import find_table_or_view, table_parts
-from dsdb.sql.execute.statement_binder import Compiled, StatementBinder, with_hidden_named
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.references import references_of
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
-from dsdb.sql.table.writer import IndexEntries, TableWriter
+from dsdb.sql.table.writer import IndexEntries, RowFunction, TableWriter
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
 
 EXCLUDED = "excluded"
 SHOWN_CHARS_MAX = 64
 """Characters of each value of a failing row in errors."""
+
+
+class TableBinder(Protocol):
+    """Binds the expressions that tables store, for a statement (implemented by `StatementBinder`)."""
+
+    catalog: Catalog
+    names: Names
+    access: Access
+
+    def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
+        """Bind a stored expression of a table.  column: the one that gets its value."""
+
+    def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> RowFunction:
+        """Compile a bound expression.  columns: position in the row by engine name."""
+
+    def policy(self, table: TableDescriptor, scope: Scope, *commands: str, of_new_rows: bool = False) -> exp.Expr | None:
+        """Bind the condition that policies set for some commands on a table; None if they do not concern the user."""
 
 
 class Target:
@@ -103,31 +117,16 @@ class Target:
         """Return the positions of the columns that `*` stands for."""
         return [position for position, column in enumerate(self.table.columns) if not column.hidden]
 
-    def key_names(self) -> list[str]:
-        """Return the names of the key's columns in a query over all columns (`StatementBinder.plan_query` with `unhide`)."""
-        return [with_hidden_named(column).name for column in self.rows.key_columns()]
 
-
-def bind_target(binder: StatementBinder, node: exp.Expr) -> Target:
-    """Find the table that a statement writes.  Raises UndefinedTableError, FeatureNotSupportedError."""
-    if type(node) is not exp.Table or isinstance(node.this, exp.Func | exp.Parameter):
-        raise FeatureNotSupportedError("only a table can be written to", position=position_of(node))
-    alias = node.args.get("alias")
-    change = node.find_ancestor(exp.Insert, exp.Delete)
-    verb = "insert into" if isinstance(change, exp.Insert) else "delete from" if isinstance(change, exp.Delete) else "update"
-    table = find_written(table_parts(node), binder, verb, position=position_of(node))
-    schema = schema_name(binder.catalog, table)
-    return Target(table, binder.database.name, alias=alias.name if alias is not None else None, schema=schema)
-
-
-def find_written(parts: Sequence[str], binder: StatementBinder, verb: str, *, position: int | None = None) -> TableDescriptor:
+def find_written(parts: Sequence[str], binder: TableBinder, verb: str, *, position: int | None = None) -> TableDescriptor:
     """Find a table to write to.  verb: for the error about a view.
 
     Raises UndefinedTableError, FeatureNotSupportedError, WrongObjectTypeError, ObjectNotInStateError.
     """
     if len(parts) > 1 and parts[-2] == INFORMATION_SCHEMA and parts[-1] in INFORMATION_TABLES:
         raise ObjectNotInStateError(f'cannot {verb} view "{parts[-1]}"', detail="Views can only be read.", position=position)
-    table = find_table_or_view(parts, binder.catalog, binder.session, position=position)
+    refuse_system(parts)
+    table = binder.names.table(parts, position=position)
     if table.is_materialized:
         raise WrongObjectTypeError(f'cannot change materialized view "{table.name}"', position=position)
     if table.is_view:
@@ -135,37 +134,21 @@ def find_written(parts: Sequence[str], binder: StatementBinder, verb: str, *, po
     return table
 
 
-def bind_writer(target: Target, binder: StatementBinder) -> TableWriter:
+def bind_writer(target: Target, binder: TableBinder) -> TableWriter:
     """Return the writer of the table's rows and index entries."""
     kept = [index for index in target.table.indexes if index.state is not IndexState.ABSENT]
     indexes = [bind_index(index, target, binder) for index in kept]
     return TableWriter(target.table, indexes, references_of(target.table, binder.catalog))
 
 
-def bind_index(index: IndexDescriptor, target: Target, binder: StatementBinder) -> IndexEntries:
+def bind_index(index: IndexDescriptor, target: Target, binder: TableBinder) -> IndexEntries:
     """Compile the expressions of an index of the target."""
 
-    def compiled(text: str, use: Use) -> Compiled:
+    def compiled(text: str, use: Use) -> RowFunction:
         return binder.compile(binder.bind_stored(text, use, target.table, target.stored_scope), target.columns)
 
     predicate = None if index.predicate is None else compiled(index.predicate, Use.INDEX_PREDICATE)
     return IndexEntries(target.table, index, [compiled(found.text, Use.INDEX_KEY) for found in index.expressions], predicate)
-
-
-def plan_rows_where(
-    binder: StatementBinder, target: Target, table: exp.Expr, where: exp.Expr | None, commands: Sequence[str]
-) -> QueryPlan:
-    """Plan a query for the complete rows that satisfy a condition, to change them.
-
-    table: the table as the statement names it; commands: those whose policies hold.
-    """
-    alias = exp.to_identifier(target.relation.alias, quoted=True)
-    names = [exp.to_identifier(with_hidden_named(column).name, quoted=True) for column in target.table.columns]
-    select = exp.Select(expressions=[exp.column(name, alias.copy()) for name in names])
-    select.set("from_", exp.From(this=table.copy()))
-    if where is not None:
-        select.set("where", exp.Where(this=where.copy()))
-    return binder.plan_query(select, unhide=target.table, changed={target.table.table_id: commands})
 
 
 def _relation(table: TableDescriptor, alias: str, prefix: str, qualifier: tuple[str, ...], *, unhide: bool = False) -> Relation:
@@ -189,7 +172,7 @@ class RowRules:
     commands: those whose policies hold for the rows; none for rows that dsdb itself writes, as for ON DELETE CASCADE.
     """
 
-    def __init__(self, target: Target, binder: StatementBinder, *commands: str) -> None:
+    def __init__(self, target: Target, binder: TableBinder, *commands: str) -> None:
         self._table = target.table
         self._shown = _readable(target.table, binder)
         becoming = {check.not_null for check in target.table.checks}
@@ -272,7 +255,7 @@ class RowRules:
         return f"Failing row contains ({', '.join([columns[at].name for at in self._shown])}) = ({shown})."
 
 
-def _readable(table: TableDescriptor, binder: StatementBinder) -> list[int]:
+def _readable(table: TableDescriptor, binder: TableBinder) -> list[int]:
     """Return the positions of the columns that the user may read."""
     visible = [at for at, column in enumerate(table.columns) if not column.hidden]
     return (
@@ -280,46 +263,15 @@ def _readable(table: TableDescriptor, binder: StatementBinder) -> list[int]:
     )
 
 
-def bind_generated(column: ColumnDescriptor, target: Target, binder: StatementBinder) -> Compiled:
+def bind_generated(column: ColumnDescriptor, target: Target, binder: TableBinder) -> RowFunction:
     """Compile the expression of a generated column."""
     assert column.generated is not None, "a generated column"
     return binder.compile(binder.bind_stored(column.generated, Use.GENERATED, target.table, target.stored_scope, column), target.columns)
 
 
-def compile_default(target: Target, column: ColumnDescriptor, binder: StatementBinder) -> Compiled | None:
+def compile_default(target: Target, column: ColumnDescriptor, binder: TableBinder) -> RowFunction | None:
     """Compile a column's DEFAULT; None if it has none."""
     if column.default is None:
         return None
     bound = binder.bind_stored(column.default, Use.DEFAULT, target.table, QueryScope((), ()), column)
     return binder.compile(bound, {})
-
-
-class Returning:
-    """A compiled RETURNING clause."""
-
-    def __init__(self, node: exp.Returning, target: Target, binder: StatementBinder) -> None:
-        columns: list[ResultColumn] = []
-        values: list[Compiled] = []
-        for item in node.expressions:
-            if isinstance(item, exp.Star) or (isinstance(item, exp.Column) and isinstance(item.this, exp.Star)):
-                qualifiers = () if isinstance(item, exp.Star) else tuple(part.name for part in item.parts[:-1])
-                for column in target.scope.expand_star(qualifiers, position_of(item)):
-                    columns.append(ResultColumn(column.name, column.type))
-                    values.append(_picker(column.ordinal))
-                continue
-            bound = binder.bind_scalar(item.this if isinstance(item, exp.Alias) else item, target.scope, "RETURNING")
-            if not binder.is_evaluable(bound):
-                raise FeatureNotSupportedError("RETURNING takes expressions without sub-queries", position=position_of(item))
-            name, bound = output_name(item, binder.type_of(bound).name), as_shown(bound)
-            columns.append(result_column(name, bound))
-            values.append(binder.compile(bound, target.columns))
-        self.columns = tuple(columns)
-        self._values = tuple(values)
-
-    def row(self, row: Row, parameters: Sequence[Datum]) -> Row:
-        """Return the clause's values for a row."""
-        return tuple([value(row, parameters) for value in self._values])
-
-
-def _picker(position: int) -> Compiled:
-    return lambda row, parameters: row[position]

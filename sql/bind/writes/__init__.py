@@ -1,0 +1,1 @@
+"""Binds INSERT, UPDATE, DELETE and MERGE."""
