@@ -21,6 +21,7 @@ from sqlglot.dialects.dialect import Dialect
 from dsdb.sql.bind.bound import call_of, constant, constant_of, decimal_type, is_constant, mark, type_of
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
+from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
@@ -260,7 +261,9 @@ def _render_call(node: exp.Expr, clause: str) -> str:
             engine_cast(render(one), type_, NUMERIC) if code == "numeric" else render(one) for one, type_, code in zip(nodes, types, codes)
         ]
         return f"{overload.plain_function}({', '.join(values)})"
-    if overload.engine is None or (overload.reads_catalog and all(map(is_constant, nodes))):
+    if overload.reads_catalog and is_constant(nodes[-1]) and is_fixed(node):
+        return render_constant(compile_scalar(node, {})((), ()), type_of(node))
+    if overload.engine is None:
         return _render_folded(node, nodes)
     arguments = _render_arguments(overload.name, nodes, is_template=isinstance(overload.engine, str))
     if node.meta.get("distinct") and types[0].has_spellings:

@@ -65,6 +65,17 @@ def is_effect(node: exp.Expr) -> bool:
     return isinstance(node, exp.Lock) if key is None else OVERLOADS[key].has_effect
 
 
+def written_at(call: exp.Expr) -> object:
+    """Return a value that the copies of a call with an effect share.  `CASE f() WHEN …` has one for each branch, but calls f() once."""
+    return call.meta["origin"]
+
+
+def reads_session(node: exp.Expr) -> bool:
+    """Tell whether a node calls a function whose value an effect may change, such as current_setting() or currval()."""
+    key = call_of(node)
+    return key is not None and OVERLOADS[key].name in ("current_setting", "currval", "lastval")
+
+
 def is_volatile(node: exp.Expr) -> bool:
     """Tell whether a node has an effect, or may have another value each time."""
     key = call_of(node)

@@ -88,6 +88,8 @@ async def run_attempt(
             forget_hashed_arrays()
         if not execution.is_in_block and (execution.txn.has_flushed or execution.has_locked):
             await execution.txn.rollback()
+        if not execution.is_in_block:
+            session.end_local_settings()
         # A schema change waits until no statement holds an older version.
         execution.release_catalog()
         session.caller.reader = None

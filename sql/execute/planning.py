@@ -51,19 +51,16 @@ from dsdb.sql.execute.plan_cache import CachedPlan, SizedCache
 from dsdb.sql.execute.prepared.describe import describe_statement
 from dsdb.sql.execute.prepared.prepare import DeallocatePlan, PreparePlan
 from dsdb.sql.execute.query.explain import ExplainPlan
-from dsdb.sql.execute.result import Parameter, Result, type_of_parameter
+from dsdb.sql.execute.result import Parameter, type_of_parameter
 from dsdb.sql.execute.roles.named_objects import check_named_objects
 from dsdb.sql.execute.roles.policies import plan_policy
 from dsdb.sql.execute.roles.policy_queries import PolicyQueriesPlan
 from dsdb.sql.execute.roles.session_roles import follow_roles
 from dsdb.sql.execute.roles.statements import plan_role
-from dsdb.sql.execute.sequences.calls import has_sequence_calls, replace_sequence_calls, without_sequence_calls
 from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_create_sequence
-from dsdb.sql.execute.sequences.row_calls import select_with_calls
-from dsdb.sql.execute.services import Execution, Plan
+from dsdb.sql.execute.services import Plan
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
 from dsdb.sql.execute.setting_changes import SetPlan
-from dsdb.sql.execute.show.backend_calls import BackendPlan, has_backend_calls
 from dsdb.sql.execute.show.show import ShowPlan, SplitPlan
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.execute.statement_kinds import catalog_change
@@ -284,53 +281,8 @@ def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
     return read
 
 
-class SequencePlan:
-    """A statement that calls nextval or a relative.  Each run makes the calls, puts in their values, and then plans the statement."""
-
-    def __init__(self, statement: ParsedStatement, binder: StatementBinder) -> None:
-        self._statement = statement
-        self._binder = binder
-        assert isinstance(statement.tree, exp.Expr), statement
-        self.is_writing = isinstance(statement.tree, exp.DML)
-        self.is_reading = self.is_writing or statement.tree.find(exp.From) is not None
-        # This decides the types of the parameters, which must be known before the run.
-        _plan_statement(without_sequence_calls(statement), binder)
-
-    async def run(self, execution: Execution) -> Result:
-        """Make the calls, then run the statement with their values."""
-        binder = self._binder.for_run(execution)
-        statement = await replace_sequence_calls(self._statement, binder, execution)
-        with in_formats(formats_of(binder.session.settings)):
-            if isinstance(statement.tree, exp.Select) and has_sequence_calls(statement.tree):
-                return await select_with_calls(statement.tree, binder, execution)
-            plan = _plan_tree(statement, binder)
-        return await plan.run(execution)
-
-
 def _plan_statement(statement: ParsedStatement, binder: StatementBinder) -> Plan:
-    with in_formats(formats_of(binder.session.settings)):
-        return _plan_in_zone(statement, binder)
-
-
-def _plan_in_zone(statement: ParsedStatement, binder: StatementBinder) -> Plan:
-    tree = statement.tree
-    if isinstance(tree, exp.Expr):
-        if has_backend_calls(tree):
-            return BackendPlan(statement, binder, _plan_statement)
-        if has_sequence_calls(tree) and not isinstance(tree, exp.Create):
-            return SequencePlan(statement, binder)
-    return _plan_tree(statement, binder)
-
-
-def _plan_rest(statement: ParsedStatement, binder: StatementBinder) -> Plan:
-    """Plan a statement whose calls and first sub-queries have run."""
-    with in_formats(formats_of(binder.session.settings)):
-        return _plan_tree(statement, binder)
-
-
-def _plan_tree(statement: ParsedStatement, binder: StatementBinder) -> Plan:
-    """Plan a statement in which only rows call functions of sessions and sequences."""
-    with binder.context.policy_values.gathered() as is_outermost:
+    with in_formats(formats_of(binder.session.settings)), binder.context.policy_values.gathered() as is_outermost:
         plan = _plan_alone(statement, binder)
     return PolicyQueriesPlan(plan, binder) if is_outermost and binder.context.policy_values.queries else plan
 
@@ -338,7 +290,7 @@ def _plan_tree(statement: ParsedStatement, binder: StatementBinder) -> Plan:
 def _plan_rows(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> Plan:
     """Plan a query, a change of rows, or CREATE TABLE and INDEX."""
     if has_early_queries(tree):
-        return EarlyQueriesPlan(statement, binder, _plan_rest)
+        return EarlyQueriesPlan(statement, binder, _plan_statement)
     match tree:
         case exp.Insert():
             return InsertPlan(statement, binder)

@@ -33,7 +33,7 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
 from dsdb.sql.execute.query.query_plan import QueryPlan
-from dsdb.sql.execute.services import Execution, current_database, names_of
+from dsdb.sql.execute.services import current_database, names_of
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.names import name_parts
@@ -107,12 +107,6 @@ class StatementBinder:
         binder.access = binder.context.access = Access(catalog, self.session.current_user)
         binder.context.policy_values = PolicyValues(binder._plan_policy_query, self.parameter_count)
         return binder
-
-    def for_run(self, execution: Execution) -> "StatementBinder":
-        """Return a binder of the same statement for a run's catalogue and session, whose settings the statement may change."""
-        binder = copy(self)
-        binder.session = execution.session
-        return binder.for_catalog(execution.catalog)
 
     def with_current_user(self, name: str) -> "StatementBinder":
         """Return a binder of the same statement in whose expressions current_user is another role.  The rights stay the same."""

@@ -9,6 +9,7 @@ from dsdb.sql.functions import (
     bit_strings,
     catalog_functions,
     conditional,
+    effects,
     enums,
     formatting,
     from_char,
@@ -41,6 +42,7 @@ TABLES = (
     catalog_functions,
     json,
     arrays,
+    effects,
 )
 """Importing these modules registers their overloads."""
 

@@ -1,4 +1,4 @@
-"""Functions that read the catalogue, such as pg_get_indexdef(oid), and the casts between oids and names.
+"""Functions that read the catalogue or the session, such as pg_get_indexdef(oid), and the casts between oids and names.
 
     pg_get_indexdef(i.indexrelid)  ─▶  evaluate(indexrelid, number of the session)  ─▶  the session's `CatalogReader`
 
@@ -60,10 +60,14 @@ SIGNATURES = """
     col_description(oid, int4) -> text
     current_setting(text) -> text
     current_setting(text, bool) -> text
+    currval(regclass) -> int8
+    currval(text) -> int8
     format_type(oid, int4) -> text
     getdatabaseencoding() -> name
+    lastval() -> int8
     obj_description(oid) -> text
     obj_description(oid, text) -> text
+    pg_backend_pid() -> int4
     pg_blocking_pids(int4) -> int4[]
     pg_char_to_encoding(text) -> int4
     pg_database_size(oid) -> int8
@@ -107,6 +111,7 @@ SIGNATURES = """
     pg_tablespace_size(oid) -> int8
     pg_total_relation_size(regclass) -> int8
     shobj_description(oid, text) -> text
+    system_timestamp() -> int8
     to_regclass(text) -> regclass
     to_regnamespace(text) -> regnamespace
     to_regproc(text) -> regproc

@@ -33,7 +33,9 @@ Some have their own syntax:
 | text | `SUBSTRING(… FROM … FOR …)`, `TRIM(…)`, `POSITION(… IN …)`, `OVERLAY(…)` |
 | time | `EXTRACT(… FROM …)`, `AT TIME ZONE '…'`, `(…, …) OVERLAPS (…, …)` |
 | clock | `'now'`, `'today'`, `'tomorrow'`, `'yesterday'`, `now()`, `CURRENT_DATE`, `CURRENT_TIMESTAMP`, `LOCALTIME`, `LOCALTIMESTAMP` |
-| session | `CURRENT_USER`, `current_database()`, `version()`, `pg_backend_pid()` |
+| session | `CURRENT_USER`, `current_database()`, `version()`, `pg_backend_pid()`, `current_setting`, `system_timestamp()` |
+| sequences | `nextval`, `setval`, `currval`, `lastval` |
+| other effects | `set_config`, `pg_sleep`, `pg_cancel_backend`, `pg_terminate_backend` |
 | catalogue | PostgreSQL's functions for clients: `format_type`, `pg_get_…def`, `obj_description`, `to_regclass`, `has_…_privilege`, … |
 
 Text is ordered by code points (collation `C`). `upper`, `lower`, `initcap` and `ILIKE` change letters of every script one by one, as
@@ -79,7 +81,7 @@ def page() -> str:
     for kind, title, places in _SECTIONS:
         parts.append(f"## {title}\n\n{places}\n\n| call | result | T |\n|---|---|---|")
         for name in sorted(name for name in BY_NAME if not name.isupper()):
-            overloads = [overload for overload in BY_NAME[name] if overload.kind is kind and not overload.reads_catalog]
+            overloads = [each for each in BY_NAME[name] if each.kind is kind and not each.reads_catalog and not each.has_effect]
             parts += _rows(name, _as_called(overloads))
         parts.append("")
     return "\n".join(parts).rstrip()

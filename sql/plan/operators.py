@@ -28,6 +28,7 @@ from dsdb.sql.plan.index_paths import IndexPath
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.spans import KeyAccess
 from dsdb.sql.ports import RowWait
+from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import SqlType
 
 
@@ -114,8 +115,9 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
 
 
 class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
-    """A query that runs in stages, in the engine.  stages: plans them at the first call."""
+    """A query that runs in stages, in the engine.  stages: plans them at the first call.  results: the types of its columns."""
 
+    results: tuple[ResultColumn, ...]
     stages: Callable[[], SelectPlan]
 
 
@@ -153,6 +155,12 @@ class Project(Unary, frozen=True, kw_only=True, eq=False):
 
     values: tuple[exp.Expr, ...]
     keeps_source: bool = False
+
+
+class NextValues(Unary, frozen=True, kw_only=True, eq=False):
+    """Adds a column for each call of nextval(), and takes the values for many rows at once.  sequences: the arguments, without columns."""
+
+    sequences: tuple[exp.Expr, ...]
 
 
 class Aggregate(Unary, frozen=True, kw_only=True, eq=False):

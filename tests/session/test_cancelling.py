@@ -69,8 +69,7 @@ def test_postgresqls_functions_cancel_sessions_found_by_a_query(operator: Connec
     assert operator.execute("SELECT pg_cancel_backend(?)", [pid + 1_000]).fetchall() == [(False,)]
     with pytest.raises(dsdb.ProgrammingError, match="there is no session 7"):
         operator.execute("CANCEL SESSION 7")
-    with pytest.raises(dsdb.NotSupportedError):
-        operator.execute("SELECT 1 WHERE pg_terminate_backend(7)")
+    assert operator.execute("SELECT NOT pg_terminate_backend(7)").fetchall() == [(True,)]
 
 
 def test_new_sessions_take_their_timeouts_from_the_cluster_settings(operator: Connection) -> None:

@@ -2,6 +2,7 @@ from pathlib import Path
 
 import pytest
 
+from dsdb.sql.execute.operators.effects import EFFECTS
 from dsdb.sql.functions import BY_NAME, OVERLOADS, POSTGRES_FUNCTIONS, FunctionKind, choose
 from dsdb.sql.functions.casts import cast_context, cast_function
 from dsdb.sql.functions.describe import page
@@ -20,6 +21,9 @@ def test_no_function_is_listed_as_present_and_missing() -> None:
 
 def test_every_overload_has_an_implementation() -> None:
     for overload in OVERLOADS.values():
+        if overload.has_effect:
+            assert overload.name in EFFECTS
+            continue
         assert overload.engine is not None or overload.evaluate is not None, overload.key
         if overload.kind is not FunctionKind.SCALAR:
             assert overload.evaluate is None, overload.key

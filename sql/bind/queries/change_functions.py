@@ -16,6 +16,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
+from dsdb.sql.bind.rewriting import is_effect
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
@@ -54,6 +55,10 @@ class ChangesSource(BaseSource):
     def is_stored(self) -> bool:
         """False, because the gateway computes the changes."""
         return False
+
+    def scalars(self) -> list[exp.Expr]:
+        """Return its moments."""
+        return list(self.moments)
 
 
 def is_change_function(node: exp.Expr) -> bool:
@@ -107,8 +112,8 @@ def _table(state: QueryState, name: exp.Column) -> TableDescriptor:
 
 def _moment(state: QueryState, node: exp.Expr) -> exp.Expr:
     bound = state.scalar(node, QueryScope((), ()), Clause.FUNCTION)
-    if bound.find(exp.Query) is not None:
-        raise FeatureNotSupportedError("a moment cannot come from a sub-query", position=position_of(node))
+    if bound.find(exp.Query) is not None or any(map(is_effect, bound.walk())):
+        raise FeatureNotSupportedError("a moment cannot come from a sub-query or a call with an effect", position=position_of(node))
     return coerce(bound, TEXT) if state.type_of(bound) == UNKNOWN else bound
 
 

@@ -27,6 +27,7 @@ from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relati
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
+from dsdb.sql.bind.rewriting import is_effect
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.operators import compare
@@ -380,9 +381,9 @@ def push_down(conditions: Sequence[exp.Expr], sources: Sequence[BaseSource]) -> 
     for condition in conditions:
         names = {column.name for column in condition.find_all(exp.Column)}
         holder = next((source for source in sources if names and names <= source.positions.keys()), None)
-        needs_gateway = condition.find(exp.Query) is not None
+        needs_gateway = any(isinstance(node, exp.Query) or is_effect(node) for node in condition.walk())
         if holder is not None and not is_virtual(holder.table):
-            needs_gateway |= any(call.find(exp.Column) for call in catalog_calls(condition))
+            needs_gateway |= bool(catalog_calls(condition))
         if holder is None or needs_gateway or not holder.takes(condition):
             kept.append(condition)
         else:

@@ -114,6 +114,10 @@ class BaseSource:
         other.filters = list(self.filters)
         return other
 
+    def scalars(self) -> list[exp.Expr]:
+        """Return the expressions that belong to it, and not to the query's tree."""
+        return self.conditions()
+
     def takes(self, condition: exp.Expr) -> bool:
         """Tell whether a condition may see all rows of the table."""
         return True

@@ -22,6 +22,7 @@ from dsdb.sql.bind.scalars.coerce import (
     with_blanks,
     without_relabelling,
 )
+from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.operators import negated, row_of
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -86,8 +87,9 @@ def contains_aggregate(node: exp.Expr) -> bool:
 
 
 def catalog_calls(node: exp.Expr) -> list[exp.Expr]:
-    """Return the calls in a bound tree that read the catalogue, such as format_type().  Only the gateway can compute them."""
-    return [child for child in node.walk() if (key := call_of(child)) in OVERLOADS and OVERLOADS[key].reads_catalog]
+    """Return the calls in a bound tree that read the catalogue for each row, as format_type() may.  Only the gateway can compute them."""
+    calls = [child for child in node.walk() if (key := call_of(child)) in OVERLOADS and OVERLOADS[key].reads_catalog]
+    return [call for call in calls if not is_fixed(call)]
 
 
 def is_windowed(node: exp.Expr) -> bool:

@@ -17,6 +17,7 @@ from typing import Any, TypeAlias
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant_of, is_constant, type_of
+from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import cast_function, comparison_key
@@ -47,6 +48,11 @@ def is_evaluable(bound: exp.Expr) -> bool:
         if key is not None and (OVERLOADS[key].kind is not FunctionKind.SCALAR or OVERLOADS[key].evaluate is None):
             return False
     return True
+
+
+def is_fixed(bound: exp.Expr) -> bool:
+    """Return whether an expression can be evaluated once for all rows: it has no column, and no call such as random()."""
+    return is_evaluable(bound) and not any(isinstance(node, exp.Column | exp.Var) or is_volatile(node) for node in bound.walk())
 
 
 def _compile(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:

@@ -156,6 +156,8 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
     may_be_null = overload.may_add_null or overload.reads_catalog or any(nullable_of(argument) for argument in fitted)
     nullable = not overload.never_null and may_be_null
     result = call(node, overload.key, result_type(overload, fitted, common), nullable=nullable)
+    if overload.has_effect:
+        result.meta["origin"] = object()
     if position is not None:
         result.meta["start"] = position - 1
     return result

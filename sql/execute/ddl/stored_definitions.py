@@ -23,10 +23,9 @@ from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, StoredText, Use, texts_of
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, UndefinedParameterError
-from dsdb.sql.execute.sequences.calls import has_sequence_calls
-from dsdb.sql.execute.show.backend_calls import session_call
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.functions.registry import OVERLOADS, Volatility
+from dsdb.sql.functions.effects import NEXT_VALUE
+from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, Volatility
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 
@@ -35,6 +34,8 @@ _NOT_IMMUTABLE = {
     Use.INDEX_KEY: "functions in index expression must be marked IMMUTABLE",
     Use.INDEX_PREDICATE: "functions in index predicate must be marked IMMUTABLE",
 }
+_OF_STATEMENTS = frozenset({"currval", "lastval", "pg_backend_pid", "system_timestamp"})
+"""Functions without effects that only a client's own statement may call."""
 _OTHER_ZONE = "Pacific/Kiritimati"
 """A zone far from UTC.  An expression depends on the time zone if it binds differently there."""
 
@@ -43,11 +44,11 @@ def text_to_store(tree: exp.Expr, bind: Bind, binder: StatementBinder, *, is_que
     """Return the stored text of an expression or query.  Raises SqlErrors."""
     if (parameter := tree.find(exp.Parameter)) is not None:
         raise UndefinedParameterError(f"there is no parameter ${parameter.name}", position=position_of(parameter))
-    if (call := session_call(tree)) is not None:
-        raise FeatureNotSupportedError(f"{call.name}() is not supported in a stored expression or query", position=position_of(call))
-    if has_sequence_calls(tree):
-        message = "functions of sequences are not supported in a stored expression or query"
-        raise FeatureNotSupportedError(message, hint="A whole DEFAULT can be nextval(…).", position=position_of(tree))
+    for call in tree.find_all(exp.Anonymous):
+        if call.name in _OF_STATEMENTS or any(overload.has_effect for overload in BY_NAME.get(call.name, ())):
+            hint = "A whole DEFAULT can be nextval(…)." if call.name == NEXT_VALUE else None
+            message = f"{call.name}() is not supported in a stored expression or query"
+            raise FeatureNotSupportedError(message, hint=hint, position=position_of(call))
     # Released versions computed 'now' at each run, and so do their dumps.
     now = binder.session.now if binder.session.settings["check_immutability"] == "on" else None
     with binder.formats():

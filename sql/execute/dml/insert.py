@@ -36,8 +36,9 @@ from dsdb.sql.execute.dml.returning import Returning, bind_target
 from dsdb.sql.execute.dml.whole_rows import WholeRows, assignment
 from dsdb.sql.execute.dml.write_rights import check_default, check_used, check_write
 from dsdb.sql.execute.query.engine_runs import row_parts
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Result
-from dsdb.sql.execute.sequences.row_calls import NumberedColumn, RowCalls, row_call
+from dsdb.sql.execute.sequences.numbered_column import NumberedColumn
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.memory_budget import HeldRows
@@ -138,11 +139,10 @@ def _wrong_width(values: int, columns: int, node: exp.Expr | None = None) -> Sql
 
 
 class QueryRows:
-    """Rows of a query, cast to the types of their columns.  calls: of nextval, for each row."""
+    """Rows of a query, cast to the types of their columns."""
 
-    def __init__(self, query: Any, columns: Sequence[ColumnDescriptor], binder: StatementBinder, calls: RowCalls | None) -> None:
+    def __init__(self, query: QueryPlan, columns: Sequence[ColumnDescriptor], binder: StatementBinder) -> None:
         self._query = query
-        self._calls = calls
         self._binder = binder
         self.types = [stored_type(column.type) for column in query.columns]
         if len(query.columns) > len(columns):
@@ -151,8 +151,7 @@ class QueryRows:
 
     async def table(self, execution: Execution) -> pa.Table:
         """Run the query and return its rows."""
-        found = await self._query.table(execution)
-        return found if self._calls is None else await self._calls.apply(found, execution)
+        return await self._query.table(execution)
 
     async def parts_of(self, found: pa.Table) -> AsyncGenerator[Sequence[SourceRow], None]:
         """Cast the query's rows, and yield them in parts."""
@@ -362,9 +361,8 @@ def _source(
         if all(value is None or binder.is_evaluable(value) for row in bound for value in row):
             return ValueRows([[None if value is None else binder.compile(value, {}) for value in row] for row in bound]), width
     tree = _typed(_with_ctes(node), columns)
-    calls = RowCalls(tree, binder) if isinstance(tree, exp.Select) and any(map(row_call, tree.expressions)) else None
     query = binder.plan_query(tree)
-    return QueryRows(query, columns, binder, calls), len(query.columns)
+    return QueryRows(query, columns, binder), len(query.columns)
 
 
 def _is_plain(values: exp.Values) -> bool:

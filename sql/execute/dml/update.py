@@ -33,7 +33,7 @@ from dsdb.sql.execute.dml.row_finder import RowFinder
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.dml.write_rights import check_default, check_used, check_write
 from dsdb.sql.execute.result import Result
-from dsdb.sql.execute.sequences.row_calls import NumberedColumn
+from dsdb.sql.execute.sequences.numbered_column import NumberedColumn
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import Compiled, NotEvaluableError, StatementBinder, with_hidden_named
 from dsdb.sql.parse.parser import position_of

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
-from dsdb.sql.execute.operators import engine, groups, joins, locks, scans, sets, steps
+from dsdb.sql.execute.operators import engine, groups, joins, locks, next_values, scans, sets, steps
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Producer
 from dsdb.sql.plan import operators
@@ -16,6 +16,7 @@ COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = 
     operators.CteScan: sets.compile_cte_scan,
     operators.Filter: steps.compile_filter,
     operators.Project: steps.compile_project,
+    operators.NextValues: next_values.compile_next_values,
     operators.Aggregate: groups.compile_aggregate,
     operators.Sort: groups.compile_sort,
     operators.Distinct: steps.compile_distinct,

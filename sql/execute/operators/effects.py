@@ -1,12 +1,42 @@
-"""The functions with effects (`Overload.has_effect`), which the row executor awaits for each row."""
+"""The functions with effects (`dsdb.sql.functions.effects`), which the row executor awaits for each row."""
 
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeAlias
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any
 
+import trio
+
+from dsdb.sql.errors import NullNotAllowedError
+from dsdb.sql.execute.roles.administration import cancel_session
+from dsdb.sql.execute.sequences.functions import next_value, set_value
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.setting_changes import change_setting
 
-Effect: TypeAlias = Callable[[Execution, Sequence[Any]], Awaitable[Any]]
-"""Takes the values of the arguments, also NULLs, and returns the result."""
 
-EFFECTS: dict[str, Effect] = {}
-"""By the key of their overload."""
+async def _set_config(execution: Execution, name: str | None, value: str | None, is_local: bool | None) -> str:
+    if name is None:
+        raise NullNotAllowedError("SET requires parameter name")
+    change_setting(execution, name, value, is_local=bool(is_local))
+    return execution.session.setting(name)
+
+
+async def _sleep(execution: Execution, seconds: float) -> str:
+    await trio.sleep(seconds if seconds > 0 else 0)
+    return ""
+
+
+async def _unlock_all(execution: Execution) -> str:
+    """Do nothing, because a session cannot take advisory locks."""
+    return ""
+
+
+EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
+    "nextval": next_value,
+    "setval": set_value,
+    "set_config": _set_config,
+    "pg_sleep": _sleep,
+    "pg_cancel_backend": partial(cancel_session, is_ended=False),
+    "pg_terminate_backend": partial(cancel_session, is_ended=True),
+    "pg_advisory_unlock_all": _unlock_all,
+}
+"""By name.  Each takes the execution and the values of its arguments."""

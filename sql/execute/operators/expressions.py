@@ -8,16 +8,17 @@ Invariants:
 """
 
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from typing import Any, TypeAlias, assert_never
+from typing import Any, TypeAlias, assert_never, cast
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, type_of
-from dsdb.sql.bind.rewriting import is_effect, rewritten
+from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.effects import EFFECTS
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
+from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.plan.operators import Operator, Subplan, SubplanKind, subplan_of, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
@@ -29,6 +30,8 @@ Compile: TypeAlias = Callable[[Operator], Producer]
 """Compiles an operator and those below it."""
 
 _ROWS_NEEDED = {SubplanKind.EXISTS: 1, SubplanKind.VALUE: 2}
+_RESULTS = "results of calls"
+"""A further column of the row, with a dict, for a scalar that has copies of a call."""
 
 
 def positions_of(columns: Sequence[str]) -> dict[str, int]:
@@ -50,6 +53,10 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
             return evaluate(row, run.values)
 
         return immediate
+    origins = [written_at(each) for each in node.find_all(exp.Anonymous) if is_effect(each)]
+    if _RESULTS not in columns and len(set(origins)) < len(origins):
+        with_results = compile_awaited(node, (*columns, _RESULTS), compile_)
+        return lambda row, run: with_results((*row, cast(Any, {})), run)
 
     def part(operand: exp.Expr) -> Awaited:
         return compile_awaited(operand, columns, compile_)
@@ -57,7 +64,7 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
     if (subplan := subplan_of(node)) is not None:
         return _subplan(subplan, list(map(part, node.expressions)), positions_of(columns), compile_)
     if is_effect(node):
-        return _call(node, list(map(part, node.expressions)))
+        return _call(node, list(map(part, node.expressions)), positions_of(columns).get(_RESULTS))
     if isinstance(node, exp.And | exp.Or):
         return _connector(list(map(part, node.flatten())), decisive=isinstance(node, exp.Or))
     if isinstance(node, exp.Case):
@@ -86,11 +93,16 @@ def _after_operands(node: exp.Expr, columns: Sequence[str], part: Callable[[exp.
     return evaluate
 
 
-def _call(node: exp.Expr, operands: Sequence[Awaited]) -> Awaited:
-    function = EFFECTS[call_of(node) or ""]
+def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -> Awaited:
+    overload, origin = OVERLOADS[call_of(node) or ""], written_at(node)
+    function = EFFECTS[overload.name]
 
     async def evaluate(row: Row, run: Run) -> Any:
-        return await function(run.execution, [await operand(row, run) for operand in operands])
+        results: Any = {} if results_at is None else row[results_at]
+        if origin not in results:
+            values = [await operand(row, run) for operand in operands]
+            results[origin] = None if overload.strict and None in values else await function(run.execution, *values)
+        return results[origin]
 
     return evaluate
 

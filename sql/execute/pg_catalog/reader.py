@@ -20,12 +20,13 @@ from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
 from dsdb.sql.execute.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
+from dsdb.sql.execute.sequences.functions import current_value, last_value
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.type_ids import type_text
 
-FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids"})
+FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids", "system_timestamp"})
 """The functions whose results need other nodes."""
 
 
@@ -41,6 +42,8 @@ class StatementReader:
             self._shown.range_sizes = await range_sizes(self._execution)
         if "pg_blocking_pids" in functions:
             self._shown.blockers = (await open_transactions(self._shown)).blockers()
+        if "system_timestamp" in functions:
+            await self._execution.txn.read_timestamp()
 
     @cached_property
     def _shown(self) -> Shown:
@@ -142,6 +145,12 @@ def _setting(shown: Shown, name: str, is_optional: bool = False) -> str | None:
         raise
 
 
+def _timestamp(shown: Shown) -> int:
+    if (read_ts := shown.execution.txn.read_ts) is None:
+        raise FeatureNotSupportedError("system_timestamp() is not supported in this statement")
+    return read_ts
+
+
 def _temporary_schema(shown: Shown) -> int:
     schema_id = shown.catalog.temporary_schema_id
     return 0 if schema_id is None else object_oid(schema_id)
@@ -169,9 +178,12 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "acldefault": default_list,
     "col_description": column_comment,
     "current_setting": _setting,
+    "currval": current_value,
     "format_type": lambda shown, oid, modifier: None if oid is None else shown.type_text(oid, modifier),
     "getdatabaseencoding": lambda _: "UTF8",
+    "lastval": last_value,
     "obj_description": object_comment,
+    "pg_backend_pid": lambda shown: shown.execution.session.pid,
     "pg_blocking_pids": lambda shown, pid: shown.blockers.get(pid, ()),
     "pg_char_to_encoding": lambda _, name: _UTF8 if name.upper().replace("-", "") == "UTF8" else -1,
     "pg_encoding_to_char": lambda _, number: "UTF8" if number == _UTF8 else "",
@@ -192,6 +204,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_my_temp_schema": _temporary_schema,
     "pg_relation_is_publishable": lambda *_: False,
     "pg_tablespace_location": lambda *_: "",
+    "system_timestamp": _timestamp,
     "to_regclass": _id_or_null("regclass"),
     "to_regnamespace": _id_or_null("regnamespace"),
     "to_regproc": _id_or_null("regproc"),

@@ -20,10 +20,8 @@ from dsdb.sql.execute.dml.early_queries import has_early_queries, without_early_
 from dsdb.sql.execute.dml.insert import insert_target
 from dsdb.sql.execute.dml.returning import Returning, bind_target
 from dsdb.sql.execute.result import Result
-from dsdb.sql.execute.sequences.calls import has_sequence_calls, without_sequence_calls
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.session_state import PreparedStatement
-from dsdb.sql.execute.show.backend_calls import has_backend_calls, without_backend_calls
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import ParsedStatement, PrepareStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement
@@ -89,17 +87,12 @@ def columns_of(statement: ParsedStatement, binder: StatementBinder) -> tuple[Res
     tree = statement.tree
     if not isinstance(tree, exp.Query | exp.Values | exp.Insert | exp.Update | exp.Delete):
         return None
-    rest: exp.Expr = without_backend_calls(tree) if has_backend_calls(tree) else tree
-    if has_sequence_calls(rest):
-        without = without_sequence_calls(msgspec.structs.replace(statement, tree=rest)).tree
-        assert isinstance(without, exp.Expr), "a statement stays one"
-        rest = without
     with binder.context.policy_values.gathered():
-        if isinstance(rest, exp.Query | exp.Values):
-            return binder.plan_query(rest).columns
-        if rest.args.get("returning") is None:
+        if isinstance(tree, exp.Query | exp.Values):
+            return binder.plan_query(tree).columns
+        if tree.args.get("returning") is None:
             return None
-        rest = without_early_queries(rest, binder) if has_early_queries(rest) else rest
+        rest = without_early_queries(tree, binder) if has_early_queries(tree) else tree
         target = insert_target(rest, binder)[0] if isinstance(rest, exp.Insert) else bind_target(binder, rest.this)
         return Returning(rest.args["returning"], target, binder).columns
 

@@ -19,6 +19,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.engine.spool import SpoolPart
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.engine import Trials
+from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, begin_run
 from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
 from dsdb.sql.execute.query.engine_runs import PART_ROWS_MAX, row_parts, run_stages, table_of
@@ -26,6 +27,7 @@ from dsdb.sql.execute.query.select import batches_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.effects import SLEEP
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
@@ -41,7 +43,8 @@ class CompiledTree:
 
     def __init__(self, query: WholeQuery, options: Options) -> None:
         self.root, self.statistics = plan_tree(query, options)
-        root = self.root
+        root = without_numbers(self.root)
+        self.adds_numbers = root is not self.root
         self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
         self.in_engine = root.in_engine if isinstance(root, Adaptive) else root if isinstance(root, EngineQuery) else None
         self.by_rows = compile_operator(root) if self.in_engine is None else None
@@ -58,9 +61,10 @@ class QueryPlan:
             raise FeatureNotSupportedError("virtual tables have no past: AS OF SYSTEM TIME is not supported for them")
         self.query = query
         self.columns = query.columns
-        nodes = [node for tree in (query.tree, *(each for source in query.sources for each in source.filters)) for node in tree.walk()]
+        nodes = [node for tree in (query.tree, *(each for source in query.sources for each in source.scalars())) for node in tree.walk()]
         calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
         self._fetching = FETCHING_FUNCTIONS.intersection(call.name for call in calls)
+        self._sleeps = any(call.name == SLEEP for call in calls)
         self.has_effects = any(map(is_effect, nodes))
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self._trees: dict[tuple[str, bool], CompiledTree] = {}
@@ -85,6 +89,12 @@ class QueryPlan:
         if self._fetching and isinstance(reader := execution.session.caller.reader, StatementReader):
             await reader.fetch(self._fetching)
         tree, run = await self.tree(execution), begin_run(execution)
+        if self._sleeps and is_statement and not self.is_writing:
+            if self.is_reading:
+                await execution.check_and_release_catalog()
+            execution.release_catalog()
+        if tree.adds_numbers:
+            return await self._numbered(tree, run)
         if tree.by_rows is not None:
             return await self._gathered(tree.by_rows, run)
         if tree.trials is not None and (rows := await tree.trials.rows(run)) is not None:
@@ -93,6 +103,15 @@ class QueryPlan:
             await execution.check_and_release_catalog()
         assert tree.in_engine is not None, "one of the executors runs it"
         return await run_stages(tree.in_engine, execution)
+
+    async def _numbered(self, tree: CompiledTree, run: Run) -> Result:
+        """Run a query to its end, and then add the values of nextval() to all its rows."""
+        assert tree.in_engine is not None, "as `without_numbers` checks"
+        rows = None if tree.trials is None else await tree.trials.rows(run)
+        result = await run_stages(tree.in_engine, run.execution) if rows is None else Result("", columns=tree.in_engine.results, rows=rows)
+        found = await with_numbers(tree.root, await table_of(result, run.execution), run)
+        found = pa.Table.from_arrays(found.columns, schema=arrow_schema(self.columns))
+        return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
 
     def _of_rows(self, rows: list[Row]) -> Result:
         # A query without columns has one for the engine.

@@ -1,1 +1,1 @@
-"""Sequences: the values that a node has reserved (`value_blocks`), nextval and its relatives (`calls`), and SHOW SEQUENCES."""
+"""Sequences: the values that a node has reserved (`value_blocks`), nextval and its relatives (`functions`), and SHOW SEQUENCES."""

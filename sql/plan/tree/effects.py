@@ -13,7 +13,7 @@ from dsdb.sql.bind.bound import as_output, conjunction, conjuncts_of, mark, type
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.select import filler
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, rewritten, with_clauses
+from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, reads_session, rewritten, with_clauses
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.plan.operators import Filter, Limit, LockedTable, LockRows, Operator, Project, Scan, SkipLocked, Sort
 from dsdb.sql.plan.tree.blocks import Clauses, finished
@@ -33,6 +33,8 @@ def plan_calls_last(select: exp.Expr, scope: Scope) -> Operator | None:
         return None
     if clauses.is_distinct and not clauses.distinct_on:
         return None
+    sorted_by = column_names([*clauses.order, *clauses.distinct_on])
+    late |= {name for name, value in clauses.outputs.items() if name not in sorted_by and any(map(reads_session, value.walk()))}
     own = {name for item in from_items(select) for name in planning.names_of(item)}
     inner = [as_output(value.copy(), name) for name, value in clauses.outputs.items() if name not in late]
 

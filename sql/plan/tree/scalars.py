@@ -8,16 +8,19 @@ from collections.abc import Collection, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, is_constant, mark, type_of
-from dsdb.sql.bind.rewriting import is_effect, rewritten
+from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
+from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.functions import OVERLOADS, FunctionKind
-from dsdb.sql.plan.operators import Estimate, Filter, Operator, Project, Subplan, SubplanKind, subplan_of, subplans_in
+from dsdb.sql.plan.operators import Estimate, Filter, NextValues, Operator, Project, Subplan, SubplanKind, subplan_of, subplans_in
 from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Request, Scope, parameter
-from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.sql_type import BIGINT, BOOL
 
 RUN_COST = 3.0
 """Cost of starting an inner plan."""
 CONDITION_SHARE = 0.5
 """Share of the rows that pass a condition of which nothing is known."""
+_LAZY = (exp.Case, exp.Coalesce, exp.And, exp.Or, exp.Query)
+"""Nodes that may not evaluate all their parts."""
 
 
 def plan_scalar(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.Expr:
@@ -104,7 +107,27 @@ def projected(source: Operator, outputs: Sequence[tuple[str, exp.Expr]], scope: 
     """Return a plan that computes bound outputs, each with its name, for the rows of another."""
     if keeps_source and not outputs:
         return source
+    if not keeps_source and scope.planning.only_numbers and not source.estimate.is_single:
+        source, outputs = _numbered(source, outputs, scope)
     known = frozenset(source.columns)
     values = tuple([plan_scalar(value, known, scope) for _, value in outputs])
     columns = (*(source.columns if keeps_source else ()), *(name for name, _ in outputs))
     return Project(columns=columns, estimate=with_scalars(source.estimate, values), source=source, values=values, keeps_source=keeps_source)
+
+
+def _numbered(source: Operator, outputs: Sequence[tuple[str, exp.Expr]], scope: Scope) -> tuple[Operator, Sequence[tuple[str, exp.Expr]]]:
+    """Replace the calls of nextval() in outputs by columns of `NextValues`, if each row makes all of them with the same arguments."""
+    calls = [node for _, value in outputs for node in value.dfs() if is_effect(node)]
+    if not calls or any(value.find(*_LAZY) and scope.has_effects(value) for _, value in outputs):
+        return source, outputs
+    if not all(is_fixed(call.expressions[0]) for call in calls):
+        return source, outputs
+    sequences = {written_at(call): call.expressions[0] for call in calls}
+    added = {place: scope.planning.new_column(BIGINT) for place in sequences}
+    columns = (*source.columns, *(column.name for column in added.values()))
+    plan = NextValues(columns=columns, estimate=source.estimate, source=source, sequences=tuple(sequences.values()))
+
+    def replace(node: exp.Expr) -> exp.Expr | None:
+        return added[written_at(node)].copy() if is_effect(node) else None
+
+    return plan, [(name, rewritten(value, replace)) for name, value in outputs]

@@ -14,11 +14,12 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, mark, type_of
+from dsdb.sql.bind.bound import call_of, column, mark, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import column_names, from_items, is_effect
+from dsdb.sql.bind.rewriting import column_names, from_items, is_effect, reads_session
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.functions.effects import NEXT_VALUE
 from dsdb.sql.plan.estimate import StatisticsOf
 from dsdb.sql.plan.operators import Arguments, Operator
 from dsdb.sql.statistics.table import TableStatistics
@@ -104,6 +105,8 @@ class Planning:
         """Those that the plan rests on, by table id."""
         self.items_planned = 0
         """Counts the plans for items of FROM, of which most are discarded."""
+        self.only_numbers = True
+        """Whether nextval() is the only effect, and nothing can observe when it is called."""
         self._numbers = itertools.count(1)
         for node in itertools.chain.from_iterable(tree.walk() for tree in trees):
             self._note(node)
@@ -122,6 +125,8 @@ class Planning:
             self.types[node.alias] = type_of(node.this)
         elif isinstance(node, exp.Values):
             self.types.update(zip(node.alias_column_names, map(type_of, node.expressions[0].expressions)))
+        elif reads_session(node) or (call_of(node) is not None and is_effect(node) and node.name != NEXT_VALUE):
+            self.only_numbers = False
 
     def scope(self) -> "Scope":
         """Return the scope of the outermost query."""

@@ -72,7 +72,7 @@ SELECT id FROM diff(t);
 
 SELECT id FROM diff(t, (SELECT max(_timestamp) FROM changes(t, NULL)));
 ---
-0A000 a moment cannot come from a sub-query
+0A000 a moment cannot come from a sub-query or a call with an effect
 
 CREATE VIEW v AS SELECT * FROM t;
 ---

@@ -357,10 +357,6 @@ pg_sleep | a
  | 1
 SELECT 1
 
-SELECT pg_sleep(1) FROM (VALUES (1)) t;
----
-0A000 pg_sleep() is only supported in a SELECT without FROM
-
 # Syntax errors name the misspelt keyword.
 
 SELECT * form t;

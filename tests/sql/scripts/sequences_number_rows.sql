@@ -94,16 +94,8 @@ name
 a
 SELECT 1
 
-SELECT name FROM u WHERE id = nextval('s');
----
-0A000 nextval() is only supported in VALUES, DEFAULT and SET, and as a whole item of the SELECT list
-
 SELECT setval('s', max(id)) FROM u WHERE id < 0;
 ---
 setval
 NULL
 SELECT 1
-
-SELECT nextval('s') FROM t UNION SELECT 1;
----
-0A000 nextval() is only supported in VALUES, DEFAULT and SET, and as a whole item of the SELECT list

@@ -1,0 +1,81 @@
+"""nextval, setval, currval and lastval.  Each checks the user's rights when it is called.
+
+Not here: how a node reserves values (`value_blocks`).
+"""
+
+from collections.abc import Sequence
+
+from dsdb.sql.catalog.descriptors import SequenceDescriptor
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.errors import ObjectNotInStateError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.execute.pg_catalog.shown import Shown
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.names import name_parts
+
+
+def _sequence(shown: Shown, named: int | str, rights: Right) -> SequenceDescriptor:
+    """Return a sequence by its oid or name, if the user has one of some rights on it."""
+    found = shown.names.sequence(name_parts(named)) if isinstance(named, str) else shown.relation(named)
+    if found is None:
+        raise UndefinedTableError(f"relation with OID {named} does not exist")
+    if not isinstance(found, SequenceDescriptor):
+        raise WrongObjectTypeError(f'"{found.name}" is not a sequence')
+    shown.access.check(found, rights)
+    return found
+
+
+async def take_values(sequence: SequenceDescriptor, count: int, execution: Execution) -> list[int]:
+    """Take the next values of a sequence for a statement, which currval and lastval know afterwards."""
+    values = await execution.next_values(sequence, count)
+    execution.session.sequence_values[sequence.sequence_id] = values[-1]
+    execution.session.last_sequence = sequence.sequence_id
+    return values
+
+
+async def next_values(execution: Execution, calls: Sequence[int | str | None], rows: int) -> list[Sequence[int | None]]:
+    """Make the calls of nextval for some rows at once.  Return the values of each call, as if one row came after the other.
+
+    calls: their arguments.
+    """
+    shown = Shown(execution)
+    sequences = [None if named is None or not rows else _sequence(shown, named, Right.USAGE | Right.UPDATE) for named in calls]
+    columns: list[Sequence[int | None]] = [[None] * rows] * len(calls)
+    for last, sequence in enumerate(sequences):
+        # Each sequence is taken at its last call, which lastval must know.
+        if sequence is not None and sequence not in sequences[last + 1 :]:
+            places = [at for at, other in enumerate(sequences) if other == sequence]
+            values = await take_values(sequence, rows * len(places), execution)
+            for first, at in enumerate(places):
+                columns[at] = values[first :: len(places)]
+    return columns
+
+
+async def next_value(execution: Execution, named: int | str) -> int:
+    """Run nextval."""
+    return (await take_values(_sequence(Shown(execution), named, Right.USAGE | Right.UPDATE), 1, execution))[0]
+
+
+async def set_value(execution: Execution, named: int | str, value: int, is_called: bool = True) -> int:
+    """Run setval."""
+    sequence = _sequence(Shown(execution), named, Right.UPDATE)
+    await execution.set_sequence(sequence, value, is_called=is_called)
+    if is_called:
+        execution.session.sequence_values[sequence.sequence_id] = value
+    return value
+
+
+def current_value(shown: Shown, named: int | str) -> int:
+    """Run currval."""
+    sequence = _sequence(shown, named, Right.USAGE | Right.SELECT)
+    value = shown.execution.session.sequence_values.get(sequence.sequence_id)
+    if value is None:
+        raise ObjectNotInStateError(f'currval of sequence "{sequence.name}" is not yet defined in this session')
+    return value
+
+
+def last_value(shown: Shown) -> int:
+    """Run lastval."""
+    session = shown.execution.session
+    if session.last_sequence is None:
+        raise ObjectNotInStateError("lastval is not yet defined in this session")
+    return session.sequence_values[session.last_sequence]

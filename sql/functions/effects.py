@@ -1,0 +1,27 @@
+"""Functions that have effects, such as nextval().  The row executor awaits them for each row, and the engine never sees them.
+
+A sequence is given by its oid or by its name.  A function that returns void in PostgreSQL returns an empty text.
+
+Not here: what they do (`dsdb.sql.execute.operators.effects`), and the functions that only read the session (`catalog_functions`).
+"""
+
+from dsdb.sql.functions.registry import Volatility, define
+
+NEXT_VALUE = "nextval"
+SLEEP = "pg_sleep"
+_SIGNATURES = """
+    nextval(regclass) -> int8
+    nextval(text) -> int8
+    setval(regclass, int8) -> int8
+    setval(regclass, int8, bool) -> int8
+    setval(text, int8) -> int8
+    setval(text, int8, bool) -> int8
+    set_config(text, text, bool) -> text
+    pg_sleep(float8) -> text
+    pg_cancel_backend(int8) -> bool
+    pg_terminate_backend(int8) -> bool
+    pg_advisory_unlock_all() -> text
+"""
+
+for _signature in map(str.strip, _SIGNATURES.strip().splitlines()):
+    define(_signature, has_effect=True, volatility=Volatility.VOLATILE, strict=not _signature.startswith("set_config"))
