@@ -357,7 +357,7 @@ def _plan_alone(statement: ParsedStatement, binder: StatementBinder) -> Plan:
         case _ if isinstance(tree, PolicyStatement):
             return plan_policy(tree, binder)
         case ExplainStatement():
-            return ExplainPlan(tree, _plan_statement(tree.statement, binder), binder)
+            return ExplainPlan(_plan_statement(tree.statement, binder), tree.options, tree.statement.text)
         case TransactionStatement():
             raise FeatureNotSupportedError(f"{tree.tag} cannot be explained")
         case _:

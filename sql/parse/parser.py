@@ -23,7 +23,7 @@ from sqlglot.dialects.dialect import Dialect
 from sqlglot.errors import ParseError, TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, ProgramLimitError, SqlError, SqlSyntaxError
+from dsdb.sql.errors import ProgramLimitError, SqlError, SqlSyntaxError
 from dsdb.sql.limits import PARAMETERS_MAX
 from dsdb.sql.parse.alter_statements import AlterStatement, parse_alter
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement, parse_analyze, parse_vacuum
@@ -60,6 +60,7 @@ from dsdb.sql.parse.session.cursors import (
     parse_declare,
     parse_fetch,
 )
+from dsdb.sql.parse.session.explain_options import ExplainOptions, parse_explain_options
 from dsdb.sql.parse.session.prepared import (
     DeallocateStatement,
     ExecuteStatement,
@@ -99,11 +100,10 @@ class SplitAtStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ExplainStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """EXPLAIN [ANALYZE] [(FORMAT JSON)] statement."""
+    """EXPLAIN [ANALYZE] [(options)] statement."""
 
     statement: "ParsedStatement"
-    analyze: bool = False
-    is_json: bool = False
+    options: ExplainOptions
 
 
 class PrepareStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -506,45 +506,12 @@ def _parse_general_tree(tokens: list[Token], sql: str) -> exp.Expr:
     return tree
 
 
-_EXPLAIN_OPTIONS = word_set("VERBOSE COSTS TIMING SUMMARY BUFFERS SETTINGS WAL")
-"""Options of EXPLAIN that change nothing, because plans always have these details or never."""
-_SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
-
-
-def _is_on(words: Words) -> bool:
-    """Read the value after an option's name; an option without a value is on."""
-    value = words.peek_value()
-    words.index += value in _SWITCHES
-    return _SWITCHES.get(value, True)
-
-
 def _parse_explain(words: Words, sql: str) -> ExplainStatement:
-    analyze = is_json = False
-    measured = ""
-    if words.take("("):
-        while not words.take(")"):
-            if words.take("ANALYZE") or words.take("ANALYSE"):
-                analyze = _is_on(words)
-            elif words.take("FORMAT"):
-                is_json = words.peek_value() == "JSON"
-                if not is_json and words.peek_value() != "TEXT":
-                    raise FeatureNotSupportedError(f"EXPLAIN has the formats TEXT and JSON, not {words.peek_value()}")
-                words.index += 1
-            elif not words.take(","):
-                name = words.word()
-                if name.upper() not in _EXPLAIN_OPTIONS:
-                    raise SqlSyntaxError(f'unrecognized EXPLAIN option "{name}"', position=words.tokens[words.index - 1].start + 1)
-                if _is_on(words) and name in ("wal", "timing"):
-                    measured = name
-        if measured and not analyze:
-            raise InvalidParameterError(f"EXPLAIN option {measured.upper()} requires ANALYZE")
-    else:
-        analyze = words.take("ANALYZE") or words.take("ANALYSE")
-        words.take("VERBOSE")
+    options = parse_explain_options(words)
     rest = words.tokens[words.index :]
     if words.peek() in ("", "EXPLAIN", "DESCRIBE"):
         raise words.error()
-    return ExplainStatement(statement=_parse_tokens(rest, sql), analyze=analyze, is_json=is_json)
+    return ExplainStatement(statement=_parse_tokens(rest, sql), options=options)
 
 
 def _parse_split(words: Words, sql: str) -> SplitAtStatement:

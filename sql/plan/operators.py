@@ -100,13 +100,14 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
 
     access: gives the spans, of the index if there is one.  is_covering: the rows are the entries of the index, and the table is not read.
     conditions: those that the spans do not decide.  is_ordered: the rows must come in key order, also if they lie in several spans.
-    lock: lock the rows at its keys as they are read.
+    share: of the rows that are expected to pass the conditions.  lock: lock the rows at its keys as they are read.
     """
 
     input_name: str
     table: TableDescriptor
     access: KeyAccess
     conditions: tuple[exp.Expr, ...]
+    share: float = 1.0
     index: IndexPath | None = None
     is_covering: bool = False
     is_ordered: bool = False
@@ -115,10 +116,14 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
 
 
 class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
-    """A query that runs in stages, in the engine.  stages: plans them at the first call.  results: the types of its columns."""
+    """A query that runs in stages, in the engine.
+
+    stages: plans them at the first call.  results: the types of its columns.  is_correlated: it may need arguments.
+    """
 
     results: tuple[ResultColumn, ...]
     stages: Callable[[], SelectPlan]
+    is_correlated: bool
 
 
 class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
@@ -127,6 +132,11 @@ class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
     by_rows: Operator
     in_engine: EngineQuery
     budget: int
+
+    @property
+    def is_unlikely(self) -> bool:
+        """Whether the rows are expected to cost more than the budget, so that the first run goes to the engine at once."""
+        return self.estimate.cost > self.budget
 
 
 class CteScan(Operator, frozen=True, kw_only=True, eq=False):

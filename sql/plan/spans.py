@@ -60,6 +60,8 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
     upper: tuple[_Limit, ...]
     residual: tuple[exp.Expr, ...]
     bounding: "tuple[_Condition, ...]" = ()
+    taken: tuple[exp.Expr, ...] = ()
+    """The conditions that the spans decide."""
     listed: tuple[tuple[Value, ...], ...] | None = None
     """The combinations of the first columns' values, if not all of them are wanted, as in `(a, b) IN ((1, 2), (3, 4))`."""
     has_null: bool = False
@@ -288,6 +290,7 @@ def key_access(table: TableDescriptor, conjuncts: Sequence[exp.Expr], columns: M
         upper=tuple(upper),
         residual=residual,
         bounding=rest,
+        taken=tuple([conjuncts[index] for index in sorted(taken)]),
         listed=listed,
         has_null=any(NULL_VALUE in values for values in equal),
         is_present=is_present,

@@ -1,4 +1,4 @@
-"""The shell draws EXPLAIN's output as a tree at a terminal."""
+"""The shell draws EXPLAIN's output with bars at a terminal."""
 
 import io
 
@@ -8,11 +8,12 @@ from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import TEXT
 
 LINES = [
-    "gateway",
-    "  SELECT count(*) AS c3 FROM t1",
-    "  actual: 1 row in 21.0 ms, 9.0 ms of them in the engine",
-    "t1: scan of users here, node 1 (2 ranges)",
-    "  node 1: read 9000 rows, gave 9000, in 5.0 ms",
+    "Nested Loop (actual time=1.000..21.000 rows=4 loops=1)",
+    "  ->  Custom Scan (Engine) (actual time=6.000..6.000 rows=4 loops=1)",
+    "        t1: scan of users here, node 1 (2 ranges)",
+    "          node 1: read 9000 rows, gave 4, in 5.0 ms",
+    "  ->  Seq Scan on cities (actual time=1.000..2.000 rows=1 loops=4)",
+    "Execution Time: 21.500 ms",
 ]
 
 
@@ -25,17 +26,15 @@ class Plan:
         yield [(line,) for line in LINES]
 
 
-def test_stages_are_branches_and_times_have_bars() -> None:
+def test_times_have_bars() -> None:
     out = io.StringIO()
     assert write_table(Plan(), out, is_terminal=True) == len(LINES)  # type: ignore[arg-type]
     lines = out.getvalue().splitlines()
-    assert lines[0] == "gateway"
-    assert lines[2].rstrip().endswith("engine " + "█" * 12)
-    assert lines[3].startswith("└── t1: scan of users")
-    assert lines[4].rstrip().endswith("in 5.0 ms " + bar(5 / 21))
+    bars = [shown.removeprefix(line).strip() for shown, line in zip(lines, LINES, strict=True)]
+    assert bars == ["█" * 12, bar(6 / 21), "", bar(5 / 21), bar(8 / 21), ""]
     piped = io.StringIO()
     write_table(Plan(), piped, is_terminal=False)  # type: ignore[arg-type]
-    assert "└" not in piped.getvalue()
+    assert "█" not in piped.getvalue()
 
 
 def test_bars_have_between_one_and_twelve_blocks() -> None:

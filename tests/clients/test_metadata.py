@@ -91,6 +91,7 @@ def test_the_catalogue_gives_only_the_rows_that_a_query_needs(port: int) -> None
         LEFT JOIN pg_constraint k ON conrelid = c.id JOIN pg_index i ON indrelid = c.id"""
     with psycopg.connect(f"host=127.0.0.1 port={port} user=root dbname=defaultdb", autocommit=True) as connection:
         connection.execute("CREATE TABLE wanted (id INT PRIMARY KEY, word TEXT)")
+        connection.execute("SET executor = engine")
         plan = "\n".join([line for (line,) in connection.execute(f"EXPLAIN ANALYZE {query}")])
     gathered = re.search(r"(\d+) rows, \d+ bytes gathered", plan)
     assert gathered is not None, plan

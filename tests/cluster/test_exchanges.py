@@ -88,6 +88,7 @@ def is_cut(connection: Connection, sql: str, cut: str) -> bool:
 def test_repartitioned_joins_return_the_same_rows(nodes: list[NodeProcess]) -> None:
     for node in nodes:
         with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:
+            connection.execute("SET executor = engine")
             for sql, expected in QUERIES.items():
                 assert connection.execute(sql).fetchall() == expected
                 told = plan(connection, f"EXPLAIN ANALYZE {sql}")
@@ -99,6 +100,7 @@ def test_repartitioned_joins_return_the_same_rows(nodes: list[NodeProcess]) -> N
 def test_windows_groups_and_sorts_are_computed_per_partition(nodes: list[NodeProcess]) -> None:
     for node in nodes:
         with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:
+            connection.execute("SET executor = engine")
             for sql, (cut, expected) in PARTED.items():
                 # The gateway may not have read the table's sample yet.
                 wait_until(partial(is_cut, connection, sql, cut), timeout_s=LEASES_S)
@@ -109,6 +111,7 @@ def test_windows_groups_and_sorts_are_computed_per_partition(nodes: list[NodePro
 
 def test_a_repartitioned_join_sees_the_transactions_own_rows(nodes: list[NodeProcess]) -> None:
     with dsdb.connect(f"dsdb://{nodes[0].address}") as connection:
+        connection.execute("SET executor = engine")
         connection.execute("INSERT INTO a VALUES (1000, 0, 'new')")
         connection.execute("INSERT INTO b VALUES (1, 1000, 7, 'new')")
         connection.execute("DELETE FROM b WHERE key = 2")

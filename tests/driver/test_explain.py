@@ -31,6 +31,11 @@ def connection() -> Iterator[Connection]:
         yield opened
 
 
+@pytest.fixture(autouse=True)
+def _in_engine(connection: Connection) -> None:
+    connection.execute("SET executor = engine")
+
+
 def text(connection: Connection, sql: str) -> str:
     return "\n".join(line for (line,) in connection.execute(sql).fetchall())
 
@@ -39,8 +44,6 @@ def test_explain_analyze_shows_rows_times_and_blocks(connection: Connection) -> 
     told = text(connection, "EXPLAIN ANALYZE SELECT name, count(*), avg(v) FROM t GROUP BY name")
     assert re.search(r"actual: 7 rows in [0-9.]+ ms, [0-9.]+ ms of them in the engine; [0-9]+ rows, [0-9]+ bytes gathered", told), told
     assert re.search(rf"node 1: read {ROWS} rows, gave [0-9]+, in .* blocks: [1-9][0-9]* read, 0 pruned; moved 0 bytes", told), told
-    told = text(connection, "EXPLAIN ANALYZE SELECT * FROM t WHERE id = 7")
-    assert re.search("actual: 1 row in [0-9.]+ ms", told), told
     told = text(connection, "EXPLAIN (ANALYZE, FORMAT JSON) SELECT count(*) FROM t WHERE v >= 0")
     gateway, leaf = json.loads(told)
     assert gateway["stage"] == "gateway"
@@ -50,6 +53,34 @@ def test_explain_analyze_shows_rows_times_and_blocks(connection: Connection) -> 
     assert f"estimated: {ROWS} rows read" in told, told
     told = text(connection, "EXPLAIN (FORMAT JSON) SELECT count(*) FROM t")
     assert "actual" not in told
+
+
+def test_explain_analyze_times_operators(connection: Connection) -> None:
+    connection.execute("RESET executor")
+    told = text(connection, "EXPLAIN ANALYZE SELECT * FROM t WHERE id = 7")
+    assert re.match(r"Index Scan using t_pkey on t  \(cost=.*\) \(actual time=[0-9.]+ rows=1 loops=1\)", told), told
+    assert re.search(r"\nExecution Time: [0-9.]+ ms$", told), told
+
+
+def test_explain_analyze_tells_when_the_rows_were_given_up(connection: Connection) -> None:
+    connection.execute("RESET executor")
+    # Two bounds promise few rows.
+    query = f"SELECT sum(v) FROM t WHERE id BETWEEN 0 AND {ROWS}"
+    assert text(connection, f"EXPLAIN {query}").startswith("Aggregate")
+    gateway, leaf = json.loads(text(connection, f"EXPLAIN (ANALYZE, FORMAT JSON) {query}"))
+    assert gateway["lines"][-2] == "Executor: the engine, after the rows were given up"
+    assert (gateway["Plan"]["Node Type"], gateway["Plan"]["Actual Rows"], leaf["actual"][0]["rows_read"]) == ("Custom Scan", 1, ROWS)
+    [given_up] = gateway["Plan"]["Plans"]
+    assert 0 < given_up["Plans"][0]["Actual Rows"] < ROWS // 10
+
+
+def test_json_lists_the_scans_of_a_run_by_rows_as_stages(connection: Connection) -> None:
+    connection.execute("RESET executor")
+    gateway, scan = json.loads(text(connection, "EXPLAIN (ANALYZE, FORMAT JSON) SELECT v FROM t WHERE id BETWEEN 1 AND 14 AND name = 'n1'"))
+    assert {"stage", "kind", "sql", "actual", "lines"} <= gateway.keys()
+    assert {"stage", "kind", "table", "keys", "sql", "nodes", "columns"} <= scan.keys()
+    assert (scan["table"], scan["actual"][0]["rows_read"], scan["actual"][0]["rows_given"]) == ("t", 14, 2)
+    assert (gateway["Plan"]["Index Name"], gateway["Plan"]["Rows Removed by Filter"]) == ("t_pkey", 12)
 
 
 @pytest.mark.parametrize("statement", ["DELETE FROM t", "UPDATE t SET v = 1", "SHOW TABLES"])

@@ -38,16 +38,16 @@ def connection() -> Iterator[Connection]:
         ("SELECT -id AS id FROM messages WHERE room = 2 ORDER BY id LIMIT 4", False),
         ("SELECT room, id FROM messages ORDER BY room, id DESC LIMIT 3", False),
         ("SELECT room, id FROM messages ORDER BY id, room LIMIT 3", False),
-        ("SELECT DISTINCT room FROM messages ORDER BY room LIMIT 3", False),
+        ("SELECT DISTINCT room FROM messages ORDER BY room LIMIT 3", True),
         ("SELECT room, count(*) FROM messages GROUP BY room ORDER BY room LIMIT 3", False),
         ("SELECT room, id FROM messages WHERE room IN (1, 2) ORDER BY room, id LIMIT 3", False),
         ("SELECT id, row_number() OVER (ORDER BY id) FROM messages WHERE room = 1 ORDER BY id LIMIT 3", False),
-        ("SELECT room, id FROM messages ORDER BY room, id LIMIT 1500", False),
+        ("SELECT room, id FROM messages ORDER BY room, id LIMIT 1500", True),
     ],
 )
 def test_reading_in_key_order_agrees_with_a_sort(connection: Connection, query: str, is_by_key: bool) -> None:
-    plan = connection.execute(f"EXPLAIN {query}").fetchall()[0][0]
-    assert ("Rows by Key" in plan) == is_by_key, plan
+    plan = "\n".join(line for (line,) in connection.execute(f"EXPLAIN {query}").fetchall())
+    assert ("Index Scan" in plan and "Sort" not in plan) == is_by_key, plan
     # A sub-query has no key order, so its rows are sorted.
     inner = "FROM (SELECT * FROM messages OFFSET 0)"
     by_sort = query.replace("FROM messages m", f"{inner} m") if " m " in query else query.replace("FROM messages", f"{inner} messages")

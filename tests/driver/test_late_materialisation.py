@@ -31,6 +31,7 @@ def connection() -> Iterator[Connection]:
         )
         cursor.adbc_ingest("wide", table, "append")
         cursor.execute("ANALYZE")
+        cursor.execute("SET executor = engine")
         yield opened
 
 

@@ -24,6 +24,7 @@ def connection() -> Iterator[Connection]:
         rows = np.arange(ORDERS * LINES).astype("int32")
         cursor.adbc_ingest("lines", pa.table({"order_id": rows // LINES, "number": rows % LINES, "price": rows % 97}), "append")
         cursor.execute("ANALYZE")
+        cursor.execute("SET executor = engine")
         yield opened
 
 

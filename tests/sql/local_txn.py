@@ -275,6 +275,8 @@ def _leaf_engine() -> tuple[duckdb.DuckDBPyConnection, EngineFunctions]:
 class LocalRunner:
     """Implements `ports.StageRunner`: scans the store directly, and runs a stage's SQL in an engine apart from the gateway's."""
 
+    node_id = 1
+
     def __init__(self) -> None:
         self.stages: list[LeafStage] = []
         self.connection, self.functions = _leaf_engine()

@@ -23,7 +23,7 @@ from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.execute.query.select import QueryRun
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.plan.estimate import nothing_known
-from dsdb.sql.plan.explain import explain_stages, text_lines
+from dsdb.sql.plan.explain.stages import explain_stages, text_lines
 from dsdb.sql.plan.select import SelectPlan, plan_select
 from dsdb.sql.plan.strategy import choose_strategy
 from dsdb.sql.ports import ExchangeStage, LeafStage, TableScan

@@ -30,8 +30,8 @@ def test_an_outdated_index_hides_no_row(monkeypatch: pytest.MonkeyPatch) -> None
         await database.run(session, "REINDEX TABLE t")
         assert await shown(database, session, QUERY) == "id\n1\nSELECT 1"
         plan = await shown(database, session, f"EXPLAIN {QUERY}")
-        assert "numbers" in plan
-        assert "not by index" not in plan
+        assert "using numbers" in plan
+        assert "REINDEX" not in plan
         database.close()
 
     trio.run(run)

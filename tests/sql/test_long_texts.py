@@ -53,7 +53,7 @@ def test_any_of_a_long_array_works_like_a_list_of_values() -> None:
         try:
             await database.run(session, "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3)")
             [(_, rows)] = await database.run(session, "EXPLAIN SELECT * FROM t WHERE id = ANY (ARRAY[1, 3])")
-            assert rows[0][0].startswith("Point Get")
+            assert rows[0][0].startswith("Index Scan using t_pkey")
             least, many = -(2**63), ", ".join(map(str, range(-100, 3)))
             found = await database.run(session, f"SELECT count(*) FROM t WHERE id + 0 IN ({least}, {many})")
             assert found[0][1] == [(2,)]

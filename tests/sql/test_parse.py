@@ -154,7 +154,7 @@ def test_split_at_takes_rows_of_key_values() -> None:
 def test_explain_contains_its_statement() -> None:
     (statement,) = parse_statements("EXPLAIN (ANALYZE) SELECT $1")
     assert isinstance(statement.tree, ExplainStatement)
-    assert statement.tree.analyze
+    assert statement.tree.options.analyze
     assert isinstance(statement.tree.statement.tree, exp.Select)
     assert statement.parameters == 1
 

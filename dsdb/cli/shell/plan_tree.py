@@ -1,11 +1,8 @@
-"""Prints EXPLAIN as a tree: the gateway's query, and its stages below it.  EXPLAIN ANALYZE has a bar beside each time.
+"""Prints EXPLAIN at a terminal: nodes in bold, SQL in colour, and for EXPLAIN ANALYZE a bar beside each time.
 
-gateway
-  SELECT count(*) AS c3 FROM t1
-  actual: 1 row in 21.0 ms, 9.0 ms of them in the engine; … ████████████
-└── t1: scan of users here, node 1 (2 ranges)
-      keys: all
-      node 1: read 9000 rows, gave 9000, in 12.0 ms; …      ██████▊
+Sort (actual time=20.100..21.000 rows=9 loops=1) ████████████
+  Sort Key: age
+  ->  Seq Scan on users (actual time=0.210..12.000 rows=9 loops=1) ██████▊
 
 A bar's length is the part of the longest time; what takes half of it or more is red.
 """
@@ -16,37 +13,23 @@ from typing import IO
 
 PLAN_COLUMN = "QUERY PLAN"
 BAR_CELLS = 12
-_TIME = re.compile(r"\bin ([\d.]+) ms")
+_NODE_TIME = re.compile(r"\(actual time=[\d.]+\.\.(\d+\.\d+) rows=\d+ loops=(\d+)\)$")
+_STAGE_TIME = re.compile(r"^ +(?:actual|node \d+): .*?\bin (\d+\.\d+) ms")
 _EIGHTHS = " ▏▎▍▌▋▊▉"
 
 
 def write_plan(lines: Sequence[str], out: IO[str]) -> None:
-    """Write the lines of EXPLAIN as a tree: those that are not indented are its nodes, the first one the root."""
-    from rich.console import Console, Group
+    """Write the lines of EXPLAIN."""
+    from rich.console import Console
     from rich.text import Text
-    from rich.tree import Tree
 
-    longest = max([_milliseconds(line) for line in lines], default=0.0)
-    stages: list[list[str]] = []
-    for line in lines:
-        if line.startswith(" ") and stages:
-            stages[-1].append(line)
-        else:
-            stages.append([line])
-
-    def told(line: str) -> Text:
-        text = Text(line, style="cyan" if line.lstrip().startswith("SELECT ") else "", overflow="fold")
-        spent = _milliseconds(line)
-        if spent and longest:
+    console, longest = Console(file=out), max(map(_milliseconds, lines), default=0.0)
+    for number, line in enumerate(lines):
+        is_node = number == 0 or line.lstrip().startswith("->")
+        text = Text(line, style="bold" if is_node else "cyan" if line.lstrip().startswith("SELECT ") else "")
+        if spent := _milliseconds(line):
             text.append(f" {bar(spent / longest)}", style="red" if spent * 2 >= longest else "green")
-        return text
-
-    nodes = [Group(Text(stage[0], style="bold", overflow="fold"), *map(told, stage[1:])) for stage in stages]
-    if nodes:
-        tree = Tree(nodes[0], guide_style="dim")
-        for node in nodes[1:]:
-            tree.add(node)
-        Console(file=out).print(tree)
+        console.print(text, soft_wrap=True)
 
 
 def bar(share: float) -> str:
@@ -56,5 +39,7 @@ def bar(share: float) -> str:
 
 
 def _milliseconds(line: str) -> float:
-    found = _TIME.search(line)
-    return float(found[1]) if found is not None and line.startswith(" ") else 0.0
+    """Return the time of a node in all its runs, or that of a stage."""
+    if found := _NODE_TIME.search(line):
+        return float(found[1]) * int(found[2])
+    return float(found[1]) if (found := _STAGE_TIME.search(line)) else 0.0

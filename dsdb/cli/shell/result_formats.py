@@ -73,7 +73,7 @@ _PLAIN = TableView()
 
 
 def write_table(result: Chunks, out: IO[str], *, is_terminal: bool, view: TableView = _PLAIN) -> int:
-    """Write aligned columns, or a tree for a query plan on a terminal; return the number of rows."""
+    """Write aligned columns, or a query plan in colour on a terminal; return the number of rows."""
     if is_terminal and [column.name for column in result.columns] == [PLAN_COLUMN]:
         lines = [str(row[0]) for chunk in result.rows() for row in chunk]
         write_plan(lines, out)

@@ -22,7 +22,7 @@ from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_referen
 from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.select import bind_select, filler
-from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.errors import (
@@ -254,6 +254,7 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
             raise DuplicateAliasError(f'WITH query name "{name}" specified more than once', position=position_of(node))
         own.add(name)
         engine_name = state.query_name()
+        state.user_names[engine_name] = UserName("", name)
         if with_.args.get("recursive") and references(node.this, name):
             bound = _bind_recursive(state, node, engine_name, environment)
         else:

@@ -8,6 +8,7 @@ Invariants:
 import enum
 import itertools
 from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
 import msgspec
 from sqlglot import exp
@@ -59,6 +60,13 @@ class Cte(msgspec.Struct, frozen=True, kw_only=True):
     columns: tuple[RelationColumn, ...]
 
 
+class UserName(NamedTuple):
+    """How the statement calls a column, or a query of WITH.  relation: the alias of a column's table, if it has one."""
+
+    relation: str
+    name: str
+
+
 class Environment(msgspec.Struct, frozen=True, kw_only=True):
     """The context of a query: the scope of the query around it, and the common table expressions that it can use."""
 
@@ -101,6 +109,8 @@ class QueryState:
         self.context = context
         self.names = Names(catalog, database_id, database, context.search_path)
         self.sources: list[BaseSource] = []
+        self.user_names: dict[str, UserName] = {}
+        """By engine name, for EXPLAIN."""
         self.reads: list[NamedTable] = []
         """The tables and views that the statement names."""
         self.stored_reads: list[tuple[NamedTable, Access | None]] = []

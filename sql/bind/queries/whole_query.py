@@ -9,7 +9,7 @@ from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.reads import check_reads, used_columns
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
-from dsdb.sql.bind.queries.state import Environment, QueryState
+from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.catalog.dependencies import record_columns
@@ -18,11 +18,12 @@ from dsdb.sql.rows.result_columns import ResultColumn, with_origin
 
 
 class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """A bound query that is no part of another.  columns: of its result; sources: the base tables that it reads."""
+    """A bound query that is no part of another.  columns: of its result; sources: the base tables that it reads; names: for EXPLAIN."""
 
     tree: exp.Query
     columns: tuple[ResultColumn, ...]
     sources: tuple[BaseSource, ...]
+    names: Mapping[str, UserName] = {}
 
 
 def bind_whole_query(
@@ -62,7 +63,7 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
         _with_origin(state, result_column(found.name, outputs[place]), outputs[place]) if is_plain else ResultColumn(found.name, found.type)
         for place, found in enumerate(bound.columns)
     )
-    return WholeQuery(tree=bound.tree, columns=columns, sources=tuple(state.sources))
+    return WholeQuery(tree=bound.tree, columns=columns, sources=tuple(state.sources), names=state.user_names)
 
 
 def _with_origin(state: QueryState, column: ResultColumn, output: exp.Expr) -> ResultColumn:

@@ -80,7 +80,7 @@ async def resolve_execute(
     values = await _arguments(services, session, statement, call, prepared, parameters) if call.arguments else ()
     if explained is None:
         return PreparedCall(statement=prepared.statement, parameters=values, columns=prepared.columns)
-    text = f"EXPLAIN {explained.analyze} {explained.is_json} {prepared.statement.text}"  # the key of its plan
+    text = f"EXPLAIN {explained.options} {prepared.statement.text}"  # the key of its plan
     shown = msgspec.structs.replace(explained, statement=prepared.statement)
     described = msgspec.structs.replace(prepared.statement, text=text, tree=shown)
     return PreparedCall(statement=described, parameters=values, columns=None)

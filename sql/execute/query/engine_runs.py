@@ -7,11 +7,11 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.execute.changes.query_inputs import ChangeInputs
-from dsdb.sql.execute.query.report import QueryReport
 from dsdb.sql.execute.query.select import QueryRun
 from dsdb.sql.execute.result import Result, as_batches
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.show.system_rows import VirtualTables
+from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.index_choice import IndexedQuery, with_indexes
 from dsdb.sql.plan.operators import EngineQuery
 from dsdb.sql.plan.select import SelectPlan

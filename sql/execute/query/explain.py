@@ -1,96 +1,150 @@
-"""EXPLAIN describes the plan of a statement; EXPLAIN ANALYZE of a query also runs it, drops its rows, and reports what each stage did.
+"""EXPLAIN describes the operators of a statement.  EXPLAIN ANALYZE also runs them, drops their rows, and reports what each did.
 
-Not here: the stages of a query (`dsdb.sql.plan.explain`).
+Invariants:
+- The statement runs as at its first time: no earlier run has influenced an `Adaptive`.
+
+Not here: the words and formats (`dsdb.sql.plan.explain`), and the counting (`dsdb.sql.execute.operators.counting`).
 """
 
 import time
+from collections.abc import Iterator, Sequence
 
-import msgspec
-
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.dml.early_queries import EarlyQueriesPlan
 from dsdb.sql.execute.dml.insert import InsertPlan
 from dsdb.sql.execute.dml.update import DeletePlan, UpdatePlan
+from dsdb.sql.execute.operators.counting import CountingCompiler
+from dsdb.sql.execute.operators.engine import give_result
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, begin_run
 from dsdb.sql.execute.query.engine_runs import indexed_stages, run_strategy
-from dsdb.sql.execute.query.query_plan import QueryPlan
-from dsdb.sql.execute.query.report import QueryReport
+from dsdb.sql.execute.query.query_plan import CompiledTree, QueryPlan
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan
-from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.parse.parser import ExplainStatement
-from dsdb.sql.plan.explain import StageLines, explain_stages, gateway_counts, json_text, stage_counts, text_lines
-from dsdb.sql.plan.operators import Adaptive, Operator, Scan, Subplan, parts_of
+from dsdb.sql.parse.session.explain_options import ExplainOptions
+from dsdb.sql.plan.explain.formats import Counts, Node, json_text, text_of
+from dsdb.sql.plan.explain.nodes import Describer, Facts
+from dsdb.sql.plan.explain.report import QueryReport
+from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Subplan, parts_of
 from dsdb.sql.plan.strategy import RunLocally, Strategy, choose_strategy
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.sql_type import TEXT
 
 
 class ExplainPlan:
-    """EXPLAIN of a bound statement."""
+    """EXPLAIN of a planned statement.  text: of that statement."""
 
-    is_writing = False
     is_reading = True  # the catalogue, under its lease
 
-    def __init__(self, statement: ExplainStatement, inner: Plan, binder: StatementBinder) -> None:
+    def __init__(self, inner: Plan, options: ExplainOptions, text: str) -> None:
         inner = inner.plan if isinstance(inner, EarlyQueriesPlan) else inner
-        self._inner = inner
-        self._is_json = statement.is_json
-        self._is_analyzing = statement.analyze
-        if statement.analyze and not isinstance(inner, QueryPlan):
+        if options.analyze and not isinstance(inner, QueryPlan):
             raise FeatureNotSupportedError(
                 "EXPLAIN ANALYZE is supported of plain queries only", hint="EXPLAIN shows the plan without running it."
             )
+        self._inner = inner
+        self._options = options
+        self._text = text
+        self.is_writing = options.analyze and inner.is_writing
 
     async def run(self, execution: Execution) -> Result:
         """Describe the plan."""
-        tree = await self._inner.tree(execution) if isinstance(self._inner, QueryPlan) else None
-        if tree is not None and tree.in_engine is not None and (tree.trials is None or tree.trials.engine_runs):
-            runner, statistics_of = execution.services.runner, execution.services.statistics.of
-            query, choices = await indexed_stages(tree.in_engine, execution)
-            strategy = await choose_strategy(query, execution.parameters, runner, statistics_of)
-            stages = await explain_stages(strategy, execution.parameters, runner, statistics_of, choices)
-            if self._is_analyzing:
-                await self._run_query(strategy, stages, execution)
-            return _result([json_text(stages)] if self._is_json else text_lines(stages))
-        match self._inner:
-            case QueryPlan() if tree is not None:
-                lines = _tree_lines(tree.root.by_rows if isinstance(tree.root, Adaptive) else tree.root)
-            case UpdatePlan() | DeletePlan() | InsertPlan():
-                lines = list(self._inner.explain())
-            case _:
-                lines = ["Utility Statement"]
-        if self._is_analyzing:
-            begun = time.perf_counter()
-            rows = await _drained(await self._inner.run(execution))
-            lines.append(f"actual: {rows} {'row' if rows == 1 else 'rows'} in {(time.perf_counter() - begun) * 1e3:.1f} ms")
-        return _result([msgspec.json.encode([{"stage": "gateway", "lines": lines}]).decode()] if self._is_json else lines)
+        inner, options, seconds, stages = self._inner, self._options, None, list[StageLines]()
+        if isinstance(inner, QueryPlan):
+            tree = await inner.tree(execution)
+            analysis = _Analysis(tree)
+            if options.analyze:
+                await inner.fetch_catalog(execution)
+                if not inner.is_writing and (inner.sleeps or tree.in_engine is not None):
+                    await execution.check_and_release_catalog()
+                seconds = await analysis.run(execution)
+            else:
+                await analysis.plan_stages(execution)
+            facts = Facts(inner.query.names, analysis.stages, analysis.counts, execution.services.runner.node_id)
+            describer = Describer(facts, has_costs=options.has_costs)
+            node = describer.node(tree.root, execution.parameters[: -len(STATEMENT_VALUES)])
+            stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
+        elif isinstance(inner, UpdatePlan | DeletePlan | InsertPlan):
+            return _result(list(inner.explain()))
+        else:
+            node = Node(title="Utility Statement")
+        return _result([json_text(node, stages, options, seconds)] if options.is_json else text_of(node, options, seconds))
 
-    async def _run_query(self, strategy: Strategy, stages: list[StageLines], execution: Execution) -> None:
-        assert isinstance(self._inner, QueryPlan), "as checked"
-        report, begun = QueryReport(), time.perf_counter()
-        rows = await _drained(await run_strategy(strategy.plan, execution, strategy, report))
-        seconds = time.perf_counter() - begun
-        if isinstance(strategy, RunLocally) and not report.is_local:
-            stages[0].actual.append("it ran where its ranges are led, as it does not fit here: EXPLAIN shows how")
-        for stage in stages:
-            if stage.name in report.stages:
-                stage_counts(stage, report.stages[stage.name])
-        gateway_counts(
-            stages[0],
-            rows=rows,
-            seconds=seconds,
-            engine_s=report.engine_s,
-            gathered_rows=sum(report.gathered_rows.values()),
-            gathered_bytes=report.gathered_bytes,
-            bytes_in_files=report.bytes_in_files,
-        )
+    async def _row_stages(self, root: Operator, node: Node, describer: Describer, execution: Execution) -> list[StageLines]:
+        """Return the list that FORMAT JSON has for the stages of the engine, for a query that runs by rows instead."""
+        gateway = StageLines(name="gateway", kind="query", sql=self._text, estimated_given=round(root.estimate.rows))
+        if (counts := node.counts) is not None:
+            add_counts([gateway], counts.rows, counts.total_s, QueryReport())
+        for scan, stage in describer.scans:
+            stage.nodes = await execution.services.runner.placement([rows_of(scan.access.table).span])
+        return [gateway, *(stage for _, stage in describer.scans)]
 
 
-def _tree_lines(operator: Operator, depth: int = 0) -> list[str]:
-    index = f" using {operator.index.index.name}" if isinstance(operator, Scan) and operator.index else ""
-    name = f"Scan{index} on {operator.table.name}" if isinstance(operator, Scan) else type(operator).__name__
-    parts = [part.plan if isinstance(part, Subplan) else part for part in parts_of(operator)]
-    return ["  " * depth + name, *(line for part in parts for line in _tree_lines(part, depth + 1))]
+class _Analysis:
+    """Finds the stages of a tree's queries in the engine, and with ANALYZE the counts of all operators."""
+
+    def __init__(self, tree: CompiledTree) -> None:
+        self._tree = tree
+        self.stages: dict[Operator, list[StageLines]] = {}
+        """Of the last run of each query in the engine."""
+        self.counts: dict[Operator, Counts] | None = None
+
+    async def plan_stages(self, execution: Execution) -> None:
+        """Plan the stages of the queries that the engine would run at once, unless they depend on outer rows."""
+        for query in _first_in_engine(self._tree.root):
+            if not query.is_correlated:
+                await self._choose(query, execution)
+
+    async def run(self, execution: Execution) -> float:
+        """Run the tree.  Return the seconds that it took."""
+
+        async def drop(rows: Sequence[Row]) -> int:
+            return ALL
+
+        compiler = CountingCompiler(self._compile_engine_query)
+        produce, begun = compiler.compile(self._tree.root), time.perf_counter()
+        await produce(begin_run(execution), drop, ALL)
+        self.counts = compiler.counts
+        if isinstance(root := self._tree.root, Adaptive) and self.counts[root.in_engine].loops:
+            self.counts[root].rows = self.counts[root.in_engine].rows
+        return time.perf_counter() - begun
+
+    async def _choose(self, query: EngineQuery, execution: Execution) -> Strategy:
+        runner, statistics_of = execution.services.runner, execution.services.statistics.of
+        stages, choices = await indexed_stages(query, execution)
+        strategy = await choose_strategy(stages, execution.parameters, runner, statistics_of)
+        self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of, choices)
+        return strategy
+
+    def _compile_engine_query(self, query: EngineQuery, counts: Counts) -> Producer:
+        async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+            execution = run.execution.with_parameters(run.values)
+            strategy = await self._choose(query, execution)
+            stages, report, before, begun = self.stages[query], QueryReport(), counts.rows, time.perf_counter()
+            result = await run_strategy(strategy.plan, execution, strategy, report)
+            if query is self._tree.in_engine:
+                # The result of a whole statement never becomes tuples.
+                counts.rows += await _drained(result)
+            else:
+                wanted = await give_result(result, run, consume, wanted)
+            if isinstance(strategy, RunLocally) and not report.is_local:
+                stages[0].actual.append("it ran where its ranges are led, as it does not fit here: EXPLAIN shows how")
+            add_counts(stages, counts.rows - before, time.perf_counter() - begun, report)
+            return wanted
+
+        return produce
+
+
+def _first_in_engine(operator: Operator) -> Iterator[EngineQuery]:
+    if isinstance(operator, EngineQuery):
+        yield operator
+    elif isinstance(operator, Adaptive):
+        yield from [operator.in_engine] if operator.is_unlikely else []
+    else:
+        for part in parts_of(operator):
+            yield from _first_in_engine(part.plan if isinstance(part, Subplan) else part)
 
 
 async def _drained(result: Result) -> int:

@@ -17,7 +17,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.execute.engine.spool import Spool
-from dsdb.sql.execute.query.report import QueryReport
+from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.select import LeafPlan
 from dsdb.sql.plan.semi_joins import join_keys
 from dsdb.sql.plan.stages import exchange_stage, leaf_schema, leaf_stage, parted_stage

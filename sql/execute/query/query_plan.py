@@ -64,7 +64,7 @@ class QueryPlan:
         nodes = [node for tree in (query.tree, *(each for source in query.sources for each in source.scalars())) for node in tree.walk()]
         calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
         self._fetching = FETCHING_FUNCTIONS.intersection(call.name for call in calls)
-        self._sleeps = any(call.name == SLEEP for call in calls)
+        self.sleeps = any(call.name == SLEEP for call in calls)
         self.has_effects = any(map(is_effect, nodes))
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self._trees: dict[tuple[str, bool], CompiledTree] = {}
@@ -86,10 +86,10 @@ class QueryPlan:
 
     async def result(self, execution: Execution, *, is_statement: bool = False) -> Result:
         """Run it.  is_statement: nothing follows it, so a query in the engine, which may be long, need not delay schema changes."""
-        if self._fetching and isinstance(reader := execution.session.caller.reader, StatementReader):
-            await reader.fetch(self._fetching)
+        if self._fetching:
+            await self.fetch_catalog(execution)
         tree, run = await self.tree(execution), begin_run(execution)
-        if self._sleeps and is_statement and not self.is_writing:
+        if self.sleeps and is_statement and not self.is_writing:
             if self.is_reading:
                 await execution.check_and_release_catalog()
             execution.release_catalog()
@@ -112,6 +112,11 @@ class QueryPlan:
         found = await with_numbers(tree.root, await table_of(result, run.execution), run)
         found = pa.Table.from_arrays(found.columns, schema=arrow_schema(self.columns))
         return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
+
+    async def fetch_catalog(self, execution: Execution) -> None:
+        """Read what the query's functions need of the cluster, because they cannot wait for it themselves."""
+        if isinstance(reader := execution.session.caller.reader, StatementReader):
+            await reader.fetch(self._fetching)
 
     def _of_rows(self, rows: list[Row]) -> Result:
         # A query without columns has one for the engine.

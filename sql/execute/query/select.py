@@ -26,11 +26,11 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.query.leaves import gather
-from dsdb.sql.execute.query.report import QueryReport
 from dsdb.sql.execute.query.stream import as_result, stream_leaf
 from dsdb.sql.execute.result import Result
 from dsdb.sql.memory_budget import tied
 from dsdb.sql.plan.estimate import StatisticsOf, nothing_known
+from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.select import ChangesInput, GivenInput, SelectPlan
 from dsdb.sql.plan.stages import gateway_sql, local_sql, scan_name
 from dsdb.sql.plan.strategy import BroadcastTooLargeError, GatherLeaves, RunLocally, Strategy, StreamLeaf, choose_strategy, fallback

@@ -49,8 +49,8 @@ def engine_query(query: exp.Expr, scope: Scope, estimate: Estimate, columns: Seq
     names = scope.planning.names_of(query)
     if columns is None:
         columns = [ResultColumn(name, scope.planning.types.get(name, BOOL)) for name in names]
-    stages = cache(partial(_stages, query, scope, tuple(columns)))
-    return EngineQuery(columns=tuple(names), estimate=estimate, results=tuple(columns), stages=stages)
+    stages, is_correlated = cache(partial(_stages, query, scope, tuple(columns))), scope.count > scope.planning.parameter_count
+    return EngineQuery(columns=tuple(names), estimate=estimate, results=tuple(columns), stages=stages, is_correlated=is_correlated)
 
 
 def _stages(query: exp.Expr, scope: Scope, columns: tuple[ResultColumn, ...]) -> SelectPlan:

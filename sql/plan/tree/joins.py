@@ -22,7 +22,7 @@ from dsdb.sql.bind.bound import as_output, conjuncts_of, mark, type_of
 from dsdb.sql.bind.rewriting import column_names, from_items, is_volatile, own_nodes, with_clauses
 from dsdb.sql.plan.operators import Estimate, HashJoin, JoinKind, NestedLoop, Operator, Values
 from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, RUN_COST, filtered, plan_scalar, with_scalars
-from dsdb.sql.plan.tree.scope import EngineOnlyError, NoOrderError, Request, Scope
+from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, NoOrderError, Request, Scope
 from dsdb.sql.types.sql_type import BOOL
 
 STARTS_MAX = 3
@@ -132,6 +132,8 @@ class _JoinSearch:
         self._items = [self._item(node, names, kind, on) for (node, kind, on), names in zip(operands, own)]
         self._plans: dict[tuple[object, ...], Operator] = {}
         """Cache of the plans of items."""
+        self._wanted = ALL_ROWS
+        """The rows that are probably read.  For a few, a nested loop beats a hash join, which reads all of its inner plan."""
 
     def _condition(self, node: exp.Expr) -> _Condition:
         return _Condition(node, self._names & self._scope.names_in(node))
@@ -146,6 +148,7 @@ class _JoinSearch:
 
     def best(self, request: Request) -> Operator:
         """Return the cheapest plan that the search finds.  Raises EngineOnlyError, NoOrderError."""
+        self._wanted = request.rows
         nothing = _Joined(None, frozenset(), tuple(range(len(self._items))), self._conditions)
         if self._items[1].kind is JoinKind.FULL:
             if request.order:
@@ -205,7 +208,7 @@ class _JoinSearch:
                 plans.append(self._hash_join(outer, at, on))
             if not plans:
                 raise NoOrderError
-            plan = min(plans, key=lambda each: each.estimate.cost)
+            plan = min(plans, key=lambda each: each.estimate.cost_of_first(self._wanted))
         left = tuple([condition for condition in joined.conditions if not condition.names <= names])
         return _Joined(filtered(plan, _nodes(after), self._scope), names, tuple([each for each in joined.items if each != at]), left)
 

@@ -93,6 +93,7 @@ def _scan(
         table=source.table,
         access=access,
         conditions=tuple(conditions),
+        share=share,
         index=index,
         is_covering=is_covering,
         is_ordered=bool(order),

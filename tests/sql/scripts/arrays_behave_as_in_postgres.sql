@@ -156,7 +156,8 @@ SELECT 5
 EXPLAIN SELECT * FROM t WHERE id = ANY ('{1,3}'::int[]);
 ---
 QUERY PLAN
-Point Get on t
+Index Scan using t_pkey on t  (cost=6.00..6.00 rows=2)
+  Index Cond: (id = ANY (ARRAY[1, 3]))
 EXPLAIN
 
 SELECT id FROM t WHERE id = ANY ('{3,1,3,NULL}');

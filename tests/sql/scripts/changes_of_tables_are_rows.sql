@@ -51,10 +51,11 @@ SELECT 1
 EXPLAIN SELECT count(*) FROM changes(t, '-1h') WHERE _change = 'insert';
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(count(*) AS BIGINT) AS c5 FROM t1 WHERE (c3 = 'insert')
-t1: changes of t
-  columns: c3 = _change
+Custom Scan (Engine)  (cost=5000.00..5000.00 rows=1000)
+  gateway
+    SELECT CAST(count(*) AS BIGINT) AS c5 FROM t1 WHERE (c3 = 'insert')
+  t1: changes of t
+    columns: c3 = _change
 EXPLAIN
 
 SELECT id FROM diff(t, '-1s', '-1h');

@@ -32,7 +32,8 @@ SHOW
 EXPLAIN SELECT * FROM events WHERE id = 7;
 ---
 QUERY PLAN
-Point Get on events
+Index Scan using events_pkey on events  (cost=3.00..3.00 rows=1)
+  Index Cond: (id = 7)
 EXPLAIN
 
 SELECT * FROM events WHERE id IN (7, 8, 99);
@@ -70,7 +71,10 @@ SELECT 4
 EXPLAIN SELECT id, at FROM events WHERE at > 970 ORDER BY at LIMIT 4;
 ---
 QUERY PLAN
-First Rows by Key of events, by index events_at
+Limit  (cost=8.00..12.00 rows=4)
+  ->  Index Only Scan using events_at on events  (cost=8.00..341.33 rows=333)
+        Index Cond: (at > 970)
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 SELECT id FROM events WHERE id BETWEEN 5 AND 9 ORDER BY id;
@@ -86,13 +90,10 @@ SELECT 5
 EXPLAIN SELECT count(kind) FROM events WHERE at = 980;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c4 FROM t1
-t1: leaf over events on node 1 (1 range)
-  keys: (20)
-  SELECT CAST(count(c2) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE (c3 = CAST('980' AS INTEGER))) AS t1
-  columns: c2 = kind, c3 = at
-  by index: events_at
+Aggregate  (cost=29.00..29.00 rows=1)
+  ->  Index Scan using events_at on events  (cost=8.00..28.00 rows=5)
+        Index Cond: (at = 980)
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 SELECT count(kind), min(id) FROM events WHERE at = 980;

@@ -161,8 +161,8 @@ detail: Key (d ->> 'a'::text)=(x) already exists.
 EXPLAIN SELECT id FROM t WHERE d->>'a' = 'x';
 ---
 QUERY PLAN
-Point Get on t by index ta
-  with a filter at the gateway
+Index Only Scan using ta on t  (cost=3.00..3.00 rows=1)
+  Index Cond: ((d ->> 'a'::text) = 'x'::text)
 EXPLAIN
 
 UPDATE t SET d = '{"a": "new"}' WHERE d->>'a' = 'x' RETURNING *;

@@ -62,11 +62,17 @@ SELECT * FROM a LEFT JOIN b ON b.a = a.id FOR UPDATE;
 
 SELECT * FROM a JOIN c USING (n) FOR UPDATE;
 ---
-0A000 FOR UPDATE of joined tables without a primary key is not supported
+n | id
+10 | 1
+SELECT 1
 
 SELECT * FROM a JOIN b ON b.a = a.id FOR UPDATE SKIP LOCKED;
 ---
-0A000 SKIP LOCKED is only supported for the rows of one table
+id | n | x | y | a
+1 | 10 | 1 | 1 | 1
+1 | 10 | 1 | 2 | 1
+3 | 30 | 2 | 1 | 3
+SELECT 3
 
 SELECT count(*) FROM a JOIN b ON b.a = a.id FOR UPDATE;
 ---
@@ -82,11 +88,24 @@ SELECT 3
 
 SELECT * FROM a JOIN system.nodes ON true FOR UPDATE;
 ---
-42809 "system.nodes" is a virtual table: it can only be read
+42809 cannot lock rows in relation "nodes"
 
 EXPLAIN SELECT * FROM a JOIN b ON b.a = a.id FOR UPDATE OF b;
 ---
 QUERY PLAN
-Lock Rows of b
-  -> Keys and values by a query
+LockRows  (cost=1016.00..4016.00 rows=1000)
+  ->  Custom Scan (Engine)  (cost=1016.00..4016.00 rows=1000)
+        Executor: the engine at first; later runs also try rows
+        gateway
+          SELECT CAST(c1 AS INTEGER) AS c6, CAST(c2 AS INTEGER) AS c7, CAST(c3 AS INTEGER) AS c8, CAST(c4 AS INTEGER) AS c9, CAST(c5 AS INTEGER) AS c10, CAST(c3 AS INTEGER) AS v1, CAST(c4 AS INTEGER) AS v2 FROM t1 JOIN t2 ON (c5 = c1)
+        t1: leaf over a on node 1 (1 range)
+          keys: all
+          SELECT c1, c2 FROM input
+          perhaps only: c1 in t2.c5
+          columns: c1 = id, c2 = n
+        t2: leaf over b on node 1 (1 range)
+          keys: all
+          SELECT c3, c4, c5 FROM input
+          perhaps only: c5 in t1.c1
+          columns: c3 = x, c4 = y, c5 = a
 EXPLAIN

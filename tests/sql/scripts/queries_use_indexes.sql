@@ -23,13 +23,10 @@ INSERT 0 200
 EXPLAIN SELECT city, count(note) FROM users WHERE email IN ('e7', 'e9', 'none') GROUP BY city;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(c3 AS VARCHAR) AS c6, CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c7 FROM t1 GROUP BY c3
-t1: leaf over users on node 1 (2 ranges)
-  keys: (7); (9)
-  SELECT CAST(c3 AS VARCHAR) AS c3, CAST(count(c5) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE (c2 IN ('e7', 'e9', 'none'))) AS t1 GROUP BY c3
-  columns: c2 = email, c3 = city, c5 = note
-  by index: users_email
+HashAggregate  (cost=18.60..18.60 rows=2)
+  Group Key: city
+  ->  Index Scan using users_email on users  (cost=9.00..18.00 rows=3)
+        Index Cond: (email = ANY (ARRAY['e7'::text, 'e9'::text, 'none'::text]))
 EXPLAIN
 
 # An index that has all columns of the query is read in place of the table.
@@ -37,13 +34,11 @@ EXPLAIN
 EXPLAIN SELECT age, count(*) FROM users WHERE city = 'Rome' AND age < 20 GROUP BY age;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(c4 AS INTEGER) AS c6, CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c7 FROM t1 GROUP BY c4
-t1: leaf over users on node 1 (1 range)
-  keys: (Rome) to (Rome, 20)
-  SELECT CAST(c4 AS INTEGER) AS c4, CAST(count(*) AS BIGINT) AS p1 FROM (SELECT * FROM input) AS t1 GROUP BY c4
-  columns: c4 = age
-  by index: users_city
+HashAggregate  (cost=10.00..10.00 rows=1)
+  Group Key: age
+  ->  Index Only Scan using users_city on users  (cost=8.00..9.67 rows=2)
+        Index Cond: ((city = 'Rome'::text) AND (age < 20))
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 # The conditions contain that of the partial index, and its expression.
@@ -51,13 +46,11 @@ EXPLAIN
 EXPLAIN SELECT count(email) FROM users WHERE lower(note) = 'n40' AND age > 30;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1
-t1: leaf over users on node 1 (1 range)
-  keys: (40)
-  SELECT CAST(count(c2) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE ((lower(c5) = 'n40') AND (c4 > CAST('30' AS INTEGER)))) AS t1
-  columns: c2 = email, c4 = age, c5 = note
-  by index: users_lower
+Aggregate  (cost=12.20..12.20 rows=1)
+  ->  Index Scan using users_lower on users  (cost=8.00..12.00 rows=1)
+        Index Cond: (lower(note) = 'n40'::text)
+        Filter: ((lower(note) = 'n40'::text) AND (age > 30))
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 EXPLAIN (FORMAT JSON) SELECT count(email) FROM users WHERE email = 'e1' AND city = 'Rome';
@@ -67,14 +60,42 @@ QUERY PLAN
   {
     "stage": "gateway",
     "kind": "query",
-    "sql": "SELECT CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1"
+    "sql": "SELECT count(email) FROM users WHERE email = 'e1' AND city = 'Rome'",
+    "estimated_rows_given": 1,
+    "lines": [
+      "Aggregate  (cost=6.20..6.20 rows=1)",
+      "  ->  Index Scan using users_email on users  (cost=3.00..6.00 rows=1)",
+      "        Index Cond: (email = 'e1'::text)",
+      "        Filter: (city = 'Rome'::text)"
+    ],
+    "Plan": {
+      "Node Type": "Aggregate",
+      "Strategy": "Plain",
+      "Startup Cost": 6.2,
+      "Total Cost": 6.2,
+      "Plan Rows": 1,
+      "Plans": [
+        {
+          "Node Type": "Index Scan",
+          "Relation Name": "users",
+          "Alias": "users",
+          "Scan Direction": "Forward",
+          "Index Name": "users_email",
+          "Startup Cost": 3.0,
+          "Total Cost": 6.0,
+          "Plan Rows": 1,
+          "Index Cond": "(email = 'e1'::text)",
+          "Filter": "(city = 'Rome'::text)"
+        }
+      ]
+    }
   },
   {
     "stage": "t1",
-    "kind": "leaf",
+    "kind": "scan",
     "table": "users",
-    "keys": "(1)",
-    "sql": "SELECT CAST(count(c2) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE ((c2 = 'e1') AND (c3 = 'Rome'))) AS t1",
+    "keys": "(email = 'e1'::text)",
+    "sql": "SELECT * FROM users WHERE (city = 'Rome'::text)",
     "nodes": [
       {
         "node": 1,
@@ -82,18 +103,20 @@ QUERY PLAN
       }
     ],
     "columns": {
+      "c1": "id",
       "c2": "email",
-      "c3": "city"
+      "c3": "city",
+      "c4": "age",
+      "c5": "note"
     },
-    "index": "users_email",
-    "unused_indexes": {
-      "users_city": "users_email fits the conditions better"
-    }
+    "estimated_rows_read": 200,
+    "estimated_rows_given": 1,
+    "index": "users_email"
   }
 ]
 EXPLAIN
 
-# Statistics tell that most rows match.
+# Statistics tell how many rows match.  The engine takes over if they are too many.
 
 ANALYZE users;
 ---
@@ -102,30 +125,19 @@ ANALYZE
 EXPLAIN SELECT count(note) FROM users WHERE city = 'Oslo';
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1
-  estimated: at most 1 row gathered
-t1: leaf over users on node 1 (1 range)
-  keys: all
-  SELECT CAST(count(c5) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE (c3 = 'Oslo')) AS t1
-  columns: c3 = city, c5 = note
-  not by index users_city: reading 200 rows of the table costs less than looking up 180
-  estimated: 200 rows read, 1 given
+Aggregate  (cost=428.00..428.00 rows=1)
+  ->  Index Scan using users_city on users  (cost=8.00..408.00 rows=100)
+        Index Cond: (city = 'Oslo'::text)
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 EXPLAIN SELECT count(note) FROM users WHERE city = 'Rome' AND email = 'e7';
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1
-  estimated: at most 1 row gathered
-t1: leaf over users on node 1 (1 range)
-  keys: (7)
-  SELECT CAST(count(c5) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE ((c3 = 'Rome') AND (c2 = 'e7'))) AS t1
-  columns: c2 = email, c3 = city, c5 = note
-  by index: users_email
-  not by index users_city: users_email is expected to read fewer rows
-  estimated: 1 row read, 1 given
+Aggregate  (cost=6.20..6.20 rows=1)
+  ->  Index Scan using users_email on users  (cost=3.00..6.00 rows=1)
+        Index Cond: (email = 'e7'::text)
+        Filter: (city = 'Rome'::text)
 EXPLAIN
 
 # Few rows are read, locked and changed by key, without the query engine.
@@ -133,8 +145,9 @@ EXPLAIN
 EXPLAIN SELECT city FROM users WHERE email = 'e7' AND age = 7;
 ---
 QUERY PLAN
-Point Get on users by index users_email
-  with a filter at the gateway
+Index Scan using users_email on users  (cost=3.00..6.00 rows=1)
+  Index Cond: (email = 'e7'::text)
+  Filter: (age = 7)
 EXPLAIN
 
 SELECT city FROM users WHERE email = 'e7' AND age = 7;
@@ -146,7 +159,9 @@ SELECT 1
 EXPLAIN SELECT * FROM users WHERE email = 'e7' FOR UPDATE;
 ---
 QUERY PLAN
-Locking Point Get on users by index users_email
+LockRows  (cost=3.00..6.00 rows=1)
+  ->  Index Scan using users_email on users  (cost=3.00..6.00 rows=1)
+        Index Cond: (email = 'e7'::text)
 EXPLAIN
 
 EXPLAIN UPDATE users SET note = 'x' WHERE email = 'e7';
@@ -172,8 +187,15 @@ INSERT 0 2
 EXPLAIN SELECT max(age), min(age) FROM users WHERE city = 'Rome';
 ---
 QUERY PLAN
-Last Row by Key of users, by index users_city
-First Row by Key of users, by index users_city
+Aggregate  (cost=18.40..18.40 rows=1)
+  ->  Append  (cost=18.00..18.00 rows=2)
+        ->  Limit  (cost=8.00..9.00 rows=1)
+              ->  Index Only Scan Backward using users_city on users  (cost=8.00..108.00 rows=100)
+                    Index Cond: ((city = 'Rome'::text) AND (age IS NOT NULL))
+        ->  Limit  (cost=8.00..9.00 rows=1)
+              ->  Index Only Scan using users_city on users  (cost=8.00..108.00 rows=100)
+                    Index Cond: ((city = 'Rome'::text) AND (age IS NOT NULL))
+Executor: rows on the gateway, or the engine beyond a cost of 3001
 EXPLAIN
 
 SELECT max(age), min(age) FROM users WHERE city = 'Rome';
@@ -197,7 +219,10 @@ SELECT 1
 EXPLAIN SELECT id FROM users WHERE city IS NULL ORDER BY age LIMIT 5;
 ---
 QUERY PLAN
-First Rows by Key of users, by index users_city
+Limit  (cost=8.00..9.00 rows=1)
+  ->  Index Only Scan using users_city on users  (cost=8.00..9.00 rows=1)
+        Index Cond: (city IS NULL)
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 SELECT id FROM users WHERE city IS NULL ORDER BY age LIMIT 5;
@@ -217,13 +242,16 @@ SELECT id, city FROM users ORDER BY city DESC, age LIMIT 2;
 ---
 id | city
 202 | NULL
-100 | Rome
+50 | Rome
 SELECT 2
 
 EXPLAIN SELECT id, city FROM users WHERE city IS NOT NULL ORDER BY city DESC NULLS LAST, age DESC LIMIT 2;
 ---
 QUERY PLAN
-Last Rows by Key of users, by index users_city
+Limit  (cost=8.00..18.00 rows=2)
+  ->  Index Only Scan Backward using users_city on users  (cost=8.00..1008.00 rows=200)
+        Index Cond: (city IS NOT NULL)
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 SELECT id, city FROM users WHERE city IS NOT NULL ORDER BY city DESC NULLS LAST, age DESC LIMIT 2;
@@ -254,8 +282,10 @@ INSERT 0 3
 EXPLAIN SELECT id FROM mail WHERE status = 'new' ORDER BY sent DESC LIMIT 5;
 ---
 QUERY PLAN
-First Rows by Key of mail, by index mail_open
-  with a filter at the gateway
+Limit  (cost=8.00..408.00 rows=1)
+  ->  Index Scan using mail_open on mail  (cost=8.00..408.00 rows=1)
+        Filter: (status = 'new'::text)
+Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 SELECT id FROM mail WHERE status = 'new' ORDER BY sent DESC LIMIT 5;
@@ -267,8 +297,8 @@ SELECT 1
 EXPLAIN SELECT id FROM mail WHERE lower(address) = 'a';
 ---
 QUERY PLAN
-Point Get on mail by index mail_address
-  with a filter at the gateway
+Index Only Scan using mail_address on mail  (cost=3.00..3.00 rows=1)
+  Index Cond: (lower(address) = 'a'::text)
 EXPLAIN
 
 SELECT id FROM mail WHERE lower(address) = 'a';
@@ -308,43 +338,28 @@ CREATE INDEX
 EXPLAIN SELECT count(email) FROM users WHERE left(city, 1) = 'B';
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1
-  estimated: at most 1 row gathered
-t1: leaf over users on node 1 (1 range)
-  keys: all
-  SELECT CAST(count(c2) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE (left(c3, CAST('1' AS INTEGER)) = 'B')) AS t1
-  columns: c2 = email, c3 = city
-  not by index users_initial: reading 1102 rows of the table costs less than looking up 900
-  not by index users_old: the query's conditions do not imply its own: age > 48
-  estimated: 1102 rows read, 1 given
+Aggregate  (cost=30.41..30.41 rows=1)
+  ->  Index Scan using users_initial on users  (cost=8.00..30.04 rows=2)
+        Index Cond: (left(city, 1) = 'B'::text)
+        Filter: (left(city, 1) = 'B'::text)
+Executor: rows on the gateway, or the engine beyond a cost of 2003
 EXPLAIN
 
 EXPLAIN SELECT count(email) FROM users WHERE upper(note) = 'N1007';
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1
-  estimated: at most 1 row gathered
-t1: leaf over users on node 1 (1 range)
-  keys: (1007)
-  SELECT CAST(count(c2) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE ((CASE WHEN contains(c5, 'ß') THEN "py upper(text)"(c5) ELSE upper(c5) END) = 'N1007')) AS t1
-  columns: c2 = email, c5 = note
-  by index: users_note
-  estimated: 1 row read, 1 given
+Aggregate  (cost=30.24..30.24 rows=1)
+  ->  Index Scan using users_note on users  (cost=8.00..30.04 rows=1)
+        Index Cond: (upper(note) = 'N1007'::text)
+        Filter: (upper(note) = 'N1007'::text)
+Executor: rows on the gateway, or the engine beyond a cost of 2003
 EXPLAIN
 
 EXPLAIN SELECT count(email) FROM users WHERE age > 48;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1
-  estimated: at most 1 row gathered
-t1: leaf over users on node 1 (4 ranges)
-  keys: (49); (99); (149); and 1 span more
-  SELECT CAST(count(c2) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE (c4 > CAST('48' AS INTEGER))) AS t1
-  columns: c2 = email, c4 = age
-  by index: users_old
-  not by index users_lower: reading 1102 rows of the table costs less than looking up 76
-  estimated: 4 rows read, 1 given
+Aggregate  (cost=459.82..459.82 rows=1)
+  ->  Index Scan using users_lower on users  (cost=8.00..448.80 rows=55)
+        Filter: (age > 48)
+Executor: rows on the gateway, or the engine beyond a cost of 2003
 EXPLAIN

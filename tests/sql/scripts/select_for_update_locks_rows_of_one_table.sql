@@ -134,11 +134,31 @@ SELECT row_number() OVER (ORDER BY id) FROM t FOR UPDATE;
 
 SELECT * FROM t JOIN nokey ON id = a FOR UPDATE;
 ---
-0A000 FOR UPDATE of joined tables without a primary key is not supported
+id | n | state | a
+1 | 10 | done | 1
+2 | 20 | done | 2
+1 | 10 | done | 1
+SELECT 3
 
 SELECT * FROM t, nokey FOR UPDATE;
 ---
-0A000 FOR UPDATE of joined tables without a primary key is not supported
+id | n | state | a
+0 | 0 | ready | 1
+1 | 10 | done | 1
+2 | 20 | done | 1
+3 | 30 | ready | 1
+4 | NULL | ready | 1
+0 | 0 | ready | 1
+1 | 10 | done | 1
+2 | 20 | done | 1
+3 | 30 | ready | 1
+4 | NULL | ready | 1
+0 | 0 | ready | 2
+1 | 10 | done | 2
+2 | 20 | done | 2
+3 | 30 | ready | 2
+4 | NULL | ready | 2
+SELECT 15
 
 SELECT 1 FOR UPDATE;
 ---
@@ -148,15 +168,24 @@ SELECT 1
 
 SELECT * FROM (SELECT * FROM t) AS x FOR UPDATE;
 ---
-0A000 FOR UPDATE is only supported for the rows of one table
+id | n | state
+0 | 0 | ready
+1 | 10 | done
+2 | 20 | done
+3 | 30 | ready
+4 | NULL | ready
+SELECT 5
 
 SELECT * FROM t WHERE id IN (SELECT a FROM nokey FOR UPDATE);
 ---
-0A000 FOR UPDATE or FOR SHARE is not supported here
+id | n | state
+1 | 10 | done
+2 | 20 | done
+SELECT 2
 
 SELECT id FROM t UNION SELECT a FROM nokey FOR UPDATE;
 ---
-0A000 FOR UPDATE or FOR SHARE is not supported here
+0A000 FOR UPDATE is not allowed with UNION/INTERSECT/EXCEPT
 
 SELECT * FROM t FOR UPDATE OF other;
 ---
@@ -168,7 +197,10 @@ SELECT * FROM missing FOR UPDATE;
 
 SELECT id FROM t WHERE n > (SELECT avg(n) FROM t) FOR UPDATE SKIP LOCKED;
 ---
-0A000 SKIP LOCKED with sub-queries is not supported
+id
+2
+3
+SELECT 2
 
 SELECT * FROM t LIMIT -1 FOR UPDATE SKIP LOCKED;
 ---
@@ -176,19 +208,23 @@ SELECT * FROM t LIMIT -1 FOR UPDATE SKIP LOCKED;
 
 SELECT * FROM system.nodes FOR UPDATE;
 ---
-42809 "system.nodes" is a virtual table: it can only be read
+42809 cannot lock rows in relation "nodes"
 
 EXPLAIN SELECT * FROM t WHERE id = 1 FOR UPDATE;
 ---
 QUERY PLAN
-Locking Point Get on t
+LockRows  (cost=3.00..3.00 rows=1)
+  ->  Index Scan using t_pkey on t  (cost=3.00..3.00 rows=1)
+        Index Cond: (id = 1)
 EXPLAIN
 
 EXPLAIN SELECT * FROM t WHERE n = 1 FOR UPDATE;
 ---
 QUERY PLAN
-Lock Rows of t
-  -> Keys and values by a query
+LockRows  (cost=8.00..1008.00 rows=5)
+  ->  Seq Scan on t  (cost=8.00..1008.00 rows=5)
+        Filter: (n = 1)
+        Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
 BEGIN READ ONLY; SELECT * FROM t FOR UPDATE;

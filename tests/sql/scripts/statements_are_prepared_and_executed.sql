@@ -96,7 +96,8 @@ detail: Key (id)=(3) already exists.
 EXPLAIN EXECUTE one(1);
 ---
 QUERY PLAN
-Point Get on items
+Index Scan using items_pkey on items  (cost=3.00..3.00 rows=1)
+  Index Cond: (id = 1)
 EXPLAIN
 
 EXPLAIN EXECUTE none;

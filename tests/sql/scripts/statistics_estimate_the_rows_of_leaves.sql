@@ -1,3 +1,7 @@
+SET executor = engine;
+---
+SET
+
 CREATE TABLE visits (id INT PRIMARY KEY, city TEXT, paid DECIMAL(8,2), day DATE);
 ---
 CREATE TABLE
@@ -15,11 +19,12 @@ SHOW
 EXPLAIN SELECT id FROM visits WHERE city = 'oslo';
 ---
 QUERY PLAN
-gateway: rows as they come
-t1: leaf over visits on node 1 (1 range)
-  keys: all
-  SELECT c1 AS c5 FROM input WHERE (c2 = 'oslo')
-  columns: c1 = id, c2 = city
+Custom Scan (Engine)  (cost=8.00..1008.00 rows=5)
+  gateway: rows as they come
+  t1: leaf over visits on node 1 (1 range)
+    keys: all
+    SELECT c1 AS c5 FROM input WHERE (c2 = 'oslo')
+    columns: c1 = id, c2 = city
 EXPLAIN
 
 ANALYZE visits;
@@ -38,37 +43,40 @@ SELECT 4
 EXPLAIN SELECT id FROM visits WHERE city = 'oslo';
 ---
 QUERY PLAN
-gateway: rows as they come
-t1: leaf over visits on node 1 (1 range)
-  keys: all
-  SELECT c1 AS c5 FROM input WHERE (c2 = 'oslo')
-  columns: c1 = id, c2 = city
-  estimated: 100 rows read, 25 given
+Custom Scan (Engine)  (cost=8.00..1008.00 rows=38)
+  gateway: rows as they come
+  t1: leaf over visits on node 1 (1 range)
+    keys: all
+    SELECT c1 AS c5 FROM input WHERE (c2 = 'oslo')
+    columns: c1 = id, c2 = city
+    estimated: 100 rows read, 25 given
 EXPLAIN
 
 EXPLAIN SELECT city, count(*) FROM visits WHERE id <= 40 AND paid > 2 GROUP BY city;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(c2 AS VARCHAR) AS c5, CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1 GROUP BY c2
-  estimated: at most 3 rows gathered
-t1: leaf over visits on node 1 (1 range)
-  keys: () to (41)
-  SELECT CAST(c2 AS VARCHAR) AS c2, CAST(count(*) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE (c3 > CAST('2' AS INTEGER))) AS t1 GROUP BY c2
-  columns: c2 = city, c3 = paid
-  estimated: 40 rows read, 3 given
+Custom Scan (Engine)  (cost=44.67..44.67 rows=4)
+  gateway
+    SELECT CAST(c2 AS VARCHAR) AS c5, CAST(CAST(coalesce(sum(p1), 0) AS BIGINT) AS BIGINT) AS c6 FROM t1 GROUP BY c2
+    estimated: at most 3 rows gathered
+  t1: leaf over visits on node 1 (1 range)
+    keys: () to (41)
+    SELECT CAST(c2 AS VARCHAR) AS c2, CAST(count(*) AS BIGINT) AS p1 FROM (SELECT * FROM input WHERE (c3 > CAST('2' AS INTEGER))) AS t1 GROUP BY c2
+    columns: c2 = city, c3 = paid
+    estimated: 40 rows read, 3 given
 EXPLAIN
 
 # The sample shows how columns depend on each other, because conditions on several are tested together.
 EXPLAIN SELECT id FROM visits WHERE city = 'rome' AND id < 50 AND day < DATE '2026-02-20' LIMIT 3;
 ---
 QUERY PLAN
-gateway: rows as they come, limit 3
-t1: leaf over visits on node 1 (1 range)
-  keys: () to (50)
-  SELECT c1 AS c5 FROM input WHERE ((c2 = 'rome') AND (c4 < (DATE '1970-01-01' + CAST(20504 AS INTEGER)))) LIMIT 3
-  columns: c1 = id, c2 = city, c4 = day
-  estimated: 49 rows read, 3 given
+Custom Scan (Engine)  (cost=8.00..24.00 rows=3)
+  gateway: rows as they come, limit 3
+  t1: leaf over visits on node 1 (1 range)
+    keys: () to (50)
+    SELECT c1 AS c5 FROM input WHERE ((c2 = 'rome') AND (c4 < (DATE '1970-01-01' + CAST(20504 AS INTEGER)))) LIMIT 3
+    columns: c1 = id, c2 = city, c4 = day
+    estimated: 49 rows read, 3 given
 EXPLAIN
 
 # ANALYZE with columns counts the distinct values of these columns only.

@@ -133,23 +133,25 @@ SELECT 1
 EXPLAIN SELECT address FROM system.nodes WHERE is_live;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(c2 AS VARCHAR) AS c10 FROM t1 WHERE c3
-t1: Virtual table system.nodes
-  columns: c2 = address, c3 = is_live
+Custom Scan (Engine)  (cost=5000.00..5000.00 rows=1000)
+  gateway
+    SELECT CAST(c2 AS VARCHAR) AS c10 FROM t1 WHERE c3
+  t1: Virtual table system.nodes
+    columns: c2 = address, c3 = is_live
 EXPLAIN
 
 EXPLAIN SELECT count(*) FROM system.nodes JOIN t ON t.id = node_id;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(count(*) AS BIGINT) AS c12 FROM t1 JOIN t2 ON (c10 = c1)
-t2: leaf over t on node 1 (1 range)
-  keys: all
-  SELECT c10 FROM input
-  columns: c10 = id
-t1: Virtual table system.nodes
-  columns: c1 = node_id
+Custom Scan (Engine)  (cost=5000.00..5000.00 rows=1000)
+  gateway
+    SELECT CAST(count(*) AS BIGINT) AS c12 FROM t1 JOIN t2 ON (c10 = c1)
+  t2: leaf over t on node 1 (1 range)
+    keys: all
+    SELECT c10 FROM input
+    columns: c10 = id
+  t1: Virtual table system.nodes
+    columns: c1 = node_id
 EXPLAIN
 
 # They cannot be written, and nothing can be created in their schema.

@@ -143,7 +143,17 @@ QUERY PLAN
   {
     "stage": "gateway",
     "kind": "query",
-    "sql": "SELECT CAST(CAST('1' AS INTEGER) AS INTEGER) AS c1"
+    "sql": "VALUES (1)",
+    "estimated_rows_given": 1,
+    "lines": [
+      "Result  (cost=0.00..0.00 rows=1)"
+    ],
+    "Plan": {
+      "Node Type": "Result",
+      "Startup Cost": 0.0,
+      "Total Cost": 0.0,
+      "Plan Rows": 1
+    }
   }
 ]
 EXPLAIN
@@ -151,8 +161,7 @@ EXPLAIN
 EXPLAIN (BUFFERS) SELECT 1;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(CAST('1' AS INTEGER) AS INTEGER) AS c1
+Result  (cost=0.00..0.00 rows=1)
 EXPLAIN
 
 # The ODBC driver puts each join in parentheses.

@@ -38,27 +38,22 @@ SELECT 2
 EXPLAIN SELECT * FROM named WHERE key = 2;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(c7 AS INTEGER) AS c10, CAST(c8 AS VARCHAR) AS c11 FROM (SELECT c4 AS c7, c5 AS c8 FROM (SELECT c1 AS c4, (CASE WHEN contains(c2, 'ß') THEN "py upper(text)"(c2) ELSE upper(c2) END) AS c5 FROM t1) AS q6) AS q9
-t1: leaf over t on node 1 (1 range)
-  keys: (2)
-  SELECT c1, c2 FROM input WHERE (c3 > CAST('10' AS INTEGER))
-  columns: c1 = id, c2 = name, c3 = n
+Index Scan using t_pkey on t  (cost=3.00..3.00 rows=1)
+  Index Cond: (id = 2)
+  Filter: (n > 10)
 EXPLAIN
 
 EXPLAIN SELECT s.n FROM (SELECT id AS key, n FROM t) s JOIN named USING (key) WHERE s.key > 1 AND s.n < 30;
 ---
 QUERY PLAN
-gateway
-  SELECT CAST(c5 AS INTEGER) AS c16 FROM (SELECT c1 AS c4, c3 AS c5 FROM t1) AS q6 JOIN (SELECT c10 AS c13, c11 AS c14 FROM (SELECT c7 AS c10, (CASE WHEN contains(c8, 'ß') THEN "py upper(text)"(c8) ELSE upper(c8) END) AS c11 FROM t2) AS q12) AS q15 ON (c4 = c13)
-t1: leaf over t on node 1 (1 range)
-  keys: (2) to (NULL)
-  SELECT c1, c3 FROM input WHERE (c3 < CAST('30' AS INTEGER))
-  columns: c1 = id, c3 = n
-t2: leaf over t on node 1 (1 range)
-  keys: all
-  SELECT c7, c8 FROM input WHERE (c9 > CAST('10' AS INTEGER))
-  columns: c7 = id, c8 = name, c9 = n
+Nested Loop  (cost=8.00..1341.33 rows=167)
+  ->  Index Scan using t_pkey on t  (cost=8.00..341.33 rows=167)
+        Index Cond: (id > 1)
+        Filter: (n < 30)
+  ->  Index Scan using t_pkey on t  (cost=3.00..3.00 rows=1)
+        Index Cond: (s.key = id)
+        Filter: (n > 10)
+Executor: rows on the gateway, or the engine beyond a cost of 3000
 EXPLAIN
 
 SELECT * FROM (SELECT id, n FROM t ORDER BY id LIMIT 1) s WHERE id > 1; SELECT * FROM (SELECT id, sum(n) OVER (ORDER BY id) FROM t) s WHERE id = 2;

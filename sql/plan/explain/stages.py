@@ -1,4 +1,4 @@
-"""EXPLAIN of a query: prints the strategy that the planner chose, stage by stage, with the SQL, the nodes and the keys of each.
+"""Describes a query in the engine: the strategy that the planner chose, stage by stage, with the SQL, the nodes and the keys of each.
 
 gateway
   SELECT c2 AS c5, CAST(coalesce(sum(p1), 0) AS BIGINT) AS c6 FROM t1 GROUP BY c2
@@ -21,14 +21,18 @@ from sqlglot import exp
 
 from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.bind.queries.change_functions import with_change
+from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.stored.printer import expression_text
 from dsdb.sql.bind.stored.reading import stored_tree
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import virtual_schema
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.plan.estimate import StatisticsOf, estimate_leaf, nothing_known
+from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.index_choice import NO_CHOICES, IndexChoice
+from dsdb.sql.plan.index_paths import IndexPath
 from dsdb.sql.plan.join_keys import KeyEdge
 from dsdb.sql.plan.partial import Partitioning
 from dsdb.sql.plan.select import LeafPlan
@@ -79,31 +83,28 @@ class StageLines(msgspec.Struct, kw_only=True):
     """What each node did, by its id."""
 
 
-def _outdated_indexes(leaf: LeafPlan) -> tuple[tuple[str, str], ...]:
-    reason = "an older version filled it with other results of a function; REINDEX corrects it"
-    return tuple([(index.name, reason) for index in leaf.table.indexes if is_outdated(index)])
+def unusable_indexes(
+    table: TableDescriptor, paths: Sequence[IndexPath], conditions: Sequence[exp.Expr], positions: Mapping[str, int]
+) -> tuple[tuple[str, str], ...]:
+    """Return the indexes that may lack rows of a query, each with the reason.  paths: by the usable ones.
 
+    Of the partial indexes, only those count that begin with a column of the conditions.
+    """
+    whole = {path.index.index_id for path in paths}
+    wanted = {table.columns[positions[name]].column_id for name in column_names(conditions) if name in positions}
 
-def _partial_indexes(leaf: LeafPlan) -> tuple[tuple[str, str], ...]:
-    """Return the indexes that begin with a column of the leaf's conditions, but may lack some of its rows, with that reason."""
-    whole = {path.index.index_id for path in leaf.indexes}
-    names = {node.name for condition in leaf.filters for node in condition.find_all(exp.Column)}
-    wanted = {leaf.table.columns[position].column_id for name, position in leaf.positions.items() if name in names}
-
-    def predicate(text: str) -> str:
+    def reason(index: IndexDescriptor) -> str | None:
+        if is_outdated(index):
+            return "an older version filled it with other results of a function; REINDEX corrects it"
+        if index.predicate is None or index.index_id in whole or index.columns[0].column_id not in wanted:
+            return None
         try:
-            return expression_text(stored_tree(text, Use.INDEX_PREDICATE, leaf.table, None))
+            predicate = expression_text(stored_tree(index.predicate, Use.INDEX_PREDICATE, table, None))
         except UndefinedObjectError:
-            return text  # it names a type that no column has
+            predicate = index.predicate  # it names a type that no column has
+        return f"the query's conditions do not imply its own: {predicate}"
 
-    return tuple(
-        [
-            (index.name, f"the query's conditions do not imply its own: {predicate(index.predicate)}")
-            for index in leaf.table.indexes
-            if index.predicate is not None and index.index_id not in whole and index.columns[0].column_id in wanted
-            if not is_outdated(index)
-        ]
-    )
+    return tuple([(index.name, found) for index in table.indexes if (found := reason(index)) is not None])
 
 
 def _printed(query: Callable[[], str]) -> str:
@@ -142,7 +143,7 @@ async def explain_stages(
         choice = choices.get(leaf.input_name)
         if choice is not None:
             stage.index, stage.unused = choice.name, choice.unused
-        stage.unused += _partial_indexes(leaf) + _outdated_indexes(leaf)
+        stage.unused += unusable_indexes(leaf.table, leaf.indexes, leaf.filters, leaf.positions)
         estimate = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(spans))
         rows_read = estimate.rows_read
         # Each node gives its own groups, or first rows.
@@ -227,7 +228,15 @@ def _spelled_partitioning(partitioning: Partitioning) -> str:
     return f"between values of {partitioning.columns[0]}" if partitioning.is_sorted else f"by the hash of {partitioning.columns[0]}"
 
 
-def stage_counts(stage: StageLines, report: StageReport) -> None:
+def add_counts(stages: Sequence[StageLines], rows: int, seconds: float, report: QueryReport) -> None:
+    """Add what a run did, which gave some rows."""
+    for stage in stages:
+        if stage.name in report.stages:
+            _stage_counts(stage, report.stages[stage.name])
+    _gateway_counts(stages[0], rows, seconds, report)
+
+
+def _stage_counts(stage: StageLines, report: StageReport) -> None:
     """Add what the fragments of a stage did."""
     stage.counts = dict(sorted(report.nodes.items()))
     for node_id, counts in stage.counts.items():
@@ -241,18 +250,17 @@ def stage_counts(stage: StageLines, report: StageReport) -> None:
         stage.actual.append(f"{report.fragments} fragments, as some broke off and were run again elsewhere")
 
 
-def gateway_counts(
-    stage: StageLines, *, rows: int, seconds: float, engine_s: float, gathered_rows: int, gathered_bytes: int, bytes_in_files: int
-) -> None:
+def _gateway_counts(stage: StageLines, rows: int, seconds: float, report: QueryReport) -> None:
     """Add what the gateway did."""
-    engine = f", {_milliseconds(engine_s)} of them in the engine" if engine_s else ""
-    gathered = f"; {counted(gathered_rows, 'row')}, {counted(gathered_bytes, 'byte')} gathered" if stage.kind == "query" else ""
-    in_files = f", {bytes_in_files} of them in files as they did not fit into memory" if bytes_in_files else ""
-    stage.actual.append(f"actual: {counted(rows, 'row')} in {_milliseconds(seconds)}{engine}{gathered}{in_files}")
+    engine = f", {_milliseconds(report.engine_s)} of them in the engine" if report.engine_s else ""
+    gathered = f"; {counted(sum(report.gathered_rows.values()), 'row')}, {counted(report.gathered_bytes, 'byte')} gathered"
+    in_files = f", {report.bytes_in_files} of them in files as they did not fit into memory" if report.bytes_in_files else ""
+    done = f"{counted(rows, 'row')} in {_milliseconds(seconds)}{engine}"
+    stage.actual.append(f"actual: {done}{gathered if stage.kind == 'query' else ''}{in_files}")
 
 
 def text_lines(stages: Sequence[StageLines]) -> list[str]:
-    """Return the lines of EXPLAIN."""
+    """Return the lines below the engine's node."""
     lines: list[str] = []
     for stage in stages:
         match stage.kind:
@@ -293,37 +301,26 @@ def text_lines(stages: Sequence[StageLines]) -> list[str]:
     return lines
 
 
-def json_text(stages: Sequence[StageLines]) -> str:
-    """Return EXPLAIN (FORMAT JSON): a list of stages, the gateway first."""
-    documents: list[dict[str, Any]] = []
-    for stage in stages:
-        document = {"stage": stage.name, "kind": stage.kind, "table": stage.table, "keys": stage.keys, "sql": stage.sql}
-        document = {key: value for key, value in document.items() if value is not None}
-        if stage.nodes is not None:
-            document["nodes"] = [{"node": node_id, "ranges": ranges} for node_id, ranges in stage.nodes]  # type: ignore[assignment]
-        if stage.columns is not None:
-            document["columns"] = stage.columns  # type: ignore[assignment]
-        if stage.estimated_read is not None:
-            document["estimated_rows_read"] = stage.estimated_read  # type: ignore[assignment]
-        if stage.estimated_given is not None:
-            document["estimated_rows_given"] = stage.estimated_given  # type: ignore[assignment]
-        if stage.index is not None:
-            document["index"] = stage.index
-        if stage.unused:
-            document["unused_indexes"] = dict(stage.unused)  # type: ignore[assignment]
-        if stage.meets:
-            document["meets"] = stage.meets
-        if stage.partitioning:
-            document["cut"] = stage.partitioning
-        if stage.waits:
-            document["perhaps_only"] = stage.waits  # type: ignore[assignment]
-        if stage.counts:
-            done = [{"node": node_id} | _fields(counts) for node_id, counts in stage.counts.items()]
-            document["actual"] = done  # type: ignore[assignment]
-        elif stage.actual:
-            document["actual"] = stage.actual  # type: ignore[assignment]
-        documents.append(document)
-    return msgspec.json.format(msgspec.json.encode(documents), indent=2).decode()
+def stage_document(stage: StageLines) -> dict[str, Any]:
+    """Return a stage for FORMAT JSON."""
+    document = {
+        "stage": stage.name,
+        "kind": stage.kind,
+        "table": stage.table,
+        "keys": stage.keys,
+        "sql": stage.sql,
+        "nodes": None if stage.nodes is None else [{"node": node_id, "ranges": ranges} for node_id, ranges in stage.nodes],
+        "columns": stage.columns,
+        "estimated_rows_read": stage.estimated_read,
+        "estimated_rows_given": stage.estimated_given,
+        "index": stage.index,
+        "unused_indexes": dict(stage.unused) or None,
+        "meets": stage.meets or None,
+        "cut": stage.partitioning or None,
+        "perhaps_only": stage.waits or None,
+        "actual": [{"node": node_id} | _fields(counts) for node_id, counts in stage.counts.items()] or stage.actual or None,
+    }
+    return {key: value for key, value in document.items() if value is not None}
 
 
 def _fields(counts: FragmentCounts) -> dict[str, int | float]:

@@ -1,0 +1,105 @@
+"""The nodes of an explained plan, and their two formats.
+
+    Limit  (cost=8.00..11.00 rows=3) (actual time=0.210..0.214 rows=3 loops=1)
+      ->  Index Scan Backward using orders_pkey on orders o  (cost=8.00..1008.00 rows=1000) (actual time=0.190..0.191 rows=3 loops=1)
+
+JSON is a list of stages, the gateway first.  The gateway also has the text as `lines`, and the tree as `Plan`, with PostgreSQL's keys.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import msgspec
+
+from dsdb.sql.parse.session.explain_options import ExplainOptions
+from dsdb.sql.plan.explain.stages import StageLines, stage_document, text_lines
+from dsdb.sql.plan.operators import Estimate
+
+
+class Counts(msgspec.Struct, kw_only=True):
+    """What an operator did, summed over its runs.  first_s: until their first rows.  rows_read: by a scan, before its conditions."""
+
+    loops: int = 0
+    rows: int = 0
+    rows_read: int = 0
+    first_s: float = 0.0
+    total_s: float = 0.0
+
+    def of_one_run(self, count: int) -> int:
+        """Return the mean of a count, which is what PostgreSQL prints."""
+        return round(count / max(self.loops, 1))
+
+
+class Node(msgspec.Struct, kw_only=True):
+    """A line of a plan, with those below it.
+
+    facts: the parts of the title, by their keys in JSON.  details: each on a line of its own.  counts: None without ANALYZE.
+    heading: of a plan that its parent runs on demand, such as "SubPlan 1".  stages: of the engine's node.
+    """
+
+    title: str
+    facts: dict[str, Any] = {}
+    details: dict[str, str | int | list[str]] = {}
+    children: "list[Node]" = []
+    estimate: Estimate | None = None
+    counts: Counts | None = None
+    heading: str = ""
+    stages: Sequence[StageLines] = ()
+
+
+def text_of(root: Node, options: ExplainOptions, seconds: float | None) -> list[str]:
+    """Return the lines of EXPLAIN.  seconds: of the run, if there was one."""
+    details = dict(root.details)
+    ending = [f"Executor: {details.pop('Executor')}"] if "Executor" in details else []
+    ending += [f"Execution Time: {seconds * 1e3:.3f} ms"] if seconds is not None and options.has_summary else []
+    return [*_lines(msgspec.structs.replace(root, details=details), options), *ending]
+
+
+def json_text(root: Node, stages: Sequence[StageLines], options: ExplainOptions, seconds: float | None) -> str:
+    """Return EXPLAIN (FORMAT JSON)."""
+    gateway, *others = list(map(stage_document, stages)) or [{"stage": "gateway"}]
+    gateway |= {"lines": text_of(root, options, seconds), "Plan": _document(root, options)}
+    gateway |= {"Execution Time": round(seconds * 1e3, 3)} if seconds is not None and options.has_summary else {}
+    return msgspec.json.format(msgspec.json.encode([gateway, *others]), indent=2).decode()
+
+
+def _lines(node: Node, options: ExplainOptions, margin: str = "", arrow: str = "") -> Iterator[str]:
+    """Yield the text of a node.  margin, arrow: precede its title."""
+    if node.heading:
+        yield margin + node.heading
+        margin += "  "
+    estimate = node.estimate
+    costs = f"  (cost={estimate.startup:.2f}..{estimate.cost:.2f} rows={estimate.rows:.0f})" if estimate and options.has_costs else ""
+    yield f"{margin}{arrow}{node.title}{costs}{_actual(node.counts, options)}"
+    margin += " " * (len(arrow) + 2)
+    for name, value in node.details.items():
+        yield f"{margin}{name}: {', '.join(value) if isinstance(value, list) else value}"
+    yield from (margin + line for line in text_lines(node.stages))
+    for child in node.children:
+        yield from _lines(child, options, margin, "->  ")
+
+
+def _times_ms(counts: Counts) -> tuple[float, float]:
+    """Return the mean time until the first row, and until the last."""
+    first, total = (round(seconds * 1e3 / max(counts.loops, 1), 3) for seconds in (counts.first_s, counts.total_s))
+    return min(first, total), total
+
+
+def _actual(counts: Counts | None, options: ExplainOptions) -> str:
+    if counts is None or not counts.loops:
+        return "" if counts is None else " (never executed)"
+    times = "time={:.3f}..{:.3f} ".format(*_times_ms(counts)) if options.has_timing else ""
+    return f" (actual {times}rows={counts.of_one_run(counts.rows)} loops={counts.loops})"
+
+
+def _document(node: Node, options: ExplainOptions) -> dict[str, Any]:
+    """Return a node as PostgreSQL's JSON has it."""
+    document: dict[str, Any] = {"Node Type": node.title} | node.facts | ({"Subplan Name": node.heading} if node.heading else {})
+    if node.estimate is not None and options.has_costs:
+        rows, cost, startup = node.estimate[:3]
+        document |= {"Startup Cost": round(startup, 2), "Total Cost": round(cost, 2), "Plan Rows": round(rows)}
+    if (counts := node.counts) is not None:
+        document |= zip(("Actual Startup Time", "Actual Total Time"), _times_ms(counts) if options.has_timing else ())
+        document |= {"Actual Rows": counts.of_one_run(counts.rows), "Actual Loops": counts.loops}
+    below = {"Stages": list(map(stage_document, node.stages)), "Plans": [_document(child, options) for child in node.children]}
+    return document | node.details | {key: value for key, value in below.items() if value}

@@ -1,0 +1,303 @@
+"""Describes a tree of operators as the nodes that PostgreSQL would print for it.
+
+    Project ◀─ Filter ◀─ Scan      one node: a projection has no line, and conditions are details of the node that makes the rows
+    Adaptive                       the side that ran; without ANALYZE, the side that the next run takes
+
+Invariants:
+- A node has the estimate and the counts of the outermost operator that it stands for.
+- The source of an operator is described before its scalars, which refer to the source's columns.
+"""
+
+from collections import ChainMap
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.state import UserName
+from dsdb.sql.names import quoted_name
+from dsdb.sql.plan import operators as ops
+from dsdb.sql.plan.explain.formats import Counts, Node
+from dsdb.sql.plan.explain.scalars import Parameters, ScalarPrinter, joined_by_and
+from dsdb.sql.plan.explain.stages import StageLines, unusable_indexes
+from dsdb.sql.plan.index_paths import index_paths
+from dsdb.sql.ports import FragmentCounts, RowWait
+
+_WAITS = {RowWait.NOWAIT: "NOWAIT", RowWait.SKIP: "SKIP LOCKED"}
+_TAKING_FILTERS = ("Scan", "Join", "Loop", "Aggregate", "Result")
+"""Ends of the types of nodes that may have a filter.  Below a Limit, for example, it would seem to come first."""
+
+
+class Facts(NamedTuple):
+    """What is known about a plan besides its operators.
+
+    names: by engine name.  stages: of the engine's operators.  counts: None unless it has run.  node_id: of the gateway.
+    """
+
+    names: Mapping[str, UserName]
+    stages: Mapping[ops.Operator, Sequence[StageLines]]
+    counts: Mapping[ops.Operator, Counts] | None
+    node_id: int
+
+
+class Describer:
+    """Describes the plan of one statement."""
+
+    def __init__(self, facts: Facts, *, has_costs: bool) -> None:
+        self._facts = facts
+        self._has_costs = has_costs
+        is_qualified = len({name.relation for name in facts.names.values() if name.relation}) > 1
+        self._columns = {
+            key: f"{quoted_name(relation)}.{quoted_name(name)}" if relation and is_qualified else quoted_name(name)
+            for key, (relation, name) in facts.names.items()
+        }
+        """The text of each column."""
+        self._subplans: dict[ops.Subplan, str] = {}
+        self._recursions: list[str] = []
+        """Names of the recursive queries around the present operator."""
+        self.scans: list[tuple[ops.Scan, StageLines]] = []
+        """The scans that were described, each also in the form of a stage."""
+
+    def node(self, operator: ops.Operator, parameters: Parameters) -> Node:
+        """Describe an operator and those below it."""
+        node: Node = _DESCRIPTIONS.get(type(operator), Describer._other)(self, operator, parameters)
+        return self._measured(node, operator)
+
+    def _measured(self, node: Node, operator: ops.Operator) -> Node:
+        node.estimate, node.counts = operator.estimate, self._counts(operator)
+        return node
+
+    def _counts(self, operator: ops.Operator) -> Counts | None:
+        return None if self._facts.counts is None else self._facts.counts.get(operator, Counts())
+
+    def _above(self, title: str, sources: Sequence[ops.Operator], parameters: Parameters, facts: dict[str, Any] | None = None) -> Node:
+        return Node(title=title, facts=facts or {}, children=[self.node(source, parameters) for source in sources])
+
+    def _printer(self, node: Node, parameters: Parameters, own: Mapping[str, str] = {}) -> ScalarPrinter:
+        """Return the printer of a node's scalars, whose sub-queries become its children.  own: texts of columns that differ here."""
+
+        def name_subplan(subplan: ops.Subplan) -> str:
+            if subplan not in self._subplans:
+                name = self._subplans[subplan] = f"{'InitPlan' if subplan.is_constant else 'SubPlan'} {len(self._subplans) + 1}"
+                child = self.node(subplan.plan, parameters)
+                child.heading = name
+                at = sum(bool(each.heading) for each in node.children) if subplan.is_constant else len(node.children)
+                node.children.insert(at, child)
+            return self._subplans[subplan]
+
+        return ScalarPrinter(ChainMap(dict(own), self._columns), parameters, name_subplan)
+
+    def _define(self, columns: Sequence[str], values: Sequence[exp.Expr], printer: ScalarPrinter) -> None:
+        """Let the last columns stand for the scalars that compute them, unless the user has named them."""
+        for name, value in zip(columns[len(columns) - len(values) :], values):
+            self._columns.setdefault(name, printer.text(value))
+
+    def _on(self, title: str, name: str, columns: Sequence[str], key: str = "Relation Name") -> Node:
+        """Return the node that reads a table or a query of WITH."""
+        alias = next((self._facts.names[column].relation for column in columns if column in self._facts.names), name)
+        shown = " ".join(map(quoted_name, dict.fromkeys([name, alias])))
+        return Node(title=f"{title} on {shown}", facts={"Node Type": title, key: name, "Alias": alias})
+
+    # ---- Sources ----
+
+    def _values(self, values: ops.Values, parameters: Parameters) -> Node:
+        node = Node(title="Result") if len(values.rows) == 1 else self._on("Values Scan", "*VALUES*", values.columns)
+        printer = self._printer(node, parameters)
+        for value in [value for row in values.rows for value in row if ops.subplans_in(value)]:
+            printer.text(value)
+        return node
+
+    def _scan(self, scan: ops.Scan, parameters: Parameters) -> Node:
+        node = self._scan_title(scan)
+        positions = {name: position for position, name in enumerate(scan.columns)}
+        columns = {name: scan.table.columns[at] for name, at in positions.items()} if scan.index is None else scan.index.inputs
+        own = {key: quoted_name(self._facts.names.get(key, column).name) for key, column in columns.items()}
+        self._columns = own | self._columns
+        for expression, column in scan.index.expressions if scan.index else ():
+            own[column.name] = self._printer(node, parameters, own).text(expression)
+        printer = self._printer(node, parameters, own)
+        for name, conditions in (("Index Cond", scan.access.taken), ("Filter", scan.conditions)):
+            node.details |= {name: printer.conjunction(conditions)} if conditions else {}
+        if scan.conditions and (counts := self._counts(scan)) is not None and counts.loops:
+            node.details["Rows Removed by Filter"] = counts.of_one_run(counts.rows_read - counts.rows)
+        conditions = scan.conditions if scan.index is None else ()
+        unusable = unusable_indexes(scan.table, index_paths(scan.table, conditions, positions) if conditions else (), conditions, positions)
+        node.details |= {f"Unused Index {name}": reason for name, reason in unusable}
+        self.scans.append((scan, self._as_stage(scan, node, own, unusable)))
+        return node if scan.lock is None else _locking(Node(title="LockRows", children=[self._measured(node, scan)]), scan.lock)
+
+    def _as_stage(self, scan: ops.Scan, node: Node, names: Mapping[str, str], unusable: tuple[tuple[str, str], ...]) -> StageLines:
+        where, counts = node.details.get("Filter"), self._counts(scan)
+        stage = StageLines(
+            name=scan.input_name,
+            kind="scan",
+            table=scan.table.name,
+            keys=str(node.details.get("Index Cond", "all")),
+            sql=f"SELECT * FROM {quoted_name(scan.table.name)}" + (f" WHERE {where}" if where else ""),
+            columns={key: names[key] for key in scan.columns if key in names},
+            estimated_read=round(scan.estimate.rows / max(scan.share, 1e-9)),
+            estimated_given=round(scan.estimate.rows),
+            index=None if scan.index is None else scan.index.index.name,
+            unused=unusable,
+        )
+        if counts is not None:
+            stage.counts = {self._facts.node_id: FragmentCounts(counts.rows_read, counts.rows, seconds=counts.total_s)}
+        return stage
+
+    def _scan_title(self, scan: ops.Scan) -> Node:
+        if scan.index is None and not scan.access.taken and not scan.is_ordered:
+            return self._on("Seq Scan", scan.table.name, scan.columns)
+        kind = "Index Only Scan" if scan.is_covering else "Index Scan"
+        index = scan.table.primary if scan.index is None else scan.index.index
+        node = self._on(f"{kind}{' Backward' if scan.is_backwards else ''} using {quoted_name(index.name)}", scan.table.name, scan.columns)
+        node.facts |= {"Node Type": kind, "Scan Direction": "Backward" if scan.is_backwards else "Forward", "Index Name": index.name}
+        return node
+
+    def _engine_query(self, query: ops.EngineQuery, parameters: Parameters) -> Node:
+        node = Node(title="Custom Scan (Engine)", facts={"Node Type": "Custom Scan", "Custom Plan Provider": "Engine"})
+        node.stages = self._facts.stages.get(query, ())
+        if not node.stages and (tables := [quoted_name(leaf.table.name) for leaf in query.stages().leaves]):
+            node.details["Tables"] = tables
+        return node
+
+    def _adaptive(self, adaptive: ops.Adaptive, parameters: Parameters) -> Node:
+        tried, in_engine = self._counts(adaptive.by_rows), self._counts(adaptive.in_engine)
+        limit = f"beyond a cost of {adaptive.budget}" if self._has_costs else "if they are many"
+        if tried is None or in_engine is None or not (tried.loops or in_engine.loops):
+            is_by_rows = not adaptive.is_unlikely
+        else:
+            is_by_rows = not in_engine.loops
+        if is_by_rows:
+            node = self.node(adaptive.by_rows, parameters)
+            node.details["Executor"] = f"rows on the gateway, or the engine {limit}"
+            return node
+        node = self.node(adaptive.in_engine, parameters)
+        node.details["Executor"] = "the engine at first; later runs also try rows"
+        if tried is not None and tried.loops:
+            node.details["Executor"] = "the engine, after the rows were given up"
+            node.children.append(self.node(adaptive.by_rows, parameters))
+            node.children[-1].heading = "Given Up"
+        return node
+
+    def _cte_scan(self, scan: ops.CteScan, parameters: Parameters) -> Node:
+        title = "WorkTable Scan" if scan.name in self._recursions else "CTE Scan"
+        return self._on(title, self._facts.names[scan.name].name, scan.columns, "CTE Name")
+
+    # ---- Operators with one source ----
+
+    def _filter(self, filter_: ops.Filter, parameters: Parameters) -> Node:
+        node = self.node(filter_.source, parameters)
+        if not node.facts.get("Node Type", node.title).endswith(_TAKING_FILTERS) or node.stages:
+            node = Node(title="Subquery Scan", children=[node])
+        printer = self._printer(node, parameters)
+        earlier = [str(node.details["Filter"])] if "Filter" in node.details else []
+        node.details["Filter"] = joined_by_and([*earlier, *map(printer.text, filter_.conditions)])
+        given, passed = self._counts(filter_.source), self._counts(filter_)
+        if given is not None and passed is not None and passed.loops:
+            before = node.details.pop("Rows Removed by Filter", 0)
+            node.details["Rows Removed by Filter"] = passed.of_one_run(given.rows - passed.rows) + int(str(before))
+        return node
+
+    def _project(self, project: ops.Project, parameters: Parameters) -> Node:
+        node = self.node(project.source, parameters)
+        self._define(project.columns, project.values, self._printer(node, parameters))
+        return node
+
+    def _aggregate(self, aggregate: ops.Aggregate, parameters: Parameters) -> Node:
+        facts = {"Node Type": "Aggregate", "Strategy": "Hashed" if aggregate.keys else "Plain"}
+        node = self._above("HashAggregate" if aggregate.keys else "Aggregate", [aggregate.source], parameters, facts)
+        self._define(aggregate.columns, aggregate.aggregates, self._printer(node, parameters))
+        return self._with_keys(node, "Group Key", aggregate.keys, parameters)
+
+    def _with_keys(self, node: Node, name: str, keys: Sequence[exp.Expr], parameters: Parameters) -> Node:
+        node.details |= {name: list(map(self._printer(node, parameters).text, keys))} if keys else {}
+        return node
+
+    def _sort(self, sort: ops.Sort, parameters: Parameters) -> Node:
+        return self._with_keys(self._above("Sort", [sort.source], parameters), "Sort Key", sort.order, parameters)
+
+    def _distinct(self, distinct: ops.Distinct, parameters: Parameters) -> Node:
+        return self._with_keys(self._above("Unique", [distinct.source], parameters), "Group Key", distinct.keys, parameters)
+
+    def _with(self, with_: ops.With, parameters: Parameters) -> Node:
+        queries = [self.node(query, parameters) for _, query in with_.queries]
+        for (name, _), query in zip(with_.queries, queries):
+            query.heading = f"CTE {quoted_name(self._facts.names[name].name)}"
+        node = self.node(with_.source, parameters)
+        node.children[:0] = queries
+        return node
+
+    def _lock_rows(self, lock: ops.LockRows, parameters: Parameters) -> Node:
+        return _locking(self._above("LockRows", [lock.source], parameters), lock.wait)
+
+    def _skip_locked(self, skip: ops.SkipLocked, parameters: Parameters) -> Node:
+        node = self._above("LockRows", [skip.candidates, skip.source], parameters[: skip.after])
+        node.children[0].heading, node.children[1].heading = "Candidates", "For Each Locked Candidate"
+        return _locking(node, RowWait.SKIP)
+
+    # ---- Operators with several sources ----
+
+    def _nested_loop(self, join: ops.NestedLoop, parameters: Parameters) -> Node:
+        node = _join("Nested Loop", join.kind)
+        node.children = [self.node(join.source, parameters), self.node(join.inner, parameters)]
+        return node
+
+    def _hash_join(self, join: ops.HashJoin, parameters: Parameters) -> Node:
+        node = _join("Hash Join" if join.keys else "Nested Loop", join.kind)
+        source, inner = self.node(join.source, parameters), self._above("Hash" if join.keys else "Materialize", [join.inner], parameters)
+        node.children = [source, self._measured(inner, join.inner)]
+        printer = self._printer(node, parameters)
+        keys = joined_by_and([f"({printer.text(ours)} = {printer.text(theirs)})" for ours, theirs in join.keys])
+        node.details |= {name: text for name, text in (("Hash Cond", keys), ("Join Filter", printer.conjunction(join.conditions))) if text}
+        return node
+
+    def _set_operation(self, operation: ops.SetOperation, parameters: Parameters) -> Node:
+        command = ("Except" if operation.is_except else "Intersect") + (" All" if operation.is_all else "")
+        facts = {"Node Type": "SetOp", "Command": command}
+        return self._above(f"HashSetOp {command}", [operation.source, operation.other], parameters, facts)
+
+    def _recursive_union(self, union: ops.RecursiveUnion, parameters: Parameters) -> Node:
+        self._recursions.append(union.name)
+        node = self._above("Recursive Union", [union.source, union.step], parameters)
+        self._recursions.pop()
+        return node
+
+    def _other(self, operator: ops.Operator, parameters: Parameters) -> Node:
+        """Describe an operator that has PostgreSQL's name, and no details."""
+        parts = list(ops.parts_of(operator))
+        node = self._above(type(operator).__name__, [part for part in parts if isinstance(part, ops.Operator)], parameters)
+        for part in parts:
+            if isinstance(part, ops.Subplan):
+                self._printer(node, parameters).name_subplan(part)
+        return node
+
+
+def _join(method: str, kind: ops.JoinKind) -> Node:
+    title = method if kind is ops.JoinKind.INNER else f"{method.removesuffix(' Join')} {kind.value} Join"
+    return Node(title=title, facts={"Node Type": method, "Join Type": kind.value})
+
+
+def _locking(node: Node, wait: RowWait) -> Node:
+    node.details |= {"Wait Policy": _WAITS[wait]} if wait in _WAITS else {}
+    return node
+
+
+_DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], Node]] = {
+    ops.Values: Describer._values,
+    ops.Scan: Describer._scan,
+    ops.EngineQuery: Describer._engine_query,
+    ops.Adaptive: Describer._adaptive,
+    ops.CteScan: Describer._cte_scan,
+    ops.Filter: Describer._filter,
+    ops.Project: Describer._project,
+    ops.Aggregate: Describer._aggregate,
+    ops.Sort: Describer._sort,
+    ops.Distinct: Describer._distinct,
+    ops.With: Describer._with,
+    ops.LockRows: Describer._lock_rows,
+    ops.SkipLocked: Describer._skip_locked,
+    ops.NestedLoop: Describer._nested_loop,
+    ops.HashJoin: Describer._hash_join,
+    ops.SetOperation: Describer._set_operation,
+    ops.RecursiveUnion: Describer._recursive_union,
+}

@@ -1,0 +1,115 @@
+"""Prints planned scalars for people: with the user's names, the values of parameters, and PostgreSQL's parentheses.
+
+The text is never parsed again.  It leaves out casts that change no value, and calls dsdb's internal functions by their names.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, constant_of, is_constant, type_of
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.bind.scalars.overloads import arguments_of
+from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Printed, Style
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.names import quoted_text
+from dsdb.sql.plan.operators import Subplan, SubplanKind, subplan_of
+from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.text_format import format_text
+from dsdb.storage.datum import Datum
+
+VALUE_CHARS_MAX = 1_000
+"""A longer value, or list of values, is cut."""
+_SYMBOLS: dict[type[exp.Expr], str] = {exp.EQ: "=", exp.NEQ: "<>", exp.LT: "<", exp.LTE: "<=", exp.GT: ">", exp.GTE: ">="}
+
+
+Parameters: TypeAlias = Sequence[Datum]
+"""The values of the statement's parameters, without the statement values."""
+
+
+class ScalarPrinter(ExpressionPrinter):
+    """Prints the scalars of one node.  columns: the text of each, by engine name.  name_subplan: adds a sub-query to the plan."""
+
+    def __init__(self, columns: Mapping[str, str], parameters: Parameters, name_subplan: Callable[[Subplan], str]) -> None:
+        super().__init__(Style.POSTGRES)
+        self._columns = columns
+        self._values = parameters
+        self.name_subplan = name_subplan
+
+    def conjunction(self, conditions: Sequence[exp.Expr]) -> str:
+        """Print conditions that must all hold."""
+        return joined_by_and(list(map(self.text, conditions)))
+
+    def _printed(self, node: exp.Expr) -> Printed:
+        if is_constant(node):
+            return _value(constant_of(node), type_of(node))
+        if isinstance(node, exp.Column):
+            return Printed(self._columns.get(node.name, node.name))
+        if isinstance(node, exp.Parameter):
+            return self._parameter(node)
+        if (subplan := subplan_of(node)) is not None:
+            return Printed(self._subplan(subplan, node.expressions))
+        if (key := call_of(node)) is not None:
+            return Printed(self._bound_call(node, OVERLOADS[key].name, reads_catalog=OVERLOADS[key].reads_catalog))
+        return self._plain(node) or super()._printed(node)
+
+    def _plain(self, node: exp.Expr) -> Printed | None:
+        """Print the nodes that differ from their parsed forms."""
+        match node:
+            case exp.Cast():
+                source, target = type_of(node.this), type_of(node)
+                is_silent = (source.is_integer and target.is_integer) or (source.is_text and target.is_text and target.length is None)
+                return self._printed(node.this) if is_silent else Printed(f"({self.text(node.this)})::{target}", Level.CAST)
+            case exp.Coalesce():
+                return Printed(f"COALESCE({self.listed([node.this, *node.expressions])})")
+            case exp.Not(this=exp.Is(expression=exp.Null())):
+                return Printed(f"({self.text(node.this.this)} IS NOT NULL)")
+            case exp.In():
+                return Printed(f"({self.text(node.this)} = ANY (ARRAY[{_cut(self.listed(node.expressions))}]))")
+        return None
+
+    def _parameter(self, node: exp.Expr) -> Printed:
+        name, number = node.meta.get("column"), node.meta["parameter"]
+        if name is not None:
+            return Printed(self._columns.get(name, name))
+        if number <= 0:
+            return Printed(f"{STATEMENT_VALUES[max(number - 1, -len(STATEMENT_VALUES))][0]}()")
+        return _value(self._values[number - 1], type_of(node)) if number <= len(self._values) else Printed(f"${number}")
+
+    def _subplan(self, subplan: Subplan, operands: Sequence[exp.Expr]) -> str:
+        name = self.name_subplan(subplan)
+        if subplan.comparison is not None:
+            return f"({self.listed(operands)} {_SYMBOLS[type(subplan.comparison)]} {subplan.kind.name} ({name}))"
+        return f"({name})" if subplan.kind is SubplanKind.VALUE else f"{subplan.kind.name}({name})"
+
+    def _bound_call(self, node: exp.Expr, name: str, *, reads_catalog: bool) -> str:
+        arguments = list(map(self.text, arguments_of(node)[: -1 if reads_catalog else None]))
+        name = "-" if name == "neg" else name
+        if name == "ARRAY":
+            return f"ARRAY[{_cut(', '.join(arguments))}]"
+        if name.isidentifier() or len(arguments) > 2:
+            listed = ", ".join(arguments) or ("*" if name == "count" else "")
+            order = f" {self.text(node.args['order'])}" if node.args.get("order") else ""
+            return f"{name.lower()}({'DISTINCT ' if node.meta.get('distinct') else ''}{listed}{order})"
+        if name.endswith(("ANY", "ALL")):
+            return f"({arguments[0]} {name[:-3]} {name[-3:]} ({arguments[1]}))"
+        return f"({' '.join([*arguments[:-1], name, arguments[-1]])})"
+
+
+def joined_by_and(conditions: Sequence[str]) -> str:
+    """Join printed conditions."""
+    return f"({' AND '.join(conditions)})" if len(conditions) > 1 else "".join(conditions)
+
+
+def _value(value: Datum, type_: SqlType) -> Printed:
+    if value is None or isinstance(value, bool):
+        return Printed("NULL" if value is None else str(value).lower())
+    text = _cut(format_text(value, type_))
+    if type_.is_integer or type_.name is TypeName.DECIMAL:
+        return Printed(text)
+    return Printed(f"{quoted_text(text)}::{type_}", Level.CAST)
+
+
+def _cut(text: str) -> str:
+    return text if len(text) <= VALUE_CHARS_MAX else f"{text[:VALUE_CHARS_MAX]}…"
