@@ -28,7 +28,6 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 
 T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
 
 class ColumnBound(msgspec.Struct, frozen=True, array_like=True):
@@ -220,12 +219,6 @@ class Transaction(NewRows, Protocol):
     async def get(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """Read row values by key; None for a key without a row."""
 
-    def get_nowait(self, keys: Sequence[bytes]) -> list[bytes | None] | None:
-        """Return what `get` would, if the transaction has read all these keys before; else None."""
-
-    def begin_get(self, keys: Sequence[bytes]) -> "BegunReads | None":
-        """Begin to read a few keys without waiting.  Return None, without an effect, if they need `get`."""
-
     async def get_locked(
         self, keys: Sequence[bytes], *, wait: RowWait = RowWait.WAIT, timeout_s: float | None = None
     ) -> list[tuple[bool, bytes | None]]:
@@ -310,64 +303,6 @@ class Transaction(NewRows, Protocol):
         Raises KeyExistsError, TransactionRetryError, DeadlineExceededError: nothing was written.  AmbiguousCommitError: the outcome is
         unknown.
         """
-
-    def begin_commit(self, deadline: Timestamp) -> "BegunRequests[Timestamp] | None":
-        """Begin to commit a few writes without waiting.  Return None, without an effect, if they need `commit`."""
-
-
-class BegunRequests(Protocol[T_co]):
-    """A read or a commit that was begun without waiting."""
-
-    def when_answered(self, callback: Callable[[object], None]) -> bool:
-        """Call a function, perhaps outside any task, at the next answer; ask again then.  Return False if no answer is awaited."""
-
-    def peek(self) -> T_co | None:
-        """Return the result if the first requests have succeeded."""
-
-    async def finish(self) -> T_co:
-        """Wait for the result, with further requests if needed.  Raises as `Transaction.get` or `Transaction.commit` does."""
-
-
-class BegunReads(Protocol):
-    """A read of some keys that was begun without waiting.  Its transaction is unchanged until `keep`."""
-
-    def when_answered(self, callback: Callable[[object], None]) -> bool:
-        """See `BegunRequests.when_answered`."""
-
-    async def wait(self) -> None:
-        """Wait until no answer is awaited."""
-
-    def peek(self) -> tuple[Timestamp, list[bytes | None]] | None:
-        """Return the read timestamp and the values, if the first requests have succeeded."""
-
-    def keep(self) -> None:
-        """Record the read in its transaction, as `Transaction.get` does."""
-
-
-class SingleRequest(BegunRequests[T_co], Protocol[T_co]):
-    """A transaction that usually needs one request."""
-
-    def describe(self) -> "TransactionState | None":
-        """Return the transaction's state and sizes, if it writes."""
-
-
-class BlindWrites(NewRows, Protocol):
-    """The writes of a transaction that reads nothing.  Each key is written once."""
-
-    size_bytes: int
-
-    def begin_commit(self, deadline: Timestamp) -> SingleRequest[Timestamp]:
-        """Begin to commit at a timestamp below `deadline`, which is the result."""
-
-
-class SingleRequests(Protocol):
-    """Begins transactions that usually need one request."""
-
-    def begin_read(self, key: bytes) -> SingleRequest[tuple[Timestamp, bytes | None]]:
-        """Begin to read one key.  The result is the read timestamp and the value."""
-
-    def blind_writes(self) -> BlindWrites:
-        """Begin a transaction that only writes."""
 
 
 class BlockWriter(Protocol):

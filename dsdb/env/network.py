@@ -72,15 +72,6 @@ class NodeStream(trio.abc.Stream):
         while take(bytes(await self.receive_some())):
             pass
 
-    @property
-    def is_polled(self) -> bool:
-        """Return whether the poller calls the function of `receive_each`."""
-        return False
-
-    def stop_receiving(self) -> None:
-        """End the `receive_each` of a stream that `is_polled`."""
-        raise AssertionError("this stream is not polled")
-
 
 class NodeListener(Protocol):
     """Accepts streams."""
@@ -170,16 +161,6 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
         if not self._is_drained:
             watch.expect_more()
         return await watch.wait_readable(read)
-
-    @property
-    def is_polled(self) -> bool:
-        """Return whether the poller calls the function of `receive_each`."""
-        return self._watch is not None
-
-    def stop_receiving(self) -> None:
-        """End `receive_each`."""
-        if self._watch is not None:
-            self._watch.stop_reading()
 
     def _receive_nowait(self, max_bytes: int | None) -> bytes | None:
         bytes_max = max_bytes or (RECEIVE_BYTES if self._is_drained else RECEIVE_BYTES_MORE)

@@ -5,7 +5,8 @@
                                                           └── no task, deadline or other file is ready ───┘
 
 In trio, a received message costs a task switch and a system call that registers the socket again.  Together they cost more than handling
-a small message.  The poller registers a socket once, edge-triggered, and calls its reader directly (docs/decisions/cluster.md).
+a small message.  The poller registers a socket once, edge-triggered, and calls its reader directly (docs/decisions/cluster.md).  It
+also continues the sessions that bytes or replies have woken (`direct_runs`).
 
 Trio has no public hook for this, so `install_poller` replaces trio's private epoll object, and reads its run queue and its deadlines.
 Where these do not exist, and in simulations, there is no poller, and tasks do the same work.
@@ -22,13 +23,15 @@ import itertools
 import select
 import socket
 import sys
+import types
 from collections import deque
-from collections.abc import Callable, Sized
+from collections.abc import Awaitable, Callable, Generator, Sized
 from typing import Any
 
 import outcome
 import trio
 
+from dsdb.env.direct_runs import DirectRuns
 from dsdb.env.pending import Pending
 
 # The flags of epoll, which `select` has on Linux only.
@@ -45,7 +48,7 @@ def install_poller() -> "Poller | None":
     epoll = getattr(getattr(runner, "io_manager", None), "_epoll", None)
     tasks, next_deadline = getattr(runner, "runq", None), getattr(getattr(runner, "deadlines", None), "next_deadline", None)
     if sys.platform == "linux" and isinstance(epoll, select.epoll) and isinstance(tasks, deque) and callable(next_deadline):
-        runner.io_manager._epoll = poller = Poller(epoll, tasks, next_deadline)
+        runner.io_manager._epoll = poller = Poller(epoll, tasks, next_deadline, DirectRuns(runner))
         _POLLER.set(poller)
     return _POLLER.get()
 
@@ -55,12 +58,19 @@ def current_poller() -> "Poller | None":
     return _POLLER.get()
 
 
+def running_directly() -> contextlib.AbstractContextManager[None]:
+    """Let the poller, if there is one, continue the current task without a turn of trio's scheduler."""
+    poller = _POLLER.get()
+    return contextlib.nullcontext() if poller is None else poller.direct.allowed()
+
+
 class Poller:
     """Stands between trio and its epoll object."""
 
-    def __init__(self, epoll: Any, tasks: Sized, next_deadline: Callable[[], float]) -> None:
+    def __init__(self, epoll: Any, tasks: Sized, next_deadline: Callable[[], float], direct: DirectRuns) -> None:
         """tasks: trio's queue of tasks that can run.  next_deadline: returns the earliest deadline of its cancel scopes."""
         self._epoll, self._tasks, self._next_deadline = epoll, tasks, next_deadline
+        self.direct = direct
         self._now = trio.lowlevel.current_clock().current_time
         # These are all other methods of an epoll object.  A `__getattr__` would slow down every attribute of this class.
         self.register, self.modify, self.unregister = epoll.register, epoll.modify, epoll.unregister
@@ -100,6 +110,8 @@ class Poller:
         """Wait as `epoll.poll` does.  Handle the events of watched sockets until trio has work, and return the other events."""
         timers, watches, now = self._timers, self.watches, self._now
         others: list[tuple[int, int]] = []
+        # Tasks that can run already may have paused for the sake of others, so they are left to trio.
+        self.direct.has_paused = bool(self._tasks)
         if (self._soon or self._sends) and self._finish_turn() and self._tasks and not self._has_skipped:
             # The calls have woken tasks.  They run first, but not twice in a row, so that sockets are still read.
             self._has_skipped = True
@@ -119,6 +131,8 @@ class Poller:
                     watch.notify(event[1])
             while timers and timers[0][0] <= now():
                 heapq.heappop(timers)[2].settle(None)
+            if self._tasks:
+                self.direct.run_woken()
             if self._soon or self._sends:
                 self._finish_turn()
             if others or self._tasks or (time := now()) >= until:
@@ -130,6 +144,9 @@ class Poller:
         for call in calls:
             call()
         self.send_now()
+        if self._tasks:
+            self.direct.run_woken()
+            self.send_now()
         return bool(calls or self._soon)
 
 
@@ -139,7 +156,7 @@ class Watch:
     The kernel reports only changes.  So a task may wait to read only after a read has emptied the socket, or after `expect_more`.
     """
 
-    __slots__ = ("_file", "_flags", "_has_ended", "_is_missed", "_poller", "_read", "_reader", "_sock", "_writer")
+    __slots__ = ("_file", "_flags", "_has_ended", "_is_missed", "_poller", "_read", "_reader", "_sock", "_waiting", "_writer")
 
     def __init__(self, poller: Poller, sock: socket.socket) -> None:
         self._poller = poller
@@ -154,6 +171,7 @@ class Watch:
         """The socket may be readable, and the kernel will not report that again."""
         self._has_ended = False
         """The peer has closed its side.  The kernel reports that once, maybe together with the last bytes."""
+        self._waiting = poller.direct.wait_message(self._abort_read) if poller.direct.is_possible else None
         try:
             poller.register(self._file, _READING)
         except FileExistsError:
@@ -164,7 +182,7 @@ class Watch:
         """Note that the last read may have left bytes in the socket."""
         self._is_missed = True
 
-    async def wait_readable(self, read: Callable[[], bool] | None = None) -> None:
+    def wait_readable(self, read: Callable[[], bool] | None = None) -> Awaitable[None]:
         """Wait until the socket is readable.  Raises ClosedResourceError.
 
         read: is called whenever the socket is readable, until it returns False or raises.  It has this task's context variables, and its
@@ -175,11 +193,9 @@ class Watch:
         if self._is_missed or self._has_ended:
             self._report_again()
         self._reader, self._read = trio.lowlevel.current_task(), read
-        await trio.lowlevel.wait_task_rescheduled(self._abort_read)
-
-    def stop_reading(self) -> None:
-        """End `wait_readable`, if a task is in it."""
-        self._wake_reader(outcome.Value(None))
+        if self._waiting is None:
+            return trio.lowlevel.wait_task_rescheduled(self._abort_read)  # noqa: ASYNC105 (the caller awaits it)
+        return _wait(self._waiting)
 
     async def wait_writable(self) -> None:
         """Wait until the socket takes more bytes.  Raises ClosedResourceError."""
@@ -202,6 +218,10 @@ class Watch:
         if self._reader is None:
             self._is_missed = True
             return
+        if self._read is None and self._reader in self._poller.direct.tasks:
+            task, self._reader = self._reader, None
+            self._poller.direct.step(task, None)
+            return
         try:
             goes_on = self._read is not None and self._reader.context.run(self._read)
         except Exception as error:  # the root of a callback: its task gets the error
@@ -217,7 +237,7 @@ class Watch:
         del self._poller.watches[self._file]
         with contextlib.suppress(OSError, ValueError):  # the event loop has ended
             self._poller.unregister(self._file)
-        self._file = -1
+        self._file, self._waiting = -1, None
         self._wake_reader(outcome.Error(trio.ClosedResourceError("another task closed this connection")))
         task, self._writer = self._writer, None
         if task is not None:
@@ -240,3 +260,11 @@ class Watch:
     def _abort_write(self, _: object) -> trio.lowlevel.Abort:
         self._writer = None
         return trio.lowlevel.Abort.SUCCEEDED
+
+
+@types.coroutine
+def _wait(message: object) -> "Generator[object, outcome.Outcome[None] | None, None]":
+    """Wait as `trio.lowlevel.wait_task_rescheduled` does.  A direct run continues it without an outcome."""
+    woken_by = yield message
+    if woken_by is not None:
+        woken_by.unwrap()

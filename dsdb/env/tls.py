@@ -87,15 +87,6 @@ class TlsStream(NodeStream, trio.abc.HalfCloseableStream):
         if take_decrypted():
             await self._transport.receive_each(take_encrypted)
 
-    @property
-    def is_polled(self) -> bool:
-        """Return whether the poller calls the function of `receive_each`."""
-        return self._transport.is_polled
-
-    def stop_receiving(self) -> None:
-        """End `receive_each`."""
-        self._transport.stop_receiving()
-
     def _decrypt(self, bytes_max: int) -> bytes | None:
         """Return bytes that the channel has already received; None if it needs more."""
         if not self._may_have_more:

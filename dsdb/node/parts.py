@@ -376,7 +376,6 @@ class NodeParts:
         self.services = services = Services(
             catalogs=self.leases,
             begin=self.transactions.begin,
-            singles=self.transactions,
             runner=self.gatherer,
             engine=self.engine,
             cluster=self.cluster,

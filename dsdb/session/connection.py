@@ -1,6 +1,7 @@
 """A client's connection, whatever its protocol: one task reads statements, runs them and answers them.
 
-A short statement costs only its read, its run and its send, without a new task or cancel scope.  Meanwhile no task reads the connection.
+A short statement costs only its read, its run and its send, without a new task or cancel scope, and the poller runs it directly
+(`dsdb.env.direct_runs`).  Meanwhile no task reads the connection.
 If the statement still runs after `watch_seconds`, or streams its result, a watcher starts to read, so that a cancellation or the end
 of the connection is noticed:
 
@@ -9,8 +10,7 @@ of the connection is noticed:
     watcher                                     └─ read ─ Cancel 2 ▸ interrupt ─ read ─ Execute 3 ▸ hand over, end
 
 Invariants:
-- At most one task reads the connection at any time, and only the connection's own task writes to it.  While that task sleeps in
-  its read, the poller may answer for it (`native.direct`).
+- At most one task reads the connection at any time, and only the connection's own task writes to it.
 - Either a whole message is sent, or the connection ends.
 - Memory per client is limited to one read, `waiting_bytes_max` of messages, one answer (or one message of a stream), and what the
   session's budget allows: a large request, and the tables of one statement (`inputs`).
@@ -20,12 +20,12 @@ Not here: permission to connect (`dsdb.node`), and the messages themselves (`nat
 
 import abc
 from collections import deque
-from collections.abc import Awaitable
 from typing import Generic, TypeVar
 
 import pyarrow as pa
 import trio
 
+from dsdb.env.poller import running_directly
 from dsdb.protocol.errors import ProtocolError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import Link
@@ -85,10 +85,6 @@ class ClientConnection(abc.ABC, Generic[Message]):
         Set `_is_at_end` at the end of the connection, and `_fault` if the client breaks the protocol.
         """
 
-    def _receive_when_idle(self) -> Awaitable[None]:
-        """Read while no statement runs, until there may be work."""
-        return self._receive()
-
     @property
     @abc.abstractmethod
     def _announced_bytes(self) -> int:
@@ -125,7 +121,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         session = self.session
         try:
             while True:
-                with trio.CancelScope() as session.scope:
+                with running_directly(), trio.CancelScope() as session.scope:
                     await self._serve()
                 if not (session.scope.cancel_called and await self._report_interruption()):
                     break
@@ -196,7 +192,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
                 # The watcher is reading.  It puts its messages into the inbox and ends.
                 await self._watcher_ended.wait()
             else:
-                await self._receive_when_idle()
+                await self._receive()
                 if (size := self._inbox_bytes + self._announced_bytes) > FREE_BYTES:
                     await self._make_room(size * REQUEST_TIMES)
                 elif not self._inbox:

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from dsdb.sql.execute.cursors.cursor import Cursor
-from dsdb.sql.execute.direct_runs import DirectRun
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
 from dsdb.sql.parse.parser import ParsedStatement
@@ -28,19 +27,6 @@ class StatementPort(Protocol):
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], *, begin: Begin = Begin.NO
     ) -> Result:
         """Run a statement.  `begin` selects the kind of transaction to begin if none is open."""
-
-    def direct_statement(self, text: str, is_in_block: bool) -> ParsedStatement | None:
-        """Return the only statement of a known text, if it may have a direct run."""
-
-    def begin_directly(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin
-    ) -> DirectRun | None:
-        """Begin such a statement without waiting.  Return None, without an effect, if it needs `run`."""
-
-    async def finish_directly(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begun: DirectRun
-    ) -> Result:
-        """Continue a statement that `begin_directly` has begun."""
 
     def cursor_of(self, result: Result) -> Cursor:
         """Return a cursor over the rows of a result, for a client that reads them in steps."""

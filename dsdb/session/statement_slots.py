@@ -21,7 +21,6 @@ import trio
 from dsdb.session.port import StatementPort
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.cursors.cursor import Cursor
-from dsdb.sql.execute.direct_runs import DirectRun
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
 from dsdb.sql.parse.parser import ParsedStatement
@@ -84,22 +83,6 @@ class StatementSlots:
             self._running -= 1
             if self._line:
                 self._admit_next()
-
-    def direct_statement(self, text: str, is_in_block: bool) -> ParsedStatement | None:
-        """Return the only statement of a text that may have a direct run.  In an overload there is none, because it would take no slot."""
-        return self._executor.direct_statement(text, is_in_block) if self.limit >= self._limit_max else None
-
-    def begin_directly(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin
-    ) -> DirectRun | None:
-        """Begin a statement without waiting."""
-        return self._executor.begin_directly(session, statement, parameters, begin)
-
-    async def finish_directly(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begun: DirectRun
-    ) -> Result:
-        """Continue a statement that has been begun."""
-        return await self._executor.finish_directly(session, statement, parameters, begun)
 
     def prepare_in_thread(self, text: str) -> Coroutine[Any, Any, Sequence[ParsedStatement]]:
         """Split a text into statements."""

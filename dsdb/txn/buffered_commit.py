@@ -23,7 +23,7 @@ from dsdb.txn.sender import FEW_ITEMS, Sender
 
 
 class BufferedCommit(FirstTries):
-    """The commit of one attempt; implements `dsdb.sql.ports.BegunRequests`."""
+    """The commit of one attempt."""
 
     __slots__ = ("_cleaner", "_counters", "_ended", "_many", "_one", "_sender")
 

@@ -10,7 +10,6 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.row_locks import LockHeartbeats
 from dsdb.txn.sender import PATIENCE_S, Sender
-from dsdb.txn.single_requests import SingleCommit, SingleRead
 from dsdb.txn.transaction import KvTransaction
 
 PATIENCE_AGAIN_S = 5.0
@@ -78,11 +77,3 @@ class TransactionFactory:
     async def fresh_timestamp(self) -> Timestamp:
         """Take a timestamp from the oracle.  Raises RangeUnavailableError."""
         return await self.begin().read_timestamp()
-
-    def begin_read(self, key: bytes) -> SingleRead:
-        """Begin a transaction that only reads one key."""
-        return SingleRead(self._router, self._oracle, key)
-
-    def blind_writes(self) -> SingleCommit:
-        """Return a transaction that reads nothing, and writes a few keys."""
-        return SingleCommit(Sender(self._router, self._oracle), self._attempts.make(), self.counters, self._cleaner)

@@ -1,13 +1,13 @@
 """Requests that were sent without a task, and nearly always succeed at their first try.
 
-    begin ─▶ first tries ─┬─ all succeed: `peek` has the result, so the caller needs no task (`when_answered`)
+    begin ─▶ first tries ─┬─ all succeed: `peek` has the result, so the caller needs no further task or cancel scope
                           └─ one fails, or cannot be made without waiting: `finish` continues them, and sends what is missing
 
 Invariants:
 - Replies are examined only when the caller asks.  So a reply that arrives after the caller has left changes nothing.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from dsdb.env.pending import Pending
@@ -16,20 +16,12 @@ from dsdb.ranges import FirstTry
 
 
 class FirstTries:
-    """The base of operations that begin with first tries; implements a part of `dsdb.sql.ports.BegunRequests`."""
+    """The base of operations that begin with first tries."""
 
     __slots__ = ("_firsts",)
 
     _firsts: Sequence[FirstTry | None]
     """None stands for a request that could not be sent without waiting."""
-
-    def when_answered(self, callback: Callable[[object], None]) -> bool:
-        """Call a function at the next answer.  Return False, and never call it, if all tries have succeeded or one has not."""
-        answer = self._awaited()
-        if answer is None:
-            return False
-        answer.when_settled(callback)
-        return True
 
     def _awaited(self) -> Pending[Any] | None:
         """Return the first answer that has not arrived, unless an earlier try has failed."""

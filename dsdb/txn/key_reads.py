@@ -33,7 +33,7 @@ Values: TypeAlias = dict[bytes, bytes | None]
 
 
 class KeyReads(FirstTries):
-    """One read of some keys; implements `dsdb.sql.ports.BegunReads`."""
+    """One read of some keys."""
 
     __slots__ = ("_began", "_found", "_groups", "_issued", "_keys", "_lead", "_owner", "_sender", "_take", "_ts")
 

@@ -52,7 +52,7 @@ from dsdb.txn.port_errors import (
 )
 from dsdb.txn.read_spans import ReadSpans, UnrecordedReadSpans
 from dsdb.txn.row_locks import LockHeartbeats, TxnLocks
-from dsdb.txn.sender import CUTS_MAX, FEW_ITEMS, Sender
+from dsdb.txn.sender import CUTS_MAX, Sender
 from dsdb.txn.value_cache import CACHED_KEYS_MAX, ValueCache
 
 SCAN_BYTES_MAX = 4 * 1024 * 1024
@@ -180,24 +180,6 @@ class KvTransaction:
         own = {key: write for key in keys if (write := self._buffer.get(key)) is not None}
         below = iter(await self._get_stored([key for key in keys if key not in own]))
         return [own[key].value if key in own else next(below) for key in keys]
-
-    def begin_get(self, keys: Sequence[bytes]) -> KeyReads | None:
-        """Begin to read a few keys without waiting.  Return None if the transaction has written one of them, or reads the past."""
-        if self._past is not None or self._flushed is not None or len(keys) > FEW_ITEMS or any(map(self._buffer.get, keys)):
-            return None
-        return KeyReads(self._sender, self.attempt, keys, self._read_ts, self._note_read)
-
-    def get_nowait(self, keys: Sequence[bytes]) -> list[bytes | None] | None:
-        """Return what `get` would, if the transaction has read all keys before and has not flushed; else None."""
-        if self._flushed is not None:
-            return None
-        values = []
-        for key in keys:
-            if key not in self._value_cache:
-                return None
-            write = self._buffer.get(key)
-            values.append(self._value_cache[key] if write is None else write.value)
-        return values
 
     async def get_locked(
         self, keys: Sequence[bytes], *, wait: RowWait = RowWait.WAIT, timeout_s: float | None = None
@@ -482,10 +464,6 @@ class KvTransaction:
         self._sender.oracle.observe(committed_at)
         self._end_commit(True)
         return committed_at
-
-    def begin_commit(self, deadline: Timestamp) -> BufferedCommit | None:
-        """Begin to commit a few writes without waiting.  Return None, without an effect, if there are none or many."""
-        return self._begin_commit(deadline) if self._flushed is None and 0 < len(self._buffer) <= FEW_ITEMS else None
 
     def _begin_commit(self, deadline: Timestamp | None) -> BufferedCommit:
         self._is_committing = True

@@ -8,8 +8,6 @@
                        │       └ KeyExistsError, …         23505, 40003, … (`port_failures`)
                        └ one is open, or begins    `transactions.session_transaction`
 
-The first attempt at the most frequent small statements takes a short path (`direct_runs`).
-
 Invariants:
 - A statement outside a transaction block is a transaction of its own, which `run` commits before it returns.
 - A statement is retried only before any of its rows were sent to the client.
@@ -35,7 +33,6 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.attempt import run_attempt
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
-from dsdb.sql.execute.direct_runs import DirectRun, DirectRuns
 from dsdb.sql.execute.discard import drop_temporary
 from dsdb.sql.execute.next_runs import may_run_together
 from dsdb.sql.execute.planning import SYNCHRONOUS_CHARS_MAX, StatementPlanner
@@ -46,7 +43,6 @@ from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
 from dsdb.sql.execute.statement_kinds import check_reads_only, runs_in_block, writes_rows
 from dsdb.sql.execute.transactions.as_of import past_timestamp
-from dsdb.sql.execute.transactions.direct_block_runs import BlockRun, DirectBlockRuns
 from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX, SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
@@ -76,9 +72,6 @@ class StatementExecutor:
         self._planner = StatementPlanner()
         self._transactions = SessionTransactions(services, self._planner)
         services.run_alone = self._transactions.run_alone
-        self._direct = DirectRuns(services, self._planner)
-        self._direct_in_blocks = DirectBlockRuns(services, self._planner, self._transactions)
-        self.direct_statement = self._planner.direct_statement
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread
 
@@ -92,30 +85,8 @@ class StatementExecutor:
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
-        if not session.next_runs and self._planner.may_run_directly(statement, bool(begin) or session.transaction is not None):
-            begun = self.begin_directly(session, statement, parameters, begin)
-            if begun is not None:
-                return begun.result_nowait() or await self.finish_directly(session, statement, parameters, begun)
         try:
             return await self._run(session, statement, parameters, begin)
-        except _OF_DISKS as error:
-            self._name_full_disks(error)
-            raise
-
-    def begin_directly(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin = Begin.NO
-    ) -> DirectRun | None:
-        """Begin a statement that may run directly, without waiting.  Return None, without an effect, if it has no direct run."""
-        if session.transaction is None and not begin:
-            return self._direct.begin(session, statement, parameters)
-        return self._direct_in_blocks.begin(session, statement, parameters, begin)
-
-    async def finish_directly(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begun: DirectRun
-    ) -> Result:
-        """Continue a statement that `begin_directly` has begun.  Raises and handles a cancellation as `run` does."""
-        try:
-            return await (begun.finish() if isinstance(begun, BlockRun) else self._attempts(session, statement, parameters, begun))
         except _OF_DISKS as error:
             self._name_full_disks(error)
             raise
@@ -146,20 +117,16 @@ class StatementExecutor:
             session.commits_runs_together = False
         if session.read_only:
             check_reads_only(statement, session)
-        return await self._attempts(session, statement, parameters, None)
+        return await self._attempts(session, statement, parameters)
 
-    async def _attempts(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begun: DirectRun | None
-    ) -> Result:
-        """Run a statement in transactions of its own until one succeeds.  begun: the first attempt, if it is a direct run."""
+    async def _attempts(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
+        """Run a statement in transactions of its own until one succeeds."""
         past = None if statement.as_of is None else await self._past(session, statement.as_of)
         start_ts: Timestamp | None = None
         attempt, spent_s, needs_block = 0, 0.0, False
         while attempt < ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX:
             txn, began = None, trio.current_time()
             try:
-                if begun is not None:
-                    return await begun.finish()
                 # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
                 txn = self._services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s)
                 return await self._attempt(session, statement, parameters, txn)
@@ -176,7 +143,7 @@ class StatementExecutor:
                 attempt += not isinstance(error, FencedTableError)
             if needs_block:
                 return await self._transactions.run_alone(session, statement, parameters)
-            begun, start_ts = None, None if txn is None else txn.start_ts
+            start_ts = None if txn is None else txn.start_ts
         raise SerializationError(
             f"could not serialize access: {tables_in([statement])} changed by others at each of {attempt} attempts",
             hint="Run the statement again.",

@@ -23,8 +23,7 @@ class CachedPlan(msgspec.Struct, frozen=True, kw_only=True):
 
     dependencies: the catalogue's answers that the plan relies on; tables: ids of its tables, except those that are only found while it
     runs; converters: for each parameter, the function from the client's value to the plan's, or None; converts: whether there is any; size:
-    estimate in bytes; is_long: the text is long, so run it as a heavy statement (`worker_thread`); is_direct: the statement may have direct
-    runs (`direct_runs`).
+    estimate in bytes; is_long: the text is long, so run it as a heavy statement (`worker_thread`).
     """
 
     version: int
@@ -35,7 +34,6 @@ class CachedPlan(msgspec.Struct, frozen=True, kw_only=True):
     converts: bool
     size: int
     is_long: bool
-    is_direct: bool
 
     def values(self, parameters: Sequence[Parameter], now: int, session: int) -> tuple[Datum, ...]:
         """Return the plan's parameter values: the converted parameters, then the statement values (`bind.binder.STATEMENT_VALUES`)."""

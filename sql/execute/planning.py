@@ -22,7 +22,6 @@ from dsdb.sql.catalog.rights import acting_role
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     IndeterminateTypeError,
-    InvalidAuthorizationError,
     UndefinedParameterError,
     UndefinedPreparedStatementError,
 )
@@ -90,7 +89,7 @@ from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement, ExecuteStatement
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
+from dsdb.sql.parse.transaction_statements import TransactionStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupCommand
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
@@ -123,8 +122,6 @@ class StatementPlanner:
         self._plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX, entries_max=PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
-        self._direct_texts = SizedCache[tuple[bool, bool]](bytes_max=TEXTS_BYTES_MAX, entries_max=PLANS_MAX)
-        """Texts that may have direct runs: whether in autocommit, and whether in a transaction block."""
 
     def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
@@ -162,29 +159,6 @@ class StatementPlanner:
         key = _key_of(session, statement, parameters)
         return self._cached_plan(key, catalog) or self._store_plan(key, statement, _make_plan(session, statement, parameters, catalog))
 
-    def cached_plan(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
-    ) -> CachedPlan | None:
-        """Return the plan of a statement if it is in the cache."""
-        if session.settings.roles_version != catalog.version:
-            try:
-                follow_roles(session, statement, catalog)
-            except InvalidAuthorizationError:
-                return None  # planning reports it
-        return self._cached_plan(_key_of(session, statement, parameters), catalog)
-
-    def may_run_directly(self, statement: ParsedStatement, is_in_block: bool) -> bool:
-        """Tell whether a statement may have a direct run.  This spares all others a second look-up of their plan."""
-        places = self._direct_texts.get(statement.text)
-        if places is not None:
-            return places[is_in_block]
-        return is_in_block and type(statement.tree) is TransactionStatement and statement.tree.verb is Verb.COMMIT
-
-    def direct_statement(self, text: str, is_in_block: bool) -> ParsedStatement | None:
-        """Return the only statement of a known text, if it may have a direct run."""
-        found = self._texts.get(text)
-        return found[0] if found is not None and len(found) == 1 and self.may_run_directly(found[0], is_in_block) else None
-
     def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> PreparedStatement:
         """Return the types of a statement's parameters, and the columns of its result.  Raises SqlErrors about the statement.
 
@@ -213,9 +187,6 @@ class StatementPlanner:
         if statement.rows is None and not catalog_change(statement):
             # Other sessions cannot use plans for the draft of an open transaction (version < 0).
             (self._plans if made.version >= 0 else self._draft_plans).keep(key, made, made.size)
-            if made.is_direct:
-                places = type(made.plan) is not UpdatePlan, type(made.plan) is not InsertPlan
-                self._direct_texts.keep(statement.text, places, len(statement.text))
         return made
 
 
@@ -241,7 +212,6 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         binder.session.forget_statement()
         recording.release_others()
     tables, is_long = recording.named_tables, len(statement.text) > SYNCHRONOUS_CHARS_MAX
-    is_direct = isinstance(plan, InsertPlan | UpdatePlan) and plan.is_direct and statement.as_of is None and not is_long
     return CachedPlan(
         version=catalog.version,
         plan=plan,
@@ -251,7 +221,6 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         converts=any(convert is not None for convert in converters),
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
         is_long=is_long,
-        is_direct=is_direct and not any(table.audited for table in tables),
     )
 
 

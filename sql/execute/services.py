@@ -32,7 +32,7 @@ from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.transactions.open_transaction import TransactionJob
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
-from dsdb.sql.ports import DeadlineExceededError, RowWait, SingleRequests, StageRunner, Transaction
+from dsdb.sql.ports import DeadlineExceededError, RowWait, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.statistics.source import StatisticsSource
 from dsdb.sql.table.references import ChangedKeys
@@ -151,13 +151,10 @@ class Services:
         follower_read_ts: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP,
         backups: BackupService | None = None,
         full_disks: Callable[[], str | None] = lambda: None,
-        singles: SingleRequests | None = None,
     ) -> None:
         self.catalogs = catalogs
         self.begin = begin
         """Begins a transaction."""
-        self.singles = singles
-        """Begins the transactions of direct runs; without it there are none."""
         self.runner = runner
         self.engine = engine
         self.cluster = cluster

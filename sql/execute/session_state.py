@@ -21,7 +21,7 @@ from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.functions.catalog_functions import Caller
 from dsdb.sql.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.ports import SingleRequest, Transaction
+from dsdb.sql.ports import Transaction
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
@@ -83,7 +83,7 @@ class SessionState:
         self.settings = Settings(self.defaults)
         """Each change replaces the whole mapping, so a transaction can keep the earlier one without a copy."""
         self.transaction: OpenTransaction | None = None
-        self.statement_txn: Transaction | SingleRequest[object] | None = None
+        self.statement_txn: Transaction | None = None
         """Transaction of the running statement outside a block, for system.transactions."""
         self.inputs: StatementInputs = NO_INPUTS
         """Rows sent with the running statement."""

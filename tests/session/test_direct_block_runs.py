@@ -1,4 +1,4 @@
-"""Direct runs in a transaction give the results of ordinary statements, need no task, and keep every promise when they are disturbed."""
+"""Transactions run without turns of trio's scheduler, and keep every promise when they are disturbed."""
 
 import sys
 
@@ -7,12 +7,10 @@ import trio
 import trio.testing
 from test_direct_runs import INSERT, READ, SessionSteps, in_scene
 
-import dsdb
 from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
 from dsdb.protocol.messages import Cancel
 from dsdb.rpc import ReplyLost
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.transactions.direct_block_runs import BlockRun, DirectBlockRuns
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.storage.timestamp import from_milliseconds
 
@@ -54,7 +52,7 @@ def state_of(scene):
 
 
 @in_scene
-async def test_transfers_do_not_wake_the_task_of_their_session(scene):
+async def test_transfers_need_no_turn_of_the_scheduler(scene):
     await split(scene)
     steps, commits = SessionSteps(), scene.parts.txn_counters.parallel_commits
     await scene.wait_asleep()
@@ -182,71 +180,3 @@ async def test_a_client_that_leaves_during_a_commit_holds_nothing(scene):
     deliver()
     await scene.wait_idle()
     assert await elsewhere(scene, "SELECT v FROM t WHERE id IN (1, 100)") == [("new",)] * 2
-
-
-GET, TWO = "SELECT * FROM p WHERE id = ?", "SELECT age, id FROM p WHERE id IN (?, ?)"
-AGE, NOTE = "UPDATE p SET age = ? WHERE id = ?", "UPDATE p SET note = repeat('x', ?) WHERE id = ?"
-OLDER = "UPDATE p SET age = age + 10 / ? WHERE id IN (?, ?) AND age < 100"
-LARGE = "UPDATE p SET age = age + 1, note = repeat('x', ?) WHERE id = ?"
-ALL = (("SELECT id, age, next, email, length(note) FROM p ORDER BY id",),)
-BLOCKS = (
-    ((TWO, 1, 60), (AGE, 41, 1), (AGE, 5, 60), (TWO, 1, 60), (GET, 1)),
-    ((TWO, 1, 2), (OLDER, 1, 1, 2), (OLDER, 1, 2, 1), (OLDER, 1, 1, 3), (TWO, 2, 3)),
-    ((TWO, 9, 9), (AGE, 1, 9), (TWO, None, 2**40), (GET, None)),
-    ((GET, 1), (AGE, -1, 1), (GET, 1)),
-    ((TWO, 1, 2), (OLDER, 0, 1, 2), (GET, 1)),
-    ((TWO, 1, 2), (AGE, 99, 2), ("SAVEPOINT s",), (AGE, 2**31 - 1, 1), ("ROLLBACK TO s",), (AGE, 7, 1), (TWO, 1, 2)),
-    ((TWO, 1, 2), ("SAVEPOINT s",), (AGE, 3, 1), ("ROLLBACK TO s",), (GET, 1), (AGE, 4, 2)),
-    ((TWO, 1, 2), (AGE, 5, 1), (AGE, 90, 2), ("SAVEPOINT s",), (OLDER.replace("10 /", "10 / (age - 90) /"), 1, 1, 2), ("ROLLBACK TO s",)),
-    ((GET, 3), (NOTE, 20_000, 3), (GET, 3), (AGE, 40, 3), (NOTE, 1, 3)),
-    ((TWO, 1, 2), (GET, 3), *[(LARGE, 6_000_000, key) for key in (1, 2, 3)], *[(NOTE, 1, key) for key in (1, 2, 3)]),
-    ((GET, 1), (OLDER, 1, 1, 1), (TWO, 1, 60)),
-    ((GET, 2), ("DELETE FROM p WHERE id = ?", 2), (AGE, 1, 2), (GET, 2), ("INSERT INTO p VALUES (2, 'two', 2)",), (AGE, 3, 2), (GET, 2)),
-    ((TWO, 1, 2), ("UPDATE p SET email = ? WHERE id = ?", "two", 1)),
-    ((GET, 3), ("UPDATE p SET age = ? WHERE id = ? RETURNING next", 8, 3), ("UPDATE p SET id = ? WHERE id = ?", 3, 3)),
-    (("SET TRANSACTION READ ONLY",), (GET, 1), (AGE, 6, 1)),
-    ((GET, 1), ("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE, READ ONLY",), ("SET TRANSACTION READ WRITE",)),
-    (("SET LOCAL application_name = 'local'",), (GET, 1), (AGE, 6, 1)),
-    (("SELECT * FROM child WHERE id = ?", 1), ("UPDATE child SET parent = ? WHERE id = ?", 99, 1)),
-    (("INSERT INTO child VALUES (2, 98)",), (GET, 1), (AGE, 8, 1)),
-    ((GET, 1), ("DECLARE c CURSOR FOR SELECT age FROM p ORDER BY id",), (AGE, 77, 1), ("FETCH 1 FROM c",)),
-    ((GET, 1), ("ALTER TABLE p ADD COLUMN IF NOT EXISTS level INT DEFAULT 7",), (GET, 1), (AGE, 9, 1)),
-    (("SET LOCAL ROLE clerk",), (GET, 1), (AGE, 10, 1)),
-    (("CREATE TEMP TABLE IF NOT EXISTS scratch (n INT) ON COMMIT DELETE ROWS",), (GET, 1), (AGE, 11, 1)),
-    (("SELECT count(*) FROM scratch",), ("INSERT INTO scratch VALUES (1)",), (GET, 1)),
-)
-
-
-def outcomes():
-    found = []
-    with dsdb.connect(autocommit=True) as connection:
-        connection.execute(
-            "CREATE TABLE p (id INT PRIMARY KEY, email TEXT UNIQUE, age INT CHECK (age >= 0), note TEXT, "
-            "next INT GENERATED ALWAYS AS (age + 1) STORED); CREATE INDEX ON p (age); ALTER TABLE p SPLIT AT VALUES (50); "
-            "INSERT INTO p SELECT n, n::TEXT, 20 + n FROM unnest(ARRAY[1, 2, 3, 60]) AS ids(n); "
-            "CREATE TABLE parent (id INT PRIMARY KEY); INSERT INTO parent VALUES (1); "
-            "CREATE TABLE child (id INT PRIMARY KEY, parent INT REFERENCES parent DEFERRABLE INITIALLY DEFERRED); "
-            "INSERT INTO child VALUES (1, 1); CREATE ROLE clerk; GRANT SELECT ON p TO clerk"
-        )
-        for block in BLOCKS:
-            # The second time, the plans are cached.
-            for sql, *values in (("BEGIN",), *block, ("COMMIT",), ("SHOW application_name",), *ALL) * 2:
-                try:
-                    cursor = connection.execute(sql, values)
-                    found.append((sql, cursor.statusmessage, cursor.description, cursor.description and cursor.fetchall()))
-                except dsdb.DatabaseError as error:
-                    found.append((sql, error.sqlstate, str(error)))
-            for key, age in connection.execute("SELECT id, age FROM p").fetchall():
-                assert (key,) in connection.execute("SELECT id FROM p WHERE age = ? FOR UPDATE", [age]).fetchall(), "the index has it"
-    return found
-
-
-def test_direct_runs_have_the_outcomes_of_ordinary_statements(monkeypatch):
-    begin, runs = DirectBlockRuns.begin, []
-    monkeypatch.setattr(DirectBlockRuns, "begin", lambda *arguments: runs.append(begin(*arguments)) or runs[-1])
-    direct = outcomes()
-    assert len([run for run in runs if type(run) is BlockRun and run.result is not None]) > 20
-    assert {type(run).__name__ for run in runs} >= {"_Read", "_Commit"}
-    monkeypatch.setattr(DirectBlockRuns, "begin", lambda *_: None)
-    assert direct == outcomes()
-    assert {each[1] for each in direct} >= {"23505", "23514", "23503", "22012", "22003", "25006", "25001", "25P02", "42501"}

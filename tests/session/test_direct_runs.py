@@ -1,8 +1,9 @@
-"""Direct runs give the results of ordinary attempts, need no task, and keep every promise when they are disturbed."""
+"""Statements run without turns of trio's scheduler, and keep every promise when they are disturbed."""
 
 import sys
 from contextlib import asynccontextmanager
 
+import psycopg
 import pytest
 import trio
 import trio.testing
@@ -19,12 +20,15 @@ from dsdb.node.node_config import NodeConfig
 from dsdb.protocol.frames import SQL_MAGIC
 from dsdb.protocol.messages import Cancel, ErrorMessage, Execute, Hello, Ping
 from dsdb.rpc import ReplyLost
-from dsdb.sql.execute.direct_runs import DirectRuns
 from dsdb.storage.timestamp import from_milliseconds
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
 
 READ, INSERT = "SELECT v FROM t WHERE id = $1", "INSERT INTO t VALUES ($1, $2)"
+
+
+def is_session(task):
+    return task.name.endswith("_serve_session")
 
 
 class Scene:
@@ -48,11 +52,11 @@ class Scene:
         return await self.hear()
 
     async def hold(self, message, kind=ReadRequest | CommitRequest):
-        """Have the poller begin a statement, and hold its reply back.  Return a function that delivers the reply, or an error."""
+        """Send a statement, and hold its reply back.  Return a function that delivers the reply, or an error."""
         store, held, gate = self.parts.store, Pending(), Pending()
 
         def start(request):
-            if trio.lowlevel.in_trio_task() or not isinstance(request, kind):
+            if not (isinstance(request, kind) and trio.lowlevel.in_trio_task() and is_session(trio.lowlevel.current_task())):
                 return type(store).try_start(store, request)
             del store.try_start
             started = store.try_start(request)
@@ -116,20 +120,27 @@ class SessionSteps(trio.abc.Instrument):
     count = 0
 
     def before_task_step(self, task):
-        self.count += task.name.endswith("_serve_session")
+        self.count += is_session(task)
 
 
 @in_scene
-async def test_reads_and_inserts_do_not_wake_the_task_of_their_session(scene):
-    steps, statements = SessionSteps(), scene.parts.sessions.statistics().statements
-    await scene.wait_asleep()
-    trio.lowlevel.add_instrument(steps)
-    for number in range(2, 52):
-        assert await scene.ask(READ, number) == "SELECT 0"
-        assert await scene.ask(INSERT, number, f"row {number}") == "INSERT 0 1"
-        assert await scene.ask(READ, number) == [(f"row {number}",)]
-    assert steps.count < 50, "only a renewal of a lease, or a pause of the machine, needs the task"
-    assert scene.parts.sessions.statistics().statements == statements + 150
+async def test_statements_of_any_shape_and_protocol_need_no_turn_of_the_scheduler(scene):
+    join = "SELECT b.v FROM t a JOIN t b ON b.id = a.id - a.id + 1 WHERE a.id = ? LIMIT 21"
+    url = f"root@{scene.node.address}/defaultdb"
+
+    def work(connect, mark, first):
+        with connect() as connection:
+            for number in range(first, first + 40):
+                connection.execute(f"INSERT INTO t VALUES ({mark}, 'new')", [number])
+                assert connection.execute(join.replace("?", mark), [number]).fetchall() == [("one",)]
+                connection.commit()
+
+    for client in ((lambda: dsdb.connect(f"dsdb://{url}"), "?", 100), (lambda: psycopg.connect(f"postgresql://{url}"), "%s", 200)):
+        steps = SessionSteps()
+        trio.lowlevel.add_instrument(steps)
+        await trio.to_thread.run_sync(work, *client)
+        assert steps.count < 40, "only a renewal of a lease, or a pause of the machine, needs trio"
+    assert await scene.ask("SELECT count(*) FROM t") == [(81,)]
 
 
 @in_scene
@@ -271,62 +282,3 @@ async def test_every_use_of_an_audited_table_is_recorded(scene):
         await scene.ask(INSERT, number, "audited")
         await scene.ask(READ, number)
     assert [event.kind for event in scene.parts.audit.recent() if event.what in (READ, INSERT)] == ["write", "read"] * 3
-
-
-PERSON = "INSERT INTO p (id, email, age) VALUES (?, ?, ?)"
-BY_KEY = "SELECT * FROM p WHERE id = ?"
-SCRIPT = (
-    (
-        "CREATE TABLE p (id INT PRIMARY KEY, email VARCHAR(20) NOT NULL UNIQUE, age INT CHECK (age >= 0), "
-        "town TEXT DEFAULT 'Oslo', next INT GENERATED ALWAYS AS (age + 1) STORED, note TEXT)",
-    ),
-    ("CREATE INDEX ON p (age) WHERE age > 30",),
-    *((PERSON, number, f"{number}@x", 20 * number) for number in range(1, 4)),
-    *((PERSON, *wrong) for wrong in ((1, "new", 1), (9, "1@x", 1), (9, "new", -1), (9, "x" * 21, 1), (2**31 - 1, "max", 2**31 - 1))),
-    *[(PERSON, 9, None, 1)] * 2,
-    *(("INSERT INTO p VALUES (?, ?, NULL, DEFAULT, DEFAULT, repeat('x', ?))", n, str(n), n) for n in (10, 11, 20_000, 200_000)),
-    *((BY_KEY, key) for key in (1, 2, 9, 10, 11, None, None, 2**40, 2**40, 20_000, 200_000)),
-    *[("SELECT town, id FROM p WHERE id IN (?, ?)", 1, other) for other in (1, 1, 2)],
-    ("SELECT id FROM p WHERE age = 40",),
-    ("SELECT id FROM p WHERE email = '3@x'",),
-    ("SET default_transaction_read_only = on",),
-    *[(PERSON, 9, "read only", 1), (BY_KEY, 1)] * 2,
-    ("RESET default_transaction_read_only",),
-    *(("BEGIN",), (PERSON, 9, "rolled back", 1), (BY_KEY, 9), ("ROLLBACK",), (BY_KEY, 9)),
-    ("ALTER TABLE p ADD COLUMN level INT DEFAULT 7",),
-    *((BY_KEY, 1), (BY_KEY, 2), (PERSON, 12, "12", 1), (PERSON, 13, "13", 1), (BY_KEY, 13)),
-    ("CREATE ROLE clerk; GRANT SELECT, INSERT ON p TO clerk; SET ROLE clerk",),
-    *((BY_KEY, 1), (BY_KEY, 2), (PERSON, 14, "14", 1), (PERSON, 15, "15", 1)),
-    ("RESET ROLE; ALTER TABLE p ENABLE ROW LEVEL SECURITY; CREATE POLICY young ON p USING (age < 30); SET ROLE clerk",),
-    *((BY_KEY, 1), (BY_KEY, 2), (PERSON, 16, "16", 1), (PERSON, 17, "17", 50), (PERSON, 18, "18", 1)),
-    ("RESET ROLE; REVOKE ALL ON p FROM clerk; SET ROLE clerk",),
-    *((BY_KEY, 1), (PERSON, 19, "19", 1), ("RESET ROLE",), (BY_KEY, 1)),
-    ("CREATE TABLE child (id INT PRIMARY KEY, parent INT REFERENCES p); CREATE TABLE counted (id SERIAL PRIMARY KEY, n INT)",),
-    *(("INSERT INTO child VALUES (?, ?)", number, number) for number in (1, 2, 99)),
-    *[("INSERT INTO counted VALUES (DEFAULT, ?)", 1), ("INSERT INTO counted (n) VALUES (?) RETURNING id", 2)] * 2,
-    ("SELECT id FROM p ORDER BY id",),
-    ("CREATE TEMP TABLE p (id INT PRIMARY KEY, email TEXT, age INT)",),
-    *((PERSON, 1, "temporary", 1), (PERSON, 2, "temporary", 1), (PERSON, 2, "duplicate", 1), (BY_KEY, 1), (BY_KEY, 3)),
-)
-
-
-def outcomes():
-    found = []
-    with dsdb.connect(autocommit=True) as connection:
-        for sql, *values in SCRIPT:
-            try:
-                cursor = connection.execute(sql, values)
-                found.append((sql, cursor.statusmessage, cursor.description, cursor.description and cursor.fetchall()))
-            except dsdb.DatabaseError as error:
-                found.append((sql, error.sqlstate, str(error)))
-    return found
-
-
-def test_direct_runs_have_the_outcomes_of_ordinary_attempts(monkeypatch):
-    begin, runs = DirectRuns.begin, []
-    monkeypatch.setattr(DirectRuns, "begin", lambda *arguments: runs.append(begin(*arguments)) or runs[-1])
-    direct = outcomes()
-    assert len([run for run in runs if run is not None]) > 20
-    monkeypatch.setattr(DirectRuns, "begin", lambda *_: None)
-    assert direct == outcomes()
-    assert {each[1] for each in direct} >= {"23505", "23514", "23502", "23503", "22001", "22003", "25006", "42501"}

@@ -292,7 +292,6 @@ def test_a_commit_that_fails_before_it_begins_releases_its_rows(directory: Path,
     with begun(directory) as holder, dsdb.connect(directory, autocommit=True) as other:
         holder.execute("UPDATE t SET n = 77 WHERE id = 3")
         with monkeypatch.context() as patch:
-            patch.setattr(KvTransaction, "begin_commit", lambda *_: None)
             patch.setattr(KvTransaction, "wait_for_large", unreachable)
             assert sqlstate(lambda: holder.execute("COMMIT")) == "57P03"
         other.execute("SET lock_timeout = '20s'")

@@ -9,13 +9,13 @@ Not here: the exchange of messages (`dsdb.protocol.messages`), reading beside a 
 """
 
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator
 
 import msgspec
 import pyarrow as pa
 import trio
 
-from dsdb.env.network import NodeStream
+from dsdb.protocol.datums import parameter_datums, parameter_types
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.frames import FrameReader
 from dsdb.protocol.messages import (
@@ -44,12 +44,11 @@ from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.native.answer import ArrowMessages, chain, closing, error_message, final_error, once, rows_message, schema_message
-from dsdb.session.native.direct import DirectAnswers, parameters_of
 from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
-from dsdb.sql.execute.result import Result
+from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.memory_budget import FREE_BYTES
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
@@ -88,9 +87,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._pipeline_stream = 0
         # The remaining runs of the Execute that waits at the head of the inbox for its next turn.
         self._runs: Runs | None = None
-        self._direct: DirectAnswers | None = None
-        if isinstance(stream, NodeStream) and stream.is_polled:
-            self._direct = DirectAnswers(stream, session, inbox, self._take, self._note_direct)
 
     async def _serve(self) -> None:
         while self._side.is_open or self._inbox:
@@ -99,19 +95,11 @@ class NativeConnection(ClientConnection[ClientMessage]):
                 await trio.lowlevel.checkpoint()
                 message: ClientMessage | None = self._inbox.popleft()
             else:
-                try:
-                    message = await self._read_message()
-                except trio.Cancelled:
-                    # A direct run may have sent its commit, so it has to end as any statement does.  The next checkpoint raises again.
-                    if self._direct is None or self._direct.begun is None:
-                        raise
-                    message = self._inbox.popleft()
+                message = await self._read_message()
             if message is None:
                 return
             if type(message) is Execute:
-                await (
-                    self._execute(message) if self._direct is None or self._direct.begun is None else self._finish(message, self._direct)
-                )
+                await self._execute(message)
                 # A cancellation that came too late for the statement must not interrupt its answer.  The next round handles it.
                 if self.session.scope.cancel_called or self.session.ending is not None:
                     if self.session.ending is not None and not self.session.scope.cancel_called:
@@ -148,28 +136,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
             # The root of a statement: a bug ends the statement, not the session, and its details stay in the log.
             self._queue(self._error(message.stream, self.session.fail_statement(error)))
         self._input_reader = self._rows_scope = None
-        self.session.end_statement()
-
-    def _note_direct(self, stream: int) -> None:
-        """Record that a direct run has begun.  Further statements of its pipeline may follow."""
-        self._pipeline_stream, self.session.is_pipeline_cancelled, self._is_pipeline_failed = stream, False, False
-        self._inbox_bytes = 0
-
-    async def _finish(self, message: Execute, direct: DirectAnswers) -> None:
-        """Finish and answer a statement that the poller has begun."""
-        assert direct.begun is not None
-        (statement, run), direct.begun = direct.begun, None
-        self._is_pipeline_failed, self._credit_bytes = True, message.credit_bytes
-        try:
-            result = await self.session.executor.finish_directly(self._state, statement, self.session.parameters, run)
-            await self._answer(message, result, more=False)
-            self._is_pipeline_failed = False
-        except ClientGoneError:
-            raise
-        except Exception as error:
-            # The root of a statement, as in `_execute`.
-            self._queue(self._error(message.stream, self.session.fail_statement(error)))
-        self._rows_scope = None
         self.session.end_statement()
 
     def _answer_interruption(self, running_id: int, error: SqlError) -> None:
@@ -352,29 +318,10 @@ class NativeConnection(ClientConnection[ClientMessage]):
 
     async def _receive(self) -> None:
         """Read once.  Handle messages for the running statement at once, and put the others into the inbox."""
-        self._take(await self._link.receive())
-
-    def _receive_when_idle(self) -> Awaitable[None]:
-        return self._receive() if self._direct is None else self._receive_directly(self._direct)
-
-    async def _receive_directly(self, direct: DirectAnswers) -> None:
-        self.is_reading_input = True
-        try:
-            await direct.receive()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
-            self._is_at_end = True
-        finally:
-            self.is_reading_input = False
-            if direct.unsent:
-                self._outbox, self._outbox_bytes, direct.unsent = [direct.unsent], len(direct.unsent), b""
-        if self._outbox:
-            await self._flush()
-
-    def _take(self, data: bytes) -> bool:
-        """Handle received bytes.  Return whether they end with a whole message, and the session goes on."""
+        data = await self._link.receive()
         if not data:
             self._is_at_end = True
-            return False
+            return
         try:
             for frame in self._reader.receive(data):
                 message = decode_client_message(frame)
@@ -390,8 +337,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
                     self._inbox_bytes += len(frame)
         except ProtocolError as error:
             self._fault = error
-            return False
-        return not self._reader.is_inside_frame
 
     @property
     def _announced_bytes(self) -> int:
@@ -414,3 +359,9 @@ class NativeConnection(ClientConnection[ClientMessage]):
         if message.stream == self.session.running_id and message.credit_bytes > 0:
             self._credit_bytes += message.credit_bytes
             self._credit_given.set()
+
+
+def parameters_of(message: Execute) -> list[Parameter]:
+    """Return the parameters of a message.  Raises ProtocolError, SqlError."""
+    types = parameter_types(message.types)
+    return list(map(Parameter, types, parameter_datums(types, message.values)))

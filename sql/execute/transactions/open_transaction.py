@@ -12,7 +12,7 @@ Invariants:
 Not here: running the statements (`session_transaction`).
 """
 
-from collections.abc import Mapping, Set
+from collections.abc import Mapping
 from typing import Protocol
 
 import msgspec
@@ -155,10 +155,6 @@ class OpenTransaction:
         self.catalog = catalog
         self.version = self.rights_version = catalog.version
 
-    def may_use(self, present: Catalog) -> bool:
-        """Tell whether its next statement can use the present catalogue as it is."""
-        return self.catalog is None or self.version == self.rights_version == present.version
-
     def use_rights_of(self, present: Catalog) -> None:
         """Use the rights of a later version of the catalogue.  Raises SerializationError if the transaction has changed some, too."""
         if self.catalog is not None and self.rights_version != present.version:
@@ -186,12 +182,6 @@ class OpenTransaction:
         """Remember a statement, for its tables' names in errors."""
         if len(self.statements) < STATEMENTS_KEPT_MAX:
             self.statements.append(statement)
-
-    def note_rows(self, statement: ParsedStatement, tables: Set[int]) -> None:
-        """Record that a statement has read or written rows of tables that are not temporary."""
-        self.note_statement(statement)
-        self.used |= tables
-        self.has_run = self.has_queried = self.has_rows = True
 
     def set_savepoint(self, name: str, settings: Settings, *, cursors: int) -> None:
         """Set a savepoint.  It hides an earlier one of the same name until it is released.  cursors: opened before."""

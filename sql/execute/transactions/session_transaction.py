@@ -62,7 +62,6 @@ from dsdb.sql.parse.session.settings import SetStatement, ShowStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
 from dsdb.sql.ports import (
     AmbiguousCommitError,
-    BegunRequests,
     DeadlineExceededError,
     PortError,
     TransactionLateError,
@@ -70,7 +69,6 @@ from dsdb.sql.ports import (
 )
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.timestamp import Timestamp
 
 FIRST_ATTEMPTS_MAX = 20
 """Attempts at the first statement of a transaction; then the client gets 40001."""
@@ -109,16 +107,6 @@ class SessionTransactions:
         except BaseException as error:
             _note_failure(session, transaction or session.transaction, error)
             raise
-
-    async def finish_commit(self, session: SessionState, begun: BegunRequests[Timestamp]) -> Result:
-        """Continue a COMMIT that a direct run has begun.  Raises as `run` does."""
-        transaction = session.transaction
-        try:
-            await self._commit(session, begun)
-        except BaseException as error:
-            _note_failure(session, transaction, error)
-            raise
-        return Result("COMMIT")
 
     async def run_alone(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], job: TransactionJob | None = None
@@ -417,12 +405,12 @@ class SessionTransactions:
         catalogs.release(catalog)
         return catalog
 
-    async def _commit(self, session: SessionState, begun: BegunRequests[Timestamp] | None = None) -> None:
+    async def _commit(self, session: SessionState) -> None:
         is_committed = False
         try:
             if session.cursors:
                 await self._persist_cursors(session)
-            await self._commit_transaction(session, begun)
+            await self._commit_transaction(session)
             is_committed = True
         finally:
             await session.cursors.end_transaction(is_committed=is_committed)
@@ -435,7 +423,7 @@ class SessionTransactions:
             await self.end(session)
             raise
 
-    async def _commit_transaction(self, session: SessionState, begun: BegunRequests[Timestamp] | None) -> None:
+    async def _commit_transaction(self, session: SessionState) -> None:
         transaction = session.transaction
         assert transaction is not None
         if transaction.deferred_keys:
@@ -455,7 +443,7 @@ class SessionTransactions:
             if draft is not None:
                 await self._commit_draft(session, transaction, draft, own)
                 return
-            await (self._commit_writes(transaction) if begun is None else begun.finish())
+            await self._commit_writes(transaction)
         except (SqlError, PortError) as error:
             if session.transaction is None:
                 raise  # it was committed
