@@ -22,6 +22,8 @@ ITEMS_MAX = 1_000
 """Longest array that a light statement has as a parameter."""
 BYTES_MAX = 64 << 10
 """Largest value that a light statement has as a parameter, or reads."""
+SYNCHRONOUS_CHARS_MAX = 1_024
+"""Longer texts are parsed, planned and printed in a worker thread.  At worst a character takes some 40 µs."""
 THREADS_MAX = 2
 """Threads of one event loop for all its heavy statements."""
 
@@ -45,6 +47,12 @@ def are_heavy(values: Sequence[object]) -> bool:
 def mark_statement(*, is_heavy: bool) -> None:
     """Set whether the statement that the current task runs is heavy."""
     _is_heavy.set(is_heavy)
+
+
+def mark_if_long(text: str) -> None:
+    """Make the current task's statement heavy if its text is long, before work that grows with the text."""
+    if len(text) > SYNCHRONOUS_CHARS_MAX:
+        _is_heavy.set(True)
 
 
 def is_statement_heavy() -> bool:

@@ -5,6 +5,7 @@
 
 Invariants:
 - Constants are not part of a form, so it shows no values, and one statement of a program is one entry.
+- A form is made once for a fingerprint, which the plan cache has just scanned (`dsdb.sql.fingerprint`).
 - There are at most ENTRIES_MAX entries.  The one that has run longest ago makes room for a new one.
 """
 
@@ -15,6 +16,7 @@ import msgspec
 import trio
 
 from dsdb.sql.cluster_ports import StatementInfo
+from dsdb.sql.fingerprint import SCANNED_CHARS_MAX, Fingerprint, scan
 from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, written
 
 ENTRIES_MAX = 1_000
@@ -26,9 +28,14 @@ _ROWS = re.compile(r"(\((?:\?|\?, …)\))(?:\s*,\s*\((?:\?|\?, …)\))+")
 _SPACE = re.compile(r"\s+")
 
 
-@lru_cache(4 * ENTRIES_MAX)
 def form_of(text: str) -> str:
     """Return a statement without its constants, comments and line breaks."""
+    return _form_of(scan(text if len(text) <= SCANNED_CHARS_MAX else text[:FORM_CHARS_MAX])[0])
+
+
+@lru_cache(ENTRIES_MAX)
+def _form_of(fingerprint: Fingerprint) -> str:
+    text = fingerprint.text()
     found = _CONSTANT.sub(lambda match: written(text, match) if match["kept"] else "?", masked(text[:FORM_CHARS_MAX]))
     found = _ROWS.sub(r"\1, …", _LIST.sub("?, …", found))
     return _SPACE.sub(" ", found).strip().rstrip(";")
@@ -53,7 +60,7 @@ class StatementStatistics:
 
     def record(self, *, user: str, database: str, text: str, seconds: float, has_failed: bool, now: float, runs: int = 1) -> None:
         """Record runs that end now, and took so long together.  now: in trio's time."""
-        key = (user, database, form_of(text[: FORM_CHARS_MAX + 1]))
+        key = (user, database, form_of(text))
         entry = self._entries.pop(key, None)
         if entry is None:
             entry = _Entry()

@@ -3,7 +3,7 @@
     node                              meta beyond `type` and `nullable`
     Column (bare engine name)         ordinal
     Cast(Literal) or Null             constant: True, datum     (every constant, with its exact value)
-    Parameter(n)                      parameter: n
+    Parameter(n)                      parameter: n          (and literal: its slot, if it stands for a literal: `literal_parameters`)
     And Or Not EQ NEQ LT LTE GT GTE Is(Null) In Between Case Cast Coalesce      (operands of one type)
     Add, …, Anonymous(name)           call: the key of the overload in `dsdb.sql.functions`
     Subquery, Exists                  (bound by `queries`)
@@ -17,7 +17,7 @@ Invariants:
 Not here: printing a tree for the engine (`dsdb.sql.bind.render`), evaluating it on a row (`dsdb.sql.bind.scalars.evaluate`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from decimal import Decimal
 from typing import Any
 
@@ -40,8 +40,30 @@ def nullable_of(node: exp.Expr) -> bool:
 
 
 def is_constant(node: exp.Expr) -> bool:
-    """Return whether a bound node is a constant."""
+    """Return whether a bound node is a constant.  A literal that is bound as a parameter is pinned, and is one in the next pass."""
+    meta = node.meta
+    if "literal" in meta:
+        meta["literal"].pin()
+    return "constant" in meta
+
+
+def has_value(node: exp.Expr) -> bool:
+    """Do the same as `is_constant` without pinning a literal, for a caller that gives the same result for a parameter."""
     return "constant" in node.meta
+
+
+def is_literal(node: exp.Expr) -> bool:
+    """Return whether a node is a literal that is being bound as a parameter."""
+    return "literal" in node.meta and node.meta["literal"].is_open
+
+
+def converted(node: exp.Expr, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> exp.Expr:
+    """Convert a constant that is not NULL, or a node that `is_literal`.  type_: of the result, or a function of its value."""
+    if is_literal(node):
+        made: exp.Expr = node.meta["literal"].converted(node, function, type_)
+        return made
+    value = constant_of(node) if function is None else function(constant_of(node))
+    return constant(value, type_ if isinstance(type_, SqlType) else type_(value))
 
 
 def constant_of(node: exp.Expr) -> Datum:

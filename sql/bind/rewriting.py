@@ -9,7 +9,7 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, is_constant
+from dsdb.sql.bind.bound import call_of, has_value
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import Volatility
 
@@ -20,7 +20,7 @@ def rewritten(node: exp.Expr, replace: Callable[[exp.Expr], exp.Expr | None]) ->
     replace: returns a new node for a node, the node itself to keep all of it, or None to look at its parts.
     """
     found = replace(node)
-    if found is not None or is_constant(node) or isinstance(node, exp.Column | exp.Parameter):
+    if found is not None or has_value(node) or isinstance(node, exp.Column | exp.Parameter):
         return node if found is None else found
     changed = {id(part): new for part in node.iter_expressions() if (new := rewritten(part, replace)) is not part}
     if not changed:

@@ -35,7 +35,7 @@ from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
 from dsdb.sql.execute.discard import drop_temporary
 from dsdb.sql.execute.next_runs import may_run_together
-from dsdb.sql.execute.planning import SYNCHRONOUS_CHARS_MAX, StatementPlanner
+from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.execute.prepared.execute import CALLS, check_columns, resolve_execute
 from dsdb.sql.execute.result import Parameter, Result, as_batches
@@ -50,6 +50,7 @@ from dsdb.sql.ports import FREE_SPACE_HINT, DeadlineExceededError, PortError, Tr
 from dsdb.sql.scanner import masked
 from dsdb.sql.transaction_status import Begin
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
 

@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
+from dsdb.sql.bind.literal_parameters import Step
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.execute.result import Parameter, value_of_parameter
 from dsdb.sql.execute.services import Plan
@@ -23,7 +24,8 @@ class CachedPlan(msgspec.Struct, frozen=True, kw_only=True):
 
     dependencies: the catalogue's answers that the plan relies on; tables: ids of its tables, except those that are only found while it
     runs; converters: for each parameter, the function from the client's value to the plan's, or None; converts: whether there is any; size:
-    estimate in bytes; is_long: the text is long, so run it as a heavy statement (`worker_thread`).
+    estimate in bytes; is_long: the text is long, so run it as a heavy statement (`worker_thread`); steps, literals: the conversions of a
+    shared plan, and what they give for one statement (`shared_plans`).
     """
 
     version: int
@@ -34,12 +36,15 @@ class CachedPlan(msgspec.Struct, frozen=True, kw_only=True):
     converts: bool
     size: int
     is_long: bool
+    steps: tuple[Step, ...] = ()
+    literals: Sequence[Datum] = ()
 
     def values(self, parameters: Sequence[Parameter], now: int, session: int) -> tuple[Datum, ...]:
-        """Return the plan's parameter values: the converted parameters, then the statement values (`bind.binder.STATEMENT_VALUES`)."""
+        """Return the plan's parameter values: the converted parameters, the literals, the statement values (`binder.STATEMENT_VALUES`)."""
         if self.converts:
-            return (*[p.value if f is None or p.value is None else f(p.value) for p, f in zip(parameters, self.converters)], now, session)
-        return (*map(value_of_parameter, parameters), now, session)
+            given = [p.value if f is None or p.value is None else f(p.value) for p, f in zip(parameters, self.converters)]
+            return (*given, *self.literals, now, session)
+        return (*map(value_of_parameter, parameters), *self.literals, now, session)
 
 
 class SizedCache(Generic[V]):

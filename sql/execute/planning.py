@@ -4,12 +4,13 @@ Invariants:
 - A plan from the cache equals the plan that the wanted version of the catalogue would give.
 - Schema changes are not cached, because they rarely repeat.
 
-Not here: the sizes of the caches' entries (`plan_cache`).
+Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`text_cache`, `shared_plans`).
 """
 
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from copy import copy
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -50,6 +51,7 @@ from dsdb.sql.execute.plan_cache import CachedPlan, SizedCache
 from dsdb.sql.execute.prepared.describe import describe_statement
 from dsdb.sql.execute.prepared.prepare import DeallocatePlan, PreparePlan
 from dsdb.sql.execute.query.explain import ExplainPlan
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Parameter, type_of_parameter
 from dsdb.sql.execute.roles.named_objects import check_named_objects
 from dsdb.sql.execute.roles.policies import plan_policy
@@ -60,9 +62,11 @@ from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_creat
 from dsdb.sql.execute.services import Plan
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
 from dsdb.sql.execute.setting_changes import SetPlan
+from dsdb.sql.execute.shared_plans import make_shared_plan, shared_plan
 from dsdb.sql.execute.show.show import ShowPlan, SplitPlan
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.execute.statement_kinds import catalog_change
+from dsdb.sql.execute.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text
+from dsdb.sql.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
@@ -78,7 +82,6 @@ from dsdb.sql.parse.parser import (
     PrepareStatement,
     SessionStatement,
     SplitAtStatement,
-    parse_statements,
 )
 from dsdb.sql.parse.range_statements import ConfigureStatement
 from dsdb.sql.parse.roles.grant_statements import RightsStatement
@@ -97,19 +100,13 @@ from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
 from dsdb.sql.plurals import counted
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
-from dsdb.sql.worker_thread import run_in_thread
+from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 from dsdb.storage.datum import Datum
 
 PLANS_MAX = 2_048
-"""Entries of each of the two caches."""
 PLANS_BYTES_MAX = 64 << 20
-TEXTS_BYTES_MAX = 32 << 20
-TREE_BYTES_PER_CHAR = 100
-"""Estimated memory of a parsed text for each character.  A plan takes twice as much."""
 COLUMN_BYTES = 1_000
 """Estimated memory of a plan for each column of its tables."""
-SYNCHRONOUS_CHARS_MAX = 1_024
-"""Longer texts are parsed and planned in a worker thread.  At worst a character takes some 40 µs."""
 
 _UNKNOWN = TypeName.UNKNOWN
 
@@ -118,26 +115,22 @@ class StatementPlanner:
     """Parses and plans the statements of a node's sessions."""
 
     def __init__(self) -> None:
-        self._texts = SizedCache[tuple[ParsedStatement, ...]](bytes_max=TEXTS_BYTES_MAX, entries_max=PLANS_MAX)
+        self._texts = TextCache()
         self._plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX, entries_max=PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
 
     def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
-        return self._texts.get(text) or self._store_text(text, tuple(parse_statements(text)))
+        return self._texts.get(text) or self._texts.keep(text, parse_text(text))
 
     async def prepare_in_thread(self, text: str) -> tuple[ParsedStatement, ...]:
         """Do the same as `prepare`, but parse a long text in a worker thread."""
         found = self._texts.get(text)
         if found is None:
-            read = parse_statements(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_statements, text)
-            found = self._store_text(text, tuple(read))
-        return found
-
-    def _store_text(self, text: str, found: tuple[ParsedStatement, ...]) -> tuple[ParsedStatement, ...]:
-        if not any(statement.rows is not None or catalog_change(statement) for statement in found):
-            self._texts.keep(text, found, len(text) * TREE_BYTES_PER_CHAR)
+            found = self._texts.keep(
+                text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text)
+            )
         return found
 
     async def plan_in_thread(
@@ -145,19 +138,19 @@ class StatementPlanner:
     ) -> CachedPlan:
         """Do the same as `plan`, but plan a long text in a worker thread."""
         follow_roles(session, statement, catalog)
-        key = _key_of(session, statement, parameters)
-        cached = self._cached_plan(key, catalog)
+        cached = self._known_plan(session, statement, parameters, catalog)
         if cached is not None:
             return cached
-        if statement.rows is not None or len(statement.text) <= SYNCHRONOUS_CHARS_MAX:
-            return self._store_plan(key, statement, _make_plan(session, statement, parameters, catalog))
-        return self._store_plan(key, statement, await run_in_thread(_make_plan, session, statement, parameters, catalog))
+        parsed = statement.text if statement.literals is None else statement.literals.source
+        if statement.rows is not None or len(parsed) <= SYNCHRONOUS_CHARS_MAX:
+            return self._store_plan(statement, *_keyed_plan(session, statement, parameters, catalog))
+        return self._store_plan(statement, *await run_in_thread(_keyed_plan, session, statement, parameters, catalog))
 
     def plan(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
         """Return the plan of a statement for a version of the catalogue.  Raises SqlErrors about the statement."""
         follow_roles(session, statement, catalog)
-        key = _key_of(session, statement, parameters)
-        return self._cached_plan(key, catalog) or self._store_plan(key, statement, _make_plan(session, statement, parameters, catalog))
+        cached = self._known_plan(session, statement, parameters, catalog)
+        return cached or self._store_plan(statement, *_keyed_plan(session, statement, parameters, catalog))
 
     def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> PreparedStatement:
         """Return the types of a statement's parameters, and the columns of its result.  Raises SqlErrors about the statement.
@@ -170,7 +163,17 @@ class StatementPlanner:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
         declared = [*types, *[UNKNOWN] * (count - len(types))]
         with in_formats(formats_of(session.settings)):
-            return describe_statement(statement, StatementBinder(catalog, session, declared, count), _plan_statement)
+            return describe_statement(exact(statement), StatementBinder(catalog, session, declared, count), _plan_statement)
+
+    def _known_plan(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
+    ) -> CachedPlan | None:
+        context = _context_of(session, parameters)
+        if statement.literals is not None and (
+            cached := shared_plan(statement.literals, lambda key: self._cached_plan((key, context), catalog))
+        ):
+            return cached
+        return self._cached_plan((statement.text, context), catalog)
 
     def _cached_plan(self, key: object, catalog: Catalog) -> CachedPlan | None:
         plans = self._plans if catalog.version >= 0 else self._draft_plans
@@ -183,17 +186,27 @@ class StatementPlanner:
         plans.keep(key, cached, cached.size)
         return cached
 
-    def _store_plan(self, key: object, statement: ParsedStatement, made: CachedPlan) -> CachedPlan:
-        if statement.rows is None and not catalog_change(statement):
+    def _store_plan(self, statement: ParsedStatement, key: object, made: CachedPlan) -> CachedPlan:
+        if is_cached(statement):
             # Other sessions cannot use plans for the draft of an open transaction (version < 0).
             (self._plans if made.version >= 0 else self._draft_plans).keep(key, made, made.size)
         return made
 
 
-def _key_of(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> object:
+def _context_of(session: SessionState, parameters: Sequence[Parameter]) -> object:
+    """Return what a plan depends on besides its statement and the catalogue."""
     types = tuple(map(type_of_parameter, parameters))
     place = (session.database, session.user, session.current_user, session.temporary.number, session.settings.of_plans)
-    return (statement.text, types, place, session.inputs.shape)
+    return (types, place, session.inputs.shape)
+
+
+def _keyed_plan(
+    session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
+) -> tuple[object, CachedPlan]:
+    """Plan a statement.  Return its key in the cache, and the plan."""
+    context, plan = _context_of(session, parameters), partial(_make_plan, session, parameters=parameters, catalog=catalog)
+    key, made = (None, plan(statement)) if statement.literals is None else make_shared_plan(statement, statement.literals, plan)
+    return (key or statement.text, context), made
 
 
 def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
@@ -203,15 +216,17 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     recording = RecordingCatalog(catalog)
     acting_role(recording, session.user)  # a user without a role is refused once there are roles
     # Many plans keep their binder and bind parts later, perhaps for another session.  By then this one may have another role or zone.
-    is_shared = statement.rows is None and not catalog_change(statement)
+    is_shared = is_cached(statement)
     binder = StatementBinder(recording, copy(session) if is_shared else session, types, statement.parameters)
     plan = _plan_statement(statement, binder)
+    if statement.literals is not None and not isinstance(plan, QueryPlan | InsertPlan | UpdatePlan | DeletePlan):
+        raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
     converters = parameter_converters(types, binder)
     # Schema changes are not cached, and look up most of their names only when they run.
     if is_shared:
         binder.session.forget_statement()
         recording.release_others()
-    tables, is_long = recording.named_tables, len(statement.text) > SYNCHRONOUS_CHARS_MAX
+    tables, is_long = recording.named_tables, len(statement.text) > SCANNED_CHARS_MAX
     return CachedPlan(
         version=catalog.version,
         plan=plan,

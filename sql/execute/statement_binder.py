@@ -13,7 +13,7 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, type_of
+from dsdb.sql.bind.bound import conjunction, is_literal, type_of
 from dsdb.sql.bind.policy_values import PolicyValues
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import policy_of
@@ -39,7 +39,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.names import name_parts
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import by_key
-from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, plain_type
+from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, plain_type
 from dsdb.storage.datum import Datum
 
 Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
@@ -206,6 +206,8 @@ class StatementBinder:
         return (self.bind_scalar if use is Use.INDEX_KEY else self.bind_condition)(node, scope, use.value)
 
     def _assign(self, bound: exp.Expr, node: exp.Expr, column: ColumnDescriptor) -> exp.Expr:
+        if is_literal(bound) and node.is_number and type_of(bound).name is NUMERIC.name and column.type.is_numeric:
+            bound = bound.meta["literal"].without_digits(bound)
         try:
             return coerce(bound, column.type, CastContext.ASSIGNMENT)
         except DatatypeMismatchError:

@@ -24,6 +24,7 @@ from sqlglot.errors import ParseError, TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import ProgramLimitError, SqlError, SqlSyntaxError
+from dsdb.sql.fingerprint import Literals
 from dsdb.sql.limits import PARAMETERS_MAX
 from dsdb.sql.parse.alter_statements import AlterStatement, parse_alter
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement, parse_analyze, parse_vacuum
@@ -164,6 +165,7 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     text: its part of the text that the client sent.  parameters: the highest parameter number.
     rows: the rows of a bulk INSERT, as `bulk_values.ValuesText` describes them; the tree has a single row with a NULL in their place.
     as_of: the text after AS OF SYSTEM TIME, which the tree lacks.  is_overriding: an INSERT with OVERRIDING SYSTEM VALUE.
+    start: the offset of its text when it was parsed.  literals: if the tree is that of another text of its fingerprint (`text_cache`).
     """
 
     text: str
@@ -172,6 +174,8 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     rows: list[tuple[Datum, ...]] | None = None
     as_of: str | None = None
     is_overriding: bool = False
+    start: int = 0
+    literals: Literals | None = None
 
 
 _DIALECT = Dialect.get_or_raise("postgres")
@@ -216,10 +220,10 @@ def parse_statements(sql: str) -> list[ParsedStatement]:
     if len(sql) > _BULK_CHARS_MIN:
         bulk = read_values(sql)
         if bulk is not None:
-            statements = _parse_general(f"{bulk.prefix}(NULL){bulk.suffix}", shift_after=len(bulk.prefix), shift=len(sql))
+            statements = parse_general(f"{bulk.prefix}(NULL){bulk.suffix}", shift_after=len(bulk.prefix), shift=len(sql))
             text = sql if len(statements) == 1 else statements[0].text
             return [msgspec.structs.replace(statements[0], rows=bulk.rows, text=text), *statements[1:]]
-    return _parse_general(sql)
+    return parse_general(sql)
 
 
 _BULK_CHARS_MIN = 1_000
@@ -250,14 +254,15 @@ def parse_type(name: str) -> exp.DataType:
     return cast.to
 
 
-def _parse_general(sql: str, *, shift_after: int | None = None, shift: int = 0) -> list[ParsedStatement]:
+def parse_general(sql: str, *, shift_after: int | None = None, shift: int = 0) -> list[ParsedStatement]:
+    """Do the same as `parse_statements`, without the bulk parser."""
     check_parsed_text(sql)
     tokens = fix_literals(tokenize_statements(sql), sql)
     check_tokens(tokens)
     statements = []
     try:
         for group in split_statements(tokens):
-            statements.append(_parse_tokens(group, sql))
+            statements.append(msgspec.structs.replace(_parse_tokens(group, sql), start=group[0].start))
     except SqlError as error:
         # The parsed text lacks the bulk rows.  Shift a position after them by their length.
         if shift_after is not None and error.position is not None and error.position > shift_after:

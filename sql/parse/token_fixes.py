@@ -98,7 +98,9 @@ def rewrite_typed_literals(tokens: list[Token]) -> list[Token]:
             start = _type_start(mended)
             if start is not None and mended[start].token_type is TokenType.INTERVAL:
                 text, index = _interval_text(token, mended[start + 1 :], tokens, index)
-                mended[start:] = _cast(token, text, [mended[start]])
+                # The new text is not the literal as written, so it ends at once (`fingerprint.literal_nodes`).
+                rewritten = Token(TokenType.STRING, text, token.line, token.col, token.start, token.start)
+                mended[start:] = _cast(rewritten, text, [mended[start]])
                 continue
             is_cast = index < len(tokens) and tokens[index].token_type is TokenType.DCOLON
             if start is not None and (is_cast or mended[start].token_type in (TokenType.JSON, TokenType.JSONB)):

@@ -19,7 +19,7 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import is_constant, type_of
+from dsdb.sql.bind.bound import has_value, type_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
@@ -412,7 +412,7 @@ def _is_comparable(value: exp.Expr, column_type: SqlType) -> bool:
 
 
 def _is_value(node: exp.Expr) -> bool:
-    return is_constant(node) or (node.find(exp.Column) is None and is_evaluable(node))
+    return has_value(node) or (node.find(exp.Column) is None and is_evaluable(node))
 
 
 def _boundable(value: Datum, column_type: SqlType) -> Datum:

@@ -194,7 +194,7 @@ def test_the_plan_cache_keeps_to_its_size(monkeypatch: pytest.MonkeyPatch) -> No
     catalog = Catalog(1, [DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name="defaultdb")], [table(2, "t1")], [])
     plans = []
     for number in range(300):
-        [statement] = planner.prepare(f"SELECT {number} FROM t1 WHERE id IN ({', '.join(['1'] * 60)})")
+        [statement] = planner.prepare(f"SELECT 1 AS a{number} FROM t1 WHERE id IN ({', '.join(['1'] * 60)})")
         plans.append(planner.plan(session, statement, (), catalog))
     kept = planner._plans
     assert 500_000 < kept.size <= 1_000_000
@@ -209,4 +209,4 @@ def test_catalogue_statements_are_not_cached() -> None:
         [statement] = planner.prepare(text)
         if not text.startswith("TRUNCATE"):
             planner.plan(session, statement, (), catalog)
-    assert (len(planner._texts), len(planner._plans)) == (0, 0)
+    assert (len(planner._texts._texts), len(planner._plans)) == (0, 0)

@@ -65,7 +65,6 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.execute.cursors.open_cursors import DuplicateCursorError, UndefinedCursorError
-from dsdb.sql.execute.planning import SYNCHRONOUS_CHARS_MAX
 from dsdb.sql.execute.prepared.execute import PreparedCall, check_columns
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.transactions.session_transaction import failed_transaction
@@ -76,7 +75,7 @@ from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
 from dsdb.sql.scanner import masked
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.sql.types.sql_type import UNKNOWN
-from dsdb.sql.worker_thread import are_heavy, run_in_thread
+from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, are_heavy, run_in_thread
 
 REPORTED = {
     name.lower(): name

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, nullable_of, type_of
+from dsdb.sql.bind.bound import call_of, column, has_value, is_constant, is_literal, nullable_of, type_of
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
 from dsdb.sql.errors import GroupingError, StatementTooComplexError
@@ -27,7 +27,26 @@ _GROUPING = "grouping(each...)"
 
 def is_same(left: exp.Expr, right: exp.Expr) -> bool:
     """Return whether two bound expressions are equal, including the types, overloads and DISTINCT in their meta."""
-    return left == right and [_identity(node) for node in left.walk()] == [_identity(node) for node in right.walk()]
+    if left != right:
+        _pin_if_alike(left, right)
+        return False
+    return [_identity(node) for node in left.walk()] == [_identity(node) for node in right.walk()]
+
+
+def _pin_if_alike(left: exp.Expr, right: exp.Expr) -> None:
+    """Pin the literals of two expressions that other values could make equal."""
+    values: list[exp.Expr] = []
+    for pair in zip(left.walk(prune=_is_value), right.walk(prune=_is_value)):
+        if all(map(_is_value, pair)):
+            values += pair
+        elif type(pair[0]) is not type(pair[1]) or (isinstance(pair[0], exp.Column) and pair[0] != pair[1]):
+            return
+    for value in values:
+        is_constant(value)
+
+
+def _is_value(node: exp.Expr) -> bool:
+    return bool(node._meta) and (has_value(node) or is_literal(node))
 
 
 def _identity(node: exp.Expr) -> tuple[object, ...]:

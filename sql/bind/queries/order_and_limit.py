@@ -5,6 +5,7 @@ Not here: evaluating LIMIT and OFFSET, which happens when the query runs (`dsdb.
 
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import is_constant
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce, refuse_order
@@ -38,7 +39,9 @@ def set_limits(state: QueryState, body: exp.Select, query: exp.Expr, environment
         refuse_clauses(limit, "expression")
         count = limit.expression
     if count is not None and not isinstance(count, exp.Null) and not (isinstance(count, exp.Var) and count.name in _NO_LIMIT):
-        body.set("limit", exp.Limit(expression=_count(state, count, environment, "LIMIT")))
+        bound = _count(state, count, environment, "LIMIT")
+        is_constant(bound)  # the planner chooses by its value
+        body.set("limit", exp.Limit(expression=bound))
     if offset is not None:
         refuse_clauses(offset, "expression")
         if not isinstance(offset.expression, exp.Null):

@@ -17,14 +17,18 @@ from dsdb.sql.bind.bound import (
     call,
     constant,
     constant_of,
+    converted,
     datum_type,
     decimal_type,
+    has_value,
     is_constant,
+    is_literal,
     mark,
     nullable_of,
     session_number,
     type_of,
 )
+from dsdb.sql.bind.literal_parameters import UnfitLiteralError
 from dsdb.sql.bind.scalars.session_formats import cast_in_zone, escape, session_zone, text_parser
 from dsdb.sql.bind.stored.notes import note_type
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
@@ -33,6 +37,7 @@ from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of
 from dsdb.sql.types.text_format import parse_text, text_reader
+from dsdb.sql.types.time_format import CLOCK_WORDS
 from dsdb.storage.datum import Datum
 
 IN_UTC = "is read in UTC"
@@ -68,7 +73,7 @@ def is_unknown(node: exp.Expr) -> bool:
 
 def is_text_list(node: exp.Expr) -> bool:
     """Return whether a node is ARRAY[] or a client's list of texts, which converts to arrays of all types, as a text does to all types."""
-    return ("parameter" in node.meta or "is_empty" in node.meta) and type_of(node) == array_of(TEXT)
+    return ("parameters" in node.meta or "is_empty" in node.meta) and type_of(node) == array_of(TEXT)
 
 
 def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.IMPLICIT) -> exp.Expr:
@@ -85,7 +90,7 @@ def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.I
     if target == NUMERIC and (source.name is TypeName.DECIMAL or source.is_integer):
         return _as_decimal(node, source)
     if _is_same_value(source, target):
-        return mark(node, target, nullable=nullable_of(node)) if is_constant(node) else node
+        return mark(node, target, nullable=nullable_of(node)) if has_value(node) or is_literal(node) else node
     needed = cast_context(source, target) if target.element is None or not is_text_list(node) else CastContext.IMPLICIT
     if needed is None or needed > context:
         position = node.meta.get("start")
@@ -125,6 +130,8 @@ def _cast(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
     source = type_of(node)
     if source == target:
         return node
+    if is_literal(node):
+        return converted(node, cast_function(source, target, explicit=explicit), target)
     if is_constant(node):
         value = constant_of(node)
         if value is None:
@@ -224,13 +231,16 @@ def _object_id(node: exp.Expr, target: SqlType) -> exp.Expr:
 def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
     if target != target.shown:
         return _object_id(_determine_type(node, target.shown), target)
+    if is_literal(node):
+        node = converted(node, _without_clock, UNKNOWN) if target.name in _BY_CLOCK else node
+        return converted(node, text_parser(target), datum_type if target == NUMERIC else target)
     if "parameter" in node.meta:
         # A parameter has no length or precision, even if its column has one.  The cast to the column's type adds it.
         plain = _without_length(target) if target.element is None else array_of(_without_length(target.element))
         node.meta["parameters"].decide(node.meta["parameter"], plain)
         mark(node, plain)
         return coerce(node, target, CastContext.ASSIGNMENT)
-    if "by_clock" in node.meta and target.name in (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ):
+    if "by_clock" in node.meta and target.name in _BY_CLOCK:
         return coerce(node.meta["by_clock"](target.plain), target, CastContext.ASSIGNMENT)
     if is_constant(node):
         value = constant_of(node)
@@ -247,6 +257,16 @@ def _determine_type(node: exp.Expr, target: SqlType) -> exp.Expr:
     return node
 
 
+_BY_CLOCK = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
+"""Types for which a word such as `today` is an expression."""
+
+
+def _without_clock(text: str) -> str:
+    if text.strip().lower() in CLOCK_WORDS:
+        raise UnfitLiteralError
+    return text
+
+
 def _without_length(type_: SqlType) -> SqlType:
     return TEXT if type_.is_text and type_.length is not None else type_.plain
 
@@ -255,11 +275,8 @@ def _as_decimal(node: exp.Expr, source: SqlType) -> exp.Expr:
     """Convert an integer to a DECIMAL(p,s) that holds all values of its type.  A DECIMAL stays as it is."""
     if source.name is TypeName.DECIMAL:
         return node
-    if is_constant(node):
-        value = constant_of(node)
-        function = cast_function(source, NUMERIC)
-        datum = None if value is None or function is None else function(value)
-        return constant(datum, decimal_of(*precision_and_scale(source)) if datum is None else decimal_type(datum))
+    if is_literal(node) or (has_value(node) and constant_of(node) is not None):
+        return converted(node, cast_function(source, NUMERIC), decimal_type)
     return cast(node, decimal_of(*precision_and_scale(source)), explicit=False)
 
 
@@ -349,11 +366,13 @@ def unify(nodes: Sequence[exp.Expr], what: str) -> tuple[list[exp.Expr], SqlType
     Raises: DatatypeMismatchError, and the errors of `parse_text` for a literal.
     """
     type_ = common_type([type_of(node) for node in nodes], what)
-    if type_.name is TypeName.DECIMAL and any(is_constant(node) and is_unknown(node) for node in nodes):
+    if type_.name is TypeName.DECIMAL and any(is_unknown(node) and is_constant(node) for node in nodes):
         # The digits of a quoted number count towards the common precision.
-        nodes = [coerce(node, NUMERIC) if is_constant(node) and is_unknown(node) else node for node in nodes]
+        nodes = [coerce(node, NUMERIC) if is_unknown(node) and is_constant(node) else node for node in nodes]
         type_ = common_type([type_of(node) for node in nodes], what)
-    if any(is_constant(node) and is_unknown(node) and _is_too_long(constant_of(node), type_) for node in nodes):
+    if type_.length is not None and any(
+        is_unknown(node) and is_constant(node) and _is_too_long(constant_of(node), type_) for node in nodes
+    ):
         type_ = without_fixed_length(type_)
     return [coerce_exactly(node, type_) for node in nodes], type_
 

@@ -16,7 +16,7 @@ from typing import Any, TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant_of, is_constant, type_of
+from dsdb.sql.bind.bound import call_of, constant_of, has_value, type_of
 from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
@@ -42,7 +42,7 @@ def is_evaluable(bound: exp.Expr) -> bool:
     for node in bound.walk():
         if isinstance(
             node, exp.Query | exp.Subquery | exp.Exists | exp.Window | exp.Filter | exp.Any | exp.All | exp.Array
-        ) and not is_constant(node):
+        ) and not has_value(node):
             return False
         key = call_of(node)
         if key is not None and (OVERLOADS[key].kind is not FunctionKind.SCALAR or OVERLOADS[key].evaluate is None):
@@ -56,7 +56,7 @@ def is_fixed(bound: exp.Expr) -> bool:
 
 
 def _compile(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    if is_constant(node):
+    if has_value(node):
         value = constant_of(node)
         return lambda row, parameters: value
     if call_of(node) is not None:
@@ -184,7 +184,7 @@ def _compile_in(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     for item in node.expressions:
         key = key or comparison_key(type_of(item))
     operand = _keyed(node.this, columns, key)
-    if all(is_constant(item) for item in node.expressions):
+    if all(has_value(item) for item in node.expressions):
         values = [constant_of(item) for item in node.expressions]
         known = frozenset(value if key is None else key(value) for value in values if value is not None)
         missing = None if None in values else False
@@ -195,7 +195,7 @@ def _compile_in(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
 
         return in_constants
     items = [_keyed(item, columns, key) for item in node.expressions]
-    if all(is_constant(item) or isinstance(item, exp.Parameter) for item in node.expressions):
+    if all(has_value(item) or isinstance(item, exp.Parameter) for item in node.expressions):
         found: tuple[Sequence[Any], Set[Any], bool | None] = ((), frozenset(), False)
 
         def in_parameters(row: Sequence[Any], parameters: Sequence[Any]) -> bool | None:

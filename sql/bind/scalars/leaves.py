@@ -6,6 +6,7 @@ from functools import partial
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, constant, decimal_type, integer_type
+from dsdb.sql.bind.literal_parameters import SLOT, Slot
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import IN_UTC, cast
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -35,6 +36,9 @@ def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
 @rule(exp.Literal)
 def _bind_literal(node: exp.Expr, binder: Binder) -> exp.Expr:
     assert isinstance(node, exp.Literal)
+    if SLOT in node.meta:
+        slot: Slot = node.meta[SLOT]
+        return slot.bind()
     text: str = node.this
     position = position_of(node)
     if node.is_string:

@@ -16,12 +16,15 @@ from dsdb.sql.bind.bound import (
     conjunction,
     constant,
     constant_of,
+    converted,
     integer_type,
     is_constant,
+    is_literal,
     mark,
     nullable_of,
     type_of,
 )
+from dsdb.sql.bind.literal_parameters import SLOT
 from dsdb.sql.bind.scalars.arrays import as_array, items_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import (
@@ -155,10 +158,10 @@ def _pad_to_length(node: exp.Expr, type_: SqlType) -> exp.Expr:
     """Pad a constant or parameter with blanks to the length of a CHAR(n), so that the column compared with it needs no cast."""
     if type_.length is None:
         return node
-    if not is_constant(node):
-        return make_call("PADDED", [node, constant(type_.length, INT)], None)
-    value = constant_of(node)
-    return node if value is None else constant(str(value).rstrip(" ").ljust(type_.length), type_)
+    length = type_.length
+    if is_literal(node) or (is_constant(node) and constant_of(node) is not None):
+        return converted(node, lambda value: value.rstrip(" ").ljust(length), type_)
+    return node if is_constant(node) else make_call("PADDED", [node, constant(length, INT)], None)
 
 
 def _as_char(node: exp.Expr) -> exp.Expr:
@@ -268,12 +271,12 @@ def _comparable_with_query(class_: type[exp.Expr], left: exp.Expr, query: exp.Ex
     name = query.meta["output"]
     value = column(name, type_of(query), nullable=True, ordinal=0)
     compared = compare(class_, left, value, position)
-    left, converted = compared.this, compared.expression
-    if converted is value:
+    left, right = compared.this, compared.expression
+    if right is value:
         return left, query
     source = exp.From(this=query.this.subquery(f"of_{name}", copy=False))
-    outer = exp.Select(expressions=[as_output(converted, f"{name}_compared")], from_=source)
-    return left, mark(exp.Subquery(this=outer), type_of(converted))
+    outer = exp.Select(expressions=[as_output(right, f"{name}_compared")], from_=source)
+    return left, mark(exp.Subquery(this=outer), type_of(right))
 
 
 def _compare_with_items(class_: type[exp.Expr], left: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
@@ -443,6 +446,9 @@ _PREFIX: dict[type[exp.Expr], str] = {exp.Neg: "neg", exp.BitwiseNot: "~", exp.S
 @rule(*_PREFIX)
 def _bind_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
     if isinstance(node, exp.Neg) and isinstance(node.this, exp.Literal) and not node.this.is_string:
+        if SLOT in node.this.meta:
+            number = binder.bind(node.this)
+            return converted(number, _negative, integer_type if type_of(number).is_integer else type_of(number))
         # -9223372036854775808 is a BIGINT, but 9223372036854775808 is not.
         least = _negative_literal(node.this.this)
         if least is not None:
@@ -451,11 +457,15 @@ def _bind_prefix(node: exp.Expr, binder: Binder) -> exp.Expr:
     if isinstance(node, exp.Neg) and is_constant(operand) and type_of(operand).name is TypeName.DECIMAL:
         value = constant_of(operand)
         if isinstance(value, Decimal) and not value.is_nan():
-            return constant(value.copy_negate() if value else value, type_of(operand))
+            return converted(operand, _negative, type_of(operand))
     if isinstance(node, exp.Sqrt | exp.Cbrt):
         operand = coerce(operand, DOUBLE)  # there is no |/ of a DECIMAL
     name = _PREFIX[type(node)]
     return make_call(name, [operand], position_of(node), node=type(node)() if name in ("neg", "~") else None)
+
+
+def _negative(value: int | Decimal) -> int | Decimal:
+    return -value if isinstance(value, int) else value.copy_negate() if value else value
 
 
 def _negative_literal(text: str) -> exp.Expr | None:

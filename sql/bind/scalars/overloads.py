@@ -6,6 +6,7 @@ Invariants:
 
 import difflib
 from collections.abc import Sequence
+from typing import Any
 
 from sqlglot import exp
 
@@ -115,12 +116,25 @@ def _fit_items(overload: Overload, arguments: list[exp.Expr]) -> tuple[list[exp.
 _SORTING_ITEMS = frozenset({f"{symbol}{word}" for symbol in ("<", "<=", ">", ">=") for word in ("ANY", "ALL")})
 
 
+class _Values(Sequence[Any]):
+    """The values of a call's arguments, or NOT_CONSTANT.  Only reading one pins its literal."""
+
+    def __init__(self, arguments: Sequence[exp.Expr]) -> None:
+        self._arguments = arguments
+
+    def __len__(self) -> int:
+        return len(self._arguments)
+
+    def __getitem__(self, index: Any) -> Any:
+        node = self._arguments[index]
+        return constant_of(node) if is_constant(node) else NOT_CONSTANT
+
+
 def result_type(overload: Overload, arguments: Sequence[exp.Expr], common: SqlType | None) -> SqlType:
     """Return the type of a call.  common: the type of the `any` arguments, from `fit_arguments`."""
     types = [type_of(argument) for argument in arguments]
     if overload.result_rule is not None:
-        values = [constant_of(argument) if is_constant(argument) else NOT_CONSTANT for argument in arguments]
-        return overload.result_rule(types, values)
+        return overload.result_rule(types, _Values(arguments))
     if overload.result.endswith("[]"):
         return array_of(SqlType(TYPE_CODES[overload.result.removesuffix("[]")]))
     if overload.result == "anyarray":

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, constant_of, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import constant, constant_of, is_constant, is_literal, mark, nullable_of, type_of
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, unify
@@ -86,12 +86,13 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
 def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
     """Convert a bound node as CAST does."""
     source = type_of(operand)
-    if is_unknown(operand) and "parameter" in operand.meta:
+    if is_unknown(operand) and "parameter" in operand.meta and not is_literal(operand):
         return coerce(operand, target, CastContext.EXPLICIT)
-    if is_unknown(operand) and is_constant(operand) and constant_of(operand) is not None and target.is_text:
+    is_string = is_unknown(operand) and (is_literal(operand) or (is_constant(operand) and constant_of(operand) is not None))
+    if is_string and target.is_text:
         operand = coerce(operand, TEXT)
         return cast(operand, target, explicit=True) if target != TEXT else operand
-    if is_unknown(operand) and is_constant(operand) and constant_of(operand) is not None and target.is_bits:
+    if is_string and target.is_bits:
         operand = coerce(operand, VARBIT)
         source = VARBIT
     if is_unknown(operand) and target.element is not None and target.element.length is not None:

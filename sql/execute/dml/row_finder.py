@@ -16,7 +16,7 @@ from functools import partial
 import pyarrow as pa
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjuncts_of
+from dsdb.sql.bind.bound import conjuncts_of, is_literal
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.dml.lock_found_rows import FOUND_ROWS_LOCKED_MAX, find_and_lock, lock_rows
@@ -65,6 +65,8 @@ class RowFinder:
         self._conditions = [binder.compile(condition, target.columns) for condition in conditions]
         self.filters: list[Compiled] = [binder.compile(residual, target.columns) for residual in self._access.residual]
         """The conditions that the keys do not decide."""
+        if self.filters and not self._access.equal and where is not None and any(map(is_literal, where.walk())):
+            self._query = query()  # literals are bound only now
         layout = target.rows.layout
         self._names = tuple(field_name(column.column_id) for column in layout.columns)
         self._result_columns = [ResultColumn(column.name, column.type) for column in target.table.columns]

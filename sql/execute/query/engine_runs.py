@@ -19,7 +19,7 @@ from dsdb.sql.plan.strategy import Strategy
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
 from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import run_in_thread_if_heavy
+from dsdb.sql.worker_thread import mark_if_long, run_in_thread_if_heavy
 
 PART_ROWS_MAX = 4_096
 """Rows of one part of a query's result, for callers that process the result in parts."""
@@ -27,6 +27,7 @@ PART_ROWS_MAX = 4_096
 
 async def indexed_stages(query: EngineQuery, execution: Execution) -> IndexedQuery:
     """Return the stages of a query for this run.  Raises SqlErrors about a parameter's value."""
+    mark_if_long(execution.text)
     stages = await run_in_thread_if_heavy(query.stages)
     return with_indexes(stages, execution.parameters, execution.services.statistics.of, may_use=execution.may_use_indexes())
 

@@ -35,7 +35,7 @@ from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.worker_thread import run_in_thread_if_heavy
+from dsdb.sql.worker_thread import mark_if_long, run_in_thread_if_heavy
 
 
 class CompiledTree:
@@ -77,6 +77,7 @@ class QueryPlan:
         if tree is None or any(statistics_of(table) is not known for table, known in tree.statistics):
             known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
             options = Options(Executor(executor), uses_indexes, lambda table: known[table.table_id], execution.parameters)
+            mark_if_long(execution.text)
             tree = self._trees[key] = await run_in_thread_if_heavy(CompiledTree, self.query, options)
         return tree
 

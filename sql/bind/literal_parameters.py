@@ -1,0 +1,163 @@
+"""Binds the literals of a statement as parameters, and finds out which of them its plan must know.
+
+    WHERE day = '2024-05-01' LIMIT 5        slot 0 ─▶ $1 ─ read as DATE ─▶ $3        the key has nothing of it
+                                            slot 1: `is_constant` was asked          the key has its value, and it is bound as a constant
+
+The binder treats a constant and a parameter differently only after it has asked `is_constant`.  So that question *pins* a literal, and the
+statement is bound again.  Where the binder only converts a constant (`bound.converted`), the conversion becomes a step that each run
+repeats with its own literal, before the plan begins.
+
+Invariants:
+- A literal's node has the type that its constant would have.
+- The steps of a run fail if binding its exact text would fail, or would give another type.  The caller then binds the exact text.
+- After `close` the nodes are ordinary parameters.
+
+Not here: the passes over a statement, and the cache (`dsdb.sql.execute.shared_plans`).
+"""
+
+from collections.abc import Callable, Sequence
+from decimal import Decimal
+from typing import Any, TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import datum_type, decimal_type, mark
+from dsdb.sql.errors import SqlError
+from dsdb.sql.fingerprint import string_value
+from dsdb.sql.types.sql_type import NUMERIC, SqlType
+from dsdb.storage.datum import INT64_MAX, Datum
+
+KIND, DIGITS, VALUE = range(3)
+"""What a plan needs to know of a literal: whether it is a string, INT, BIGINT or DECIMAL; also its number of digits; or all of it."""
+SLOT = "slot"
+"""Key in the meta of a parsed literal that may become a parameter: its `Slot`."""
+
+Step: TypeAlias = tuple[int, Callable[[Any], Datum]]
+"""Appends to the values of a run what a function makes of the value at an index."""
+
+
+class UnfitLiteralError(Exception):
+    """A literal does not fit the plan of its fingerprint.  Only the exact text tells the error, or the meaning."""
+
+
+def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...], list[Datum]]:
+    """Return what a plan's key has of some literals, and their values.  Raises UnfitLiteralError."""
+    key: list[object] = []
+    values: list[Datum] = []
+    for text, need in zip(texts, needs):
+        if need == VALUE:
+            key.append(text)
+            values.append(None)
+        elif text[0] == "'":
+            key.append(need and (len(text), text.find("."), text.find("0") in (1, 2)))
+            values.append(string_value(text))
+        elif "." in text:
+            values.append(decimal := Decimal(text))
+            key.append(decimal_type(decimal) if need else None)
+        else:
+            values.append(number := int(text))
+            if number > INT64_MAX:
+                raise UnfitLiteralError
+            key.append((number < 2**31, len(str(number))) if need else number < 2**31)
+    return tuple(key), values
+
+
+def take_steps(steps: Sequence[Step], values: list[Datum]) -> list[Datum]:
+    """Append the results of some steps to the values of literals, and return all.  Raises UnfitLiteralError."""
+    try:
+        for index, function in steps:
+            values.append(function(values[index]))
+    except SqlError:
+        raise UnfitLiteralError from None
+    return values
+
+
+class LiteralParameters:
+    """The literals of a statement during one pass of the binder.
+
+    count: of the client's parameters, after which these are numbered.  values: of this statement's literals, then of the steps.
+    """
+
+    def __init__(self, count: int, values: list[Datum]) -> None:
+        self.count = count
+        self.values = values
+        self.slots = [Slot(self, index) for index in range(len(values))]
+        self.steps: list[Step] = []
+        self.is_open = True
+
+    def close(self) -> None:
+        """End the pass."""
+        self.is_open = False
+        self.values = []
+
+
+class Slot:
+    """One literal during a pass.  Its bound nodes have it in `meta["literal"]`."""
+
+    def __init__(self, literals: LiteralParameters, index: int) -> None:
+        self._literals = literals
+        self._index = index
+        self._is_pinned = False
+        self.is_bound = False
+        self._digit_uses = 0
+        """Counts the nodes whose types have the literal's number of digits."""
+
+    def __deepcopy__(self, memo: object) -> "Slot":
+        return self  # copies of a node stand for the same literal
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the statement is still being bound."""
+        return self._literals.is_open
+
+    @property
+    def need(self) -> int:
+        """What this pass has needed.  A literal that was never bound as an expression has been read in another way, as in ORDER BY 1."""
+        return VALUE if self._is_pinned or not self.is_bound else DIGITS if self._digit_uses else KIND
+
+    def pin(self) -> None:
+        """Note that the plan depends on the value."""
+        self._is_pinned = True
+
+    def bind(self) -> exp.Expr:
+        """Make the literal's node."""
+        assert self.is_open, "a plan that binds while it runs must keep its literals (`shared_plans`)"
+        value = self._literals.values[self._index]
+        self.is_bound = True
+        self._digit_uses += isinstance(value, Decimal)
+        return self._node(self._index, datum_type(value))
+
+    def without_digits(self, node: exp.Expr) -> exp.Expr:
+        """Return the node of a DECIMAL literal as one without precision, for a caller that only assigns it to a column."""
+        self._digit_uses -= 1
+        return self._node(self._place(node), NUMERIC)
+
+    def converted(self, node: exp.Expr, function: Callable[[Any], Datum] | None, type_: SqlType | Callable[[Any], SqlType]) -> exp.Expr:
+        """See `bound.converted`.  Raises UnfitLiteralError."""
+        literals, index = self._literals, self._place(node)
+        if function is not None:
+            index = self._step(index, function)
+        if isinstance(type_, SqlType):
+            return self._node(index, type_)
+        type_of_value, decided = type_, type_(literals.values[index])
+        self._digit_uses += not decided.is_integer
+
+        def checked(value: Datum) -> Datum:
+            if type_of_value(value) != decided:
+                raise UnfitLiteralError
+            return value
+
+        return self._node(self._step(index, checked), decided)
+
+    def _step(self, index: int, function: Callable[[Any], Datum]) -> int:
+        literals = self._literals
+        literals.steps.append((index, function))
+        return len(take_steps(literals.steps[-1:], literals.values)) - 1
+
+    def _place(self, node: exp.Expr) -> int:
+        number: int = node.meta["parameter"]
+        return number - self._literals.count - 1
+
+    def _node(self, index: int, type_: SqlType) -> exp.Expr:
+        number = self._literals.count + index + 1
+        return mark(exp.Parameter(this=exp.Literal.number(number)), type_, nullable=False, parameter=number, literal=self)

@@ -1,0 +1,132 @@
+"""Makes one plan for the statements that differ only in their literals.
+
+    parse the exact text ▸ bind, with literals as parameters ─┬─ it needed more of a literal     note that in the form, and bind again
+                                                              ├─ it failed                       plan the exact text
+                                                              └─ the plan; its key has what the form's plans have needed
+
+Invariants:
+- The pass that gives the plan sees no value of a literal that the key lacks: the tree has a unique stand-in for each.
+- What a form needs only grows, so the passes end.
+- Errors come from planning the exact text, and so have its positions.
+
+Not here: how the binder notes what it needs (`dsdb.sql.bind.literal_parameters`).
+"""
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
+from typing import TypeAlias
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.literal_parameters import SLOT, VALUE, LiteralParameters, UnfitLiteralError, read_literals, take_steps
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.plan_cache import CachedPlan
+from dsdb.sql.execute.text_cache import exact
+from dsdb.sql.fingerprint import Literals, literal_nodes
+from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
+
+_STAND_IN = 10**40
+"""Numbers from here on stand in for literals.  No scanned number is so long."""
+
+Planner: TypeAlias = Callable[[ParsedStatement], CachedPlan]
+
+
+def shared_plan(literals: Literals, find: Callable[[object], CachedPlan | None]) -> CachedPlan | None:
+    """Return the plan of a form with the values of some literals; None if there is none that fits.  find: returns the plan of a key."""
+    needs = literals.form.needs
+    try:
+        known, values = read_literals(literals.texts, needs)
+        cached = find((literals.form.key, needs, known))
+        return None if cached is None else msgspec.structs.replace(cached, literals=take_steps(cached.steps, values))
+    except UnfitLiteralError:
+        return None
+
+
+def make_shared_plan(statement: ParsedStatement, literals: Literals, plan: Planner) -> tuple[object, CachedPlan]:
+    """Plan a statement that has literals.  Return the plan after its key, which is None if it only serves the exact text.
+
+    Raises SqlErrors about the statement.
+    """
+    try:
+        return _bind_in_passes(statement, literals, plan) if min(literals.form.needs) < VALUE else (None, plan(exact(statement)))
+    except UnfitLiteralError:
+        return None, plan(exact(statement))
+    except SqlError:
+        made = plan(exact(statement))
+    # Only parameters make it fail.
+    literals.form.needs = bytes([VALUE] * len(literals.texts))
+    return None, made
+
+
+def _bind_in_passes(statement: ParsedStatement, literals: Literals, plan: Planner) -> tuple[object, CachedPlan]:
+    form = literals.form
+    statement = msgspec.structs.replace(statement, tree=parse_general(literals.source)[literals.index].tree)
+    # The first pass over a new form has the values, to find the literals that are no expressions.
+    needs, hides_values = form.needs, any(form.needs)
+    while True:
+        known, values = read_literals(literals.texts, needs)
+        parameters = LiteralParameters(statement.parameters, values)
+        try:
+            made = _bind_once(statement, needs, parameters, plan, hides_values=hides_values)
+        except SqlError:
+            # The binder may have failed because it needed a constant.
+            found = bytes([max(need, slot.need) if slot.is_bound else need for slot, need in zip(parameters.slots, needs)])
+            if found == needs:
+                raise
+        else:
+            found = form.needs = bytes([max(need, slot.need) for slot, need in zip(parameters.slots, needs)])
+            if found == needs and hides_values:
+                return (form.key, needs, known), msgspec.structs.replace(made, steps=tuple(parameters.steps), literals=values)
+            hides_values = True
+        needs = found
+
+
+def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralParameters, plan: Planner, *, hides_values: bool) -> CachedPlan:
+    literals = statement.literals
+    assert literals is not None, statement
+    assert isinstance(statement.tree, exp.Expr), "only queries and writes have forms"
+    tree, first = statement.tree.copy(), literals.form.first
+    nodes = [(at - first, node) for at, node in literal_nodes(tree, literals.source) if needs[at - first] != VALUE]
+    for index, node in nodes:
+        node.meta[SLOT] = parameters.slots[index]
+        if hides_values:
+            node.set("this", str(_STAND_IN + index))
+    with closing(parameters):
+        made = plan(msgspec.structs.replace(statement, tree=tree))
+    for index in _indexed(nodes, made.dependencies.named_tables):
+        parameters.slots[index].pin()
+    return made
+
+
+def _indexed(nodes: list[tuple[int, exp.Literal]], tables: Iterable[TableDescriptor]) -> Iterator[int]:
+    """Yield the slots that may decide whether a partial index or an index of expressions applies.
+
+    The planner matches those indexes later, when the literals are parameters.  So this goes by the names of the columns beside a literal.
+    A wrong guess costs a plan or an index, never a row.
+    """
+    in_predicates, in_keys, columns = set[str](), set[str](), set[str]()
+    for table in tables:
+        columns.update(column.name for column in table.columns if not table.is_view)
+        for index in table.indexes:
+            in_predicates |= _beside_literals(index.predicate)
+            in_keys = in_keys.union(*(_beside_literals(key.text) for key in index.expressions))
+
+    def may_name(tree: exp.Expr, indexed: set[str]) -> bool:
+        # A name that no table has is an alias, which may stand for any column.
+        return bool(indexed) and any(found.name in indexed or found.name not in columns for found in tree.find_all(exp.Column))
+
+    for slot, node in nodes if in_predicates or in_keys else ():
+        operand: exp.Expr = node
+        while isinstance(operand.parent, exp.Condition | exp.Tuple) and not isinstance(operand.parent, exp.Predicate | exp.Connector):
+            operand = operand.parent
+        condition = operand.parent if isinstance(operand.parent, exp.Predicate) else operand
+        if not isinstance(condition.parent, exp.Update) and (may_name(operand, in_keys) or may_name(condition, in_predicates)):
+            yield slot
+
+
+def _beside_literals(text: str | None) -> set[str]:
+    """Return the columns of an index's expression, if it has a literal."""
+    tree = None if text is None else parse_expression(text)
+    return set() if tree is None or tree.find(exp.Literal) is None else {column.name for column in tree.find_all(exp.Column)}

@@ -1,0 +1,135 @@
+"""The cache of parsed texts: by their exact text, and by their fingerprint.
+
+    the first text of a fingerprint    is parsed, and has a plan of its own, like any text that a client repeats
+    each other text                    is only scanned: its statements have the trees of the first, and their own `literals`
+
+Invariants:
+- A statement with `literals` has the right text and kind.  Its tree has another text's literals, so only `exact` of it may be bound.
+- Texts share trees only if they differ in nothing but literals that the parser has passed on unread.
+- Schema changes and bulk INSERTs of several rows are not cached.
+"""
+
+from typing import NamedTuple
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.plan_cache import SizedCache
+from dsdb.sql.execute.statement_kinds import catalog_change
+from dsdb.sql.fingerprint import SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, literal_nodes, offsets_of, scan
+from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
+from dsdb.sql.worker_thread import VALUES_MAX
+
+TEXTS_MAX = 2_048
+TEXTS_BYTES_MAX = 32 << 20
+TREE_BYTES_PER_CHAR = 100
+"""Estimated memory of a parsed text for each character.  A plan takes twice as much."""
+
+
+class Template(NamedTuple):
+    """The statements of a fingerprint.
+
+    forms: None for a statement whose literals never vary.  fixed: the places of the literals that must be those of the first text.
+    """
+
+    statements: tuple[ParsedStatement, ...]
+    forms: tuple[Form | None, ...]
+    fixed: tuple[int, ...]
+
+
+class ParsedText(NamedTuple):
+    """The statements of a text, and the template for other texts of its fingerprint, if they can have one."""
+
+    statements: tuple[ParsedStatement, ...]
+    template: Template | None
+
+
+class TextCache:
+    """The parsed texts of a node."""
+
+    def __init__(self) -> None:
+        self._texts = SizedCache[tuple[ParsedStatement, ...]](bytes_max=TEXTS_BYTES_MAX, entries_max=TEXTS_MAX)
+        self._templates = SizedCache[Template](bytes_max=TEXTS_BYTES_MAX, entries_max=TEXTS_MAX)
+        """By fingerprint.  One with fixed literals is also there by its fingerprint and those."""
+
+    def get(self, text: str) -> tuple[ParsedStatement, ...] | None:
+        """Return the statements of a text, if that takes no parser."""
+        return self._texts.get(text) or self._by_fingerprint(text)
+
+    def keep(self, text: str, parsed: ParsedText) -> tuple[ParsedStatement, ...]:
+        """Store a parsed text, and return its statements."""
+        statements, template = parsed
+        size = len(text) * TREE_BYTES_PER_CHAR
+        if all(map(is_cached, statements)):
+            self._texts.keep(text, statements, size)
+        if template is not None:
+            fingerprint, texts = scan(text)
+            self._templates.keep(fingerprint, template, size)
+            if template.fixed:
+                self._templates.keep((fingerprint, *[texts[at] for at in template.fixed]), template, size)
+        return statements
+
+    def _by_fingerprint(self, text: str) -> tuple[ParsedStatement, ...] | None:
+        if len(text) > SCANNED_CHARS_MAX or "\0" in text:
+            return None
+        fingerprint, texts = scan(text)
+        template = self._templates.get(fingerprint)
+        if template is not None and template.fixed:
+            fixed = template.fixed
+            template = self._templates.get((fingerprint, *[texts[at] for at in fixed]))
+            template = template if template is not None and template.fixed == fixed else None
+        if template is None:
+            return None
+        statements = list(template.statements)
+        for index, form in enumerate(template.forms):
+            if form is not None:
+                own = texts[form.first : form.first + len(form.needs)]
+                literals = Literals(form, own, text, index)
+                statements[index] = msgspec.structs.replace(statements[index], text=joined(form.pieces, own), literals=literals)
+        return tuple(statements)
+
+
+def is_cached(statement: ParsedStatement) -> bool:
+    """Tell whether a statement is worth keeping.  Schema changes and bulk INSERTs rarely repeat."""
+    return statement.rows is None and not catalog_change(statement)
+
+
+def parse_text(text: str) -> ParsedText:
+    """Parse a text for the cache.  Raises as `parse_statements` does."""
+    statements = tuple(parse_statements(text))
+    is_bulk = any(statement.rows is not None and len(statement.rows) > 1 for statement in statements)
+    if is_bulk or len(text) > SCANNED_CHARS_MAX or any(map(catalog_change, statements)) or not 0 < len(scan(text)[1]) <= VALUES_MAX:
+        return ParsedText(statements, None)
+    try:
+        general = statements if all(statement.rows is None for statement in statements) else tuple(parse_general(text))
+    except SqlError:
+        return ParsedText(statements, None)  # only the bulk parser reads it
+    return ParsedText(statements, _template(text, general))
+
+
+def _template(text: str, statements: tuple[ParsedStatement, ...]) -> Template | None:
+    fingerprint, texts = scan(text)
+    offsets, varying = offsets_of(text), set[int]()
+    forms: list[Form | None] = []
+    for statement in statements:
+        tree, start, end = statement.tree, statement.start, statement.start + len(statement.text)
+        nodes = literal_nodes(tree, text) if isinstance(tree, exp.Query | exp.Values | exp.DML) else []
+        if not nodes:
+            forms.append(None)
+            continue
+        varying.update(at for at, _ in nodes)
+        own = [at for at, offset in enumerate(offsets) if start <= offset < end]
+        first, last = own[0], own[-1]
+        pieces = (text[start : offsets[first]], *fingerprint.pieces[first + 1 : last + 1], text[offsets[last] + len(texts[last]) : end])
+        if joined(pieces, texts[first : last + 1]) != statement.text:
+            return None
+        forms.append(Form(Fingerprint(pieces, fingerprint.quotes[first : last + 1]), first))
+    return Template(statements, tuple(forms), tuple([at for at in range(len(texts)) if at not in varying])) if varying else None
+
+
+def exact(statement: ParsedStatement) -> ParsedStatement:
+    """Return a statement with the tree of its own text."""
+    if statement.literals is None:
+        return statement
+    return msgspec.structs.replace(parse_statements(statement.literals.source)[statement.literals.index], parameters=statement.parameters)
