@@ -79,11 +79,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
         """Read and answer messages until the client ends the session."""
 
     @abc.abstractmethod
-    async def _receive(self) -> None:
-        """Read once.  Handle messages for the running statement at once, and put the others into the inbox.
-
-        Set `_is_at_end` at the end of the connection, and `_fault` if the client breaks the protocol.
-        """
+    def _take(self, data: bytes) -> None:
+        """Handle received messages for the running statement at once, and put the others into the inbox.  Raises ProtocolError."""
 
     @property
     @abc.abstractmethod
@@ -121,9 +118,9 @@ class ClientConnection(abc.ABC, Generic[Message]):
         session = self.session
         try:
             while True:
-                with running_directly(), trio.CancelScope() as session.scope:
+                with running_directly(), session.new_scope():
                     await self._serve()
-                if not (session.scope.cancel_called and await self._report_interruption()):
+                if not (session.is_interrupted and await self._report_interruption()):
                     break
         except (ClientGoneError, trio.BrokenResourceError, trio.ClosedResourceError):
             pass
@@ -142,6 +139,11 @@ class ClientConnection(abc.ABC, Generic[Message]):
         await self._flush()
         return self.session.ending is None
 
+    def _stop_serving(self) -> None:
+        """Prepare the return from `_serve` of a session that is interrupted, or is to end."""
+        if not self.session.is_interrupted:
+            self.session.interrupt(self.session.ending)
+
     # Sending.
 
     async def _flush(self) -> None:
@@ -152,8 +154,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
             self._is_sending = True
             if size > JOINED_BYTES_MAX:
                 await self._link.send_parts(parts)
-            else:
-                await self._link.send(parts[0] if len(parts) == 1 else b"".join(parts))
+            elif (sent := self._link.send_nowait(data := b"".join(parts))) < len(data):
+                await self._link.stream.send_all(memoryview(data)[sent:])
             self._is_sending = False
             if self._answers.size:
                 self._answers.close()
@@ -198,6 +200,20 @@ class ClientConnection(abc.ABC, Generic[Message]):
                 elif not self._inbox:
                     self._requests.close()
         return self._inbox.popleft()
+
+    async def _receive(self) -> None:
+        """Read once.  Set `_is_at_end` at the end of the connection, and `_fault` if the client breaks the protocol."""
+        try:
+            data = await self._link.receive()
+        except (trio.BrokenResourceError, trio.ClosedResourceError, OSError):
+            data = b""
+        try:
+            if data:
+                self._take(data)
+            else:
+                self._is_at_end = True
+        except ProtocolError as error:
+            self._fault = error
 
     async def _make_room(self, size: int) -> None:
         """Wait until the node has memory for a large request.  If it does not get it in time, end the session with 53200."""

@@ -4,12 +4,12 @@ For a small statement, trio's send costs a turn of its scheduler, and its receiv
 written directly, with trio only when the socket is full.  It is read only after trio has reported it readable.
 
 Invariants:
-- Bytes are sent in order.  If the socket does not take all of them, trio sends the rest before `send` returns.
-- `receive` always lets other tasks run.  `send` does so only when the socket is full.
+- `receive` lets other tasks run, unless the last read has left bytes in the socket.
 """
 
 import os
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 import pyarrow as pa
 import trio
@@ -28,38 +28,33 @@ class Link:
         self._read_bytes = read_bytes
         # The socket's file number, or −1 if the stream is not a plain socket (TLS, memory).
         self._file = stream.socket.fileno() if _HAS_SOCKET_FILES and isinstance(stream, trio.SocketStream) else -1
+        self.receive: Callable[[], Awaitable[bytes]] = self._receive
+        """Returns the bytes that have arrived, b"" at the end.  Raises BrokenResourceError, ClosedResourceError, OSError."""
+        self.send_nowait: Callable[[bytes], int] = self._send_nowait
+        """Sends what the stream takes without waiting, and returns the number of bytes.  Raises BrokenResourceError."""
+        if type(stream) is TcpStream:
+            self.receive, self.send_nowait = partial(stream.receive_some, read_bytes), stream.send_nowait
 
-    async def receive(self) -> bytes:
-        """Return the bytes that have arrived; b"" if the connection has ended or broken."""
-        try:
-            if self._file < 0:
-                return bytes(await self.stream.receive_some(self._read_bytes))
-            while True:
-                await trio.lowlevel.wait_readable(self._file)
-                try:
-                    return os.read(self._file, self._read_bytes)
-                except BlockingIOError:
-                    continue
-        except (trio.BrokenResourceError, trio.ClosedResourceError, OSError):
-            return b""
-
-    async def send(self, data: bytes) -> None:
-        """Send all bytes.  Raises BrokenResourceError, ClosedResourceError."""
-        sent = 0
-        if type(self.stream) is TcpStream:
-            sent = self.stream.send_nowait(data)
-        elif self._file >= 0:
+    async def _receive(self) -> bytes:
+        if self._file < 0:
+            return bytes(await self.stream.receive_some(self._read_bytes))
+        while True:
+            await trio.lowlevel.wait_readable(self._file)
             try:
-                sent = os.write(self._file, data)
+                return os.read(self._file, self._read_bytes)
             except BlockingIOError:
-                pass
-            except OSError as error:
-                raise trio.BrokenResourceError(str(error)) from error
-        if sent < len(data):
-            await self.stream.send_all(memoryview(data)[sent:])
+                continue
+
+    def _send_nowait(self, data: bytes) -> int:
+        try:
+            return 0 if self._file < 0 else os.write(self._file, data)
+        except BlockingIOError:
+            return 0
+        except OSError as error:
+            raise trio.BrokenResourceError(str(error)) from error
 
     async def send_parts(self, parts: Sequence[bytes | pa.Buffer]) -> None:
-        """Send several buffers in order, without copying them together if the stream supports that.  Raises as `send`."""
+        """Send several buffers in order, without copying them together if the stream supports that.  Raises BrokenResourceError."""
         if isinstance(self.stream, TcpStream):
             await self.stream.send_parts([memoryview(part) for part in parts])
         else:

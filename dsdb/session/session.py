@@ -139,6 +139,8 @@ class Session:
         """What another connection must know to cancel the statement; None if it cannot."""
         self.scope = trio.CancelScope()
         """The scope in which the connection serves the session.  An interruption cancels it."""
+        self.is_interrupted = False
+        """Whether `scope` is cancelled.  Asking the scope would read the clock."""
         self.send_scope = trio.CancelScope()
         """The scope of the latest send within a statement.  It is shielded from interruptions, so that no message is cut."""
         self.ending: SqlError | None = None
@@ -152,13 +154,13 @@ class Session:
 
     def interrupt(self, reason: SqlError | None) -> None:
         """Stop the session's current work.  A running statement ends with `reason`; None means that the client has disconnected."""
-        self._interruption = reason
+        self._interruption, self.is_interrupted = reason, True
         self.scope.cancel()
         self.limit_last_send()
 
     def limit_last_send(self) -> None:
         """If the session was interrupted to end, wait only briefly for a client that does not take the rest of a message."""
-        if self.ending is not None and self.scope.cancel_called:
+        if self.ending is not None and self.is_interrupted:
             self.send_scope.deadline = min(self.send_scope.deadline, self._now() + self._limits.linger_seconds)
 
     def shut_down(self, *, at_once: bool) -> None:
@@ -245,15 +247,21 @@ class Session:
 
     # Called by the connection.
 
+    def new_scope(self) -> trio.CancelScope:
+        """Replace `scope`, and return it."""
+        self.scope, self.is_interrupted = trio.CancelScope(), False
+        return self.scope
+
     def begin_statement(self, running_id: int, text: str, timeout_ms: int = 0) -> None:
         """Record that a statement begins.  timeout_ms: 0 for the session's setting."""
-        self.state.has_committed = False
-        self.state.memory.begin_statement()
+        state = self.state
+        state.has_committed = False
+        state.memory.begin_statement()
         self.running_id = running_id
-        self._text, self.parameters, self._has_failed, self._runs = text, (), False, 1
+        self._text, self._has_failed, self._runs = text, False, 1
         self._statement = text[: self._limits.shown_statement_chars_max]
         self._began = self._now()
-        timeout_ms = timeout_ms or self.state.statement_timeout_ms
+        timeout_ms = timeout_ms or state.statement_timeout_ms
         self._deadline = self._began + timeout_ms / 1000 if timeout_ms else NEVER
         self._running_statements.statement_began(self)
 

@@ -13,8 +13,7 @@ Invariants:
 """
 
 from collections import deque
-from collections.abc import Coroutine, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 import trio
 
@@ -52,6 +51,7 @@ class StatementSlots:
 
     def __init__(self, executor: StatementPort, sessions_max: int) -> None:
         self._executor = executor
+        self.prepare_in_thread = executor.prepare_in_thread
         self._limit_max = float(sessions_max)
         self.limit = float(sessions_max)
         """Number of statements that may run at once."""
@@ -83,10 +83,6 @@ class StatementSlots:
             self._running -= 1
             if self._line:
                 self._admit_next()
-
-    def prepare_in_thread(self, text: str) -> Coroutine[Any, Any, Sequence[ParsedStatement]]:
-        """Split a text into statements."""
-        return self._executor.prepare_in_thread(text)
 
     async def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType]) -> PreparedStatement:
         """Return the types of a statement's parameters and the columns of its result."""

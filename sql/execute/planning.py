@@ -119,6 +119,8 @@ class StatementPlanner:
         self._plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX, entries_max=PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
+        self._descriptions = SizedCache[PreparedStatement](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX)
+        """Of queries and writes, for one version of the catalogue.  Some drivers ask for it before each run."""
 
     def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
@@ -162,8 +164,15 @@ class StatementPlanner:
         if len(types) > count:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
         declared = [*types, *[UNKNOWN] * (count - len(types))]
-        with in_formats(formats_of(session.settings)):
-            return describe_statement(exact(statement), StatementBinder(catalog, session, declared, count), _plan_statement)
+        key = (statement.text, statement.start, *declared, catalog.version, _context_of(session, ()))
+        found = self._descriptions.get(key)
+        if found is None:
+            with in_formats(formats_of(session.settings)):
+                found = describe_statement(exact(statement), StatementBinder(catalog, session, declared, count), _plan_statement)
+            if isinstance(statement.tree, exp.Expr) and is_cached(statement) and catalog.version >= 0:
+                self._descriptions.keep(key, found, TREE_BYTES_PER_CHAR * len(statement.text))
+        # A session tells its prepared statements apart by identity.
+        return copy(found)
 
     def _known_plan(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog

@@ -11,6 +11,7 @@ import re
 import struct
 from collections.abc import Callable
 from decimal import ROUND_HALF_UP, Context, Decimal, InvalidOperation
+from typing import Any
 
 from dsdb.sql.errors import (
     BitLengthError,
@@ -86,6 +87,13 @@ def format_text(value: Datum, type_: SqlType) -> str:
         assert isinstance(value, int), value
         return type_.labels.label(value)
     return _FORMATTERS[type_.name](value)
+
+
+def text_writer(type_: SqlType) -> Callable[[Any], str]:
+    """Return the function that does what `format_text` does, for one type."""
+    if type_.element is None and type_.labels is None:
+        return _FORMATTERS[type_.name]
+    return lambda value: format_text(value, type_)
 
 
 def _invalid(text: str, type_: SqlType) -> InvalidTextError:

@@ -10,7 +10,7 @@ import struct
 from dsdb.protocol.errors import ProtocolError
 from dsdb.sql.errors import CharacterError
 
-_INT16, _INT32 = struct.Struct(">h"), struct.Struct(">i")
+_INT32, _HEAD = struct.Struct(">i"), struct.Struct(">Bi")
 HEAD_BYTES = 5
 STARTUP_BYTES_MAX = 10_000
 """Maximum size of the first message, as in PostgreSQL."""
@@ -52,13 +52,15 @@ class MessageReader:
             data, self._partial = bytes(self._partial), bytearray()
         found, at = [], self.bytes_to_drop
         while len(data) - at >= HEAD_BYTES:
-            end = at + self._length(data, at)
-            if end - at > 1 + self._bytes_max:
+            kind, length = _HEAD.unpack_from(data, at)
+            end = at + 1 + length
+            if not 4 <= length <= self._bytes_max:
+                self._length(data, at)  # raises unless the message may be dropped
                 found.append((DROPPED, data[at : at + HEAD_BYTES]))
             elif end > len(data):
                 break
             else:
-                found.append((data[at], data[at + HEAD_BYTES : end]))
+                found.append((kind, data[at + HEAD_BYTES : end]))
             at = end
         self.bytes_to_drop = at - len(data) if at > len(data) else 0
         self._partial += data[at:]
@@ -78,10 +80,6 @@ class Fields:
     def __init__(self, data: bytes) -> None:
         self._data = data
         self._at = 0
-
-    def int16(self) -> int:
-        """Take a 16-bit integer."""
-        return int.from_bytes(self.take(2), "big", signed=True)
 
     def count(self) -> int:
         """Take a number of things, up to 65,535."""

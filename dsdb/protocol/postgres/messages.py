@@ -16,7 +16,9 @@ An ErrorResponse ends a Query, or makes the node skip all messages up to the nex
 
 import struct
 from collections.abc import Callable, Sequence
-from typing import TypeAlias
+from functools import lru_cache
+from itertools import product
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -164,6 +166,11 @@ _WITH_TEXTS: dict[int, type] = dict(zip(b"QPBDECf", (Query, Parse, Bind, Describ
 DROPPABLE: dict[int, type] = {ord("Q"): Query, ord("P"): Parse, ord("B"): Bind, ord("d"): CopyData}
 """The messages whose size depends on the user's statement or data, by type."""
 
+_BIND = ord("B")
+_REPEATED = frozenset(b"PDESCH")
+"""Types of the messages that clients send again and again with the same bytes, so that their decoding is cached."""
+CACHED_MAX, CACHED_BYTES_MAX = 1_024, 4_096
+
 FirstMessage: TypeAlias = Startup | CancelRequest | EncryptionRequest
 ClientMessage: TypeAlias = (
     Query | Parse | Bind | Describe | Execute | Close | Flush | Sync | Terminate | CopyData | CopyDone | CopyFail | TooLarge | NotUtf8
@@ -189,11 +196,17 @@ def decode_first(data: bytes) -> FirstMessage:
 
 def decode_message(kind: int, data: bytes) -> ClientMessage:
     """Decode a client's message by its type.  Raises ProtocolError."""
-    decode = _DECODERS.get(kind)
-    if decode is None:
-        raise ProtocolError(f"invalid frontend message type {kind}")
-    fields = Fields(data)
+    return _decode_repeated(kind, data) if kind in _REPEATED and len(data) <= CACHED_BYTES_MAX else _decode(kind, data)
+
+
+def _decode(kind: int, data: bytes) -> ClientMessage:
     try:
+        if kind == _BIND:
+            return _bind(data)
+        decode = _DECODERS.get(kind)
+        if decode is None:
+            raise ProtocolError(f"invalid frontend message type {kind}")
+        fields = Fields(data)
         found = decode(fields)
     except NotUtf8Error as error:
         return NotUtf8(instead_of=_WITH_TEXTS[kind], reason=str(error))
@@ -201,28 +214,49 @@ def decode_message(kind: int, data: bytes) -> ClientMessage:
     return found
 
 
+_decode_repeated = lru_cache(CACHED_MAX)(_decode)
+
+
 def _parse(fields: Fields) -> Parse:
     return Parse(name=fields.text(), text=fields.text(), types=tuple([fields.int32() & 0xFFFFFFFF for _ in range(fields.count())]))
 
 
-def _bind(fields: Fields) -> Bind:
-    found = Bind(
-        portal=fields.text(),
-        statement=fields.text(),
-        formats=_formats(fields),
-        values=tuple([fields.value() for _ in range(fields.count())]),
-        result_formats=_formats(fields),
-    )
-    if len(found.formats) not in (0, 1, len(found.values)):
-        raise ProtocolError(f"bind message has {len(found.formats)} parameter formats but {len(found.values)} parameters")
-    return found
+def _bind(data: bytes) -> Bind:
+    """Decode a Bind without `Fields`, because each statement has one."""
+    try:
+        portal, statement, data = data.split(b"\0", 2)
+        at = 2 + 2 * (data[0] << 8 | data[1])
+        formats, count = _formats(data[:at]), data[at] << 8 | data[at + 1]
+        at += 2
+        values: list[bytes | None] = []
+        for _ in range(count):
+            (size,) = _LENGTH.unpack_from(data, at)
+            if size < -1:
+                raise ProtocolError("a message ends in the middle of a field")
+            values.append(None if size < 0 else data[at + 4 : at + 4 + size])
+            at += 4 if size < 0 else 4 + size
+    except (ValueError, IndexError, struct.error):
+        raise ProtocolError("a message ends in the middle of a field") from None
+    if 1 < len(formats) != count:
+        raise ProtocolError(f"bind message has {len(formats)} parameter formats but {count} parameters")
+    results = _formats(data[at:])
+    return Bind(portal=decode_text(portal), statement=decode_text(statement), formats=formats, values=tuple(values), result_formats=results)
 
 
-def _formats(fields: Fields) -> tuple[bool, ...]:
-    found = [fields.int16() for _ in range(fields.count())]
-    if any(code not in (0, 1) for code in found):
+def _formats(data: bytes) -> tuple[bool, ...]:
+    """Decode a number of format codes, and the codes."""
+    found = _FEW_FORMATS.get(data)
+    if found is not None:
+        return found
+    fields = Fields(data)
+    codes = [fields.count() for _ in range(fields.count())]
+    fields.end()
+    if max(codes, default=0) > 1:
         raise ProtocolError("a format code is neither 0 (text) nor 1 (binary)")
-    return tuple([code == 1 for code in found])
+    return tuple(map(bool, codes))
+
+
+_FEW_FORMATS = {struct.pack(f">{count + 1}H", count, *codes): codes for count in range(9) for codes in product((False, True), repeat=count)}
 
 
 def _is_portal(fields: Fields) -> bool:
@@ -240,7 +274,6 @@ _DECODERS: dict[int, Callable[[Fields], ClientMessage]] = {
     DROPPED: lambda fields: TooLarge(instead_of=DROPPABLE[fields.take(1)[0]], size_bytes=fields.int32()),
     ord("Q"): lambda fields: Query(text=fields.text()),
     ord("P"): _parse,
-    ord("B"): _bind,
     ord("D"): lambda fields: Describe(is_portal=_is_portal(fields), name=fields.text()),
     ord("E"): lambda fields: Execute(portal=fields.text(), rows_max=fields.int32()),
     ord("C"): lambda fields: Close(is_portal=_is_portal(fields), name=fields.text()),
@@ -269,6 +302,7 @@ READY = {
 }
 _LENGTH = struct.Struct(">i")
 _NULL = _LENGTH.pack(-1)
+_ROW_HEAD = struct.Struct(">ciH")
 _COLUMN = struct.Struct(">IhIhih")
 COLUMNS_MAX = 32_767
 
@@ -340,26 +374,27 @@ def parameter_description(type_ids: Sequence[int]) -> bytes:
     return message(b"t", struct.pack(f">H{len(type_ids)}I", len(type_ids), *type_ids))
 
 
-def data_row(values: Sequence[bytes | None]) -> bytes:
-    """Encode a row."""
-    return message(b"D", *_fields(values))
+def data_rows(rows: Sequence[Sequence[Any]], encoders: Sequence[Callable[[Any], bytes]]) -> bytes:
+    """Encode rows.  encoders: for each column, of its values other than None."""
+    length_of, head_of, parts = _LENGTH.pack, _ROW_HEAD.pack, []
+    for row in rows:
+        body = b"".join([_NULL if value is None else length_of(len(data := encode(value))) + data for encode, value in zip(encoders, row)])
+        parts += [head_of(b"D", len(body) + 6, len(encoders)), body]
+    return b"".join(parts)
 
 
 def copy_row(values: Sequence[bytes | None]) -> bytes:
     """Encode a row of a binary COPY."""
-    return message(b"d", *_fields(values))
-
-
-def _fields(values: Sequence[bytes | None]) -> list[bytes]:
     fields = [len(values).to_bytes(2, "big")]
     for value in values:
         if value is None:
             fields.append(_NULL)
         else:
             fields += (_LENGTH.pack(len(value)), value)
-    return fields
+    return message(b"d", *fields)
 
 
+@lru_cache(CACHED_MAX)
 def command_complete(tag: str) -> bytes:
     """Encode the end of a statement."""
     return message(b"C", text_field(tag))

@@ -39,6 +39,8 @@ class Phase(enum.Enum):
     COPYING = "receiving the rows of COPY"
     CLOSED = "closed"
 
+    __hash__ = object.__hash__  # that of Enum is a Python call, for each message
+
 
 _READY, _SKIPPING, _COPYING, _CLOSED = Phase.READY, Phase.SKIPPING, Phase.COPYING, Phase.CLOSED
 _REQUESTS = (Query, Parse, Bind, Describe, Execute, Close, Flush, Sync)

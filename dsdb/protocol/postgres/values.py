@@ -32,7 +32,7 @@ from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.array_format import other_first_subscript, several_dimensions, text_of_items
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import JSON, JSONB, OBJECT_NAMES, TIMESTAMPTZ, UNKNOWN, VECTORS, SqlType, TypeName, array_of
-from dsdb.sql.types.text_format import fit_decimal, format_text, parse_text
+from dsdb.sql.types.text_format import fit_decimal, format_text, parse_text, text_writer
 from dsdb.sql.types.type_ids import ENTRIES, TYPE_IDS, entry_of, type_modifier
 from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, INFINITIES, INT32_MAX, INT64_MAX, INT64_MIN, Datum, Kind
 
@@ -107,8 +107,9 @@ def encoder(type_: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[A
     if type_.is_text or type_.is_bits or type_.is_json:
         return str.encode
     if type_.is_integer:
-        return lambda value: b"%d" % value
-    return lambda value: format_text(value, type_).encode()
+        return b"%d".__mod__
+    write = text_writer(type_)
+    return lambda value: write(value).encode()
 
 
 def _array_encoder(element: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[Any], bytes]:
@@ -214,7 +215,7 @@ def decode_parameter(data: bytes, type_: SqlType, formats: Formats, *, is_binary
                 return text_parser(type_)(text)
         return parse_text(text, type_)
     try:
-        return binary_decoder(type_)(data)
+        return (_PLAIN_DECODERS.get(type_) or binary_decoder(type_))(data)
     except InvalidBinaryError:
         if len(data) < entry_of(type_).size:
             raise ProtocolViolationError("insufficient data left in message") from None
@@ -407,3 +408,7 @@ _DECODERS: dict[TypeName, Callable[[bytes], Datum]] = {
     TypeName.NAME: _decode_text,
     TypeName.INTERNAL_CHAR: _decode_text,
 }
+
+
+_PLAIN_DECODERS = {type_: binary_decoder(type_) for type_ in _SQL_TYPES.values() if type_.name in _DECODERS}
+"""For the types that clients can declare, except arrays."""

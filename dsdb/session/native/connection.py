@@ -16,7 +16,6 @@ import pyarrow as pa
 import trio
 
 from dsdb.protocol.datums import parameter_datums, parameter_types
-from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.frames import FrameReader
 from dsdb.protocol.messages import (
     BATCH_HEAD_BYTES,
@@ -101,9 +100,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
             if type(message) is Execute:
                 await self._execute(message)
                 # A cancellation that came too late for the statement must not interrupt its answer.  The next round handles it.
-                if self.session.scope.cancel_called or self.session.ending is not None:
-                    if self.session.ending is not None and not self.session.scope.cancel_called:
-                        self.session.interrupt(self.session.ending)
+                if self.session.is_interrupted or self.session.ending is not None:
+                    self._stop_serving()
                     return
             elif type(message) is Ping:
                 self._queue(Pong(token=message.token))
@@ -316,27 +314,25 @@ class NativeConnection(ClientConnection[ClientMessage]):
 
     # Reading.
 
-    async def _receive(self) -> None:
-        """Read once.  Handle messages for the running statement at once, and put the others into the inbox."""
-        data = await self._link.receive()
-        if not data:
-            self._is_at_end = True
-            return
-        try:
-            for frame in self._reader.receive(data):
-                message = decode_client_message(frame)
-                self._side.receive(message)
-                if type(message) is Credit:
-                    self._add_credit(message)
-                elif type(message) is Cancel:
-                    self._cancel(message)
-                elif type(message) is TableBatch or type(message) is TableEnd:
-                    self._receive_input(message)
-                else:
-                    self._inbox.append(message)
-                    self._inbox_bytes += len(frame)
-        except ProtocolError as error:
-            self._fault = error
+    def _take(self, data: bytes) -> None:
+        for frame in self._reader.receive(data):
+            message = decode_client_message(frame)
+            self._side.receive(message)
+            if type(message) is Execute or not self._take_at_once(message):
+                self._inbox.append(message)
+                self._inbox_bytes += len(frame)
+
+    def _take_at_once(self, message: ClientMessage) -> bool:
+        """Handle a message for a statement that runs or waits.  Return False for others."""
+        if type(message) is Credit:
+            self._add_credit(message)
+        elif type(message) is Cancel:
+            self._cancel(message)
+        elif type(message) is TableBatch or type(message) is TableEnd:
+            self._receive_input(message)
+        else:
+            return False
+        return True
 
     @property
     def _announced_bytes(self) -> int:

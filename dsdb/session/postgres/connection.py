@@ -13,6 +13,9 @@ Not here: the order of messages (`dsdb.protocol.postgres.states`), reading besid
 import re
 import sys
 from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from itertools import starmap
+from typing import Any
 
 import pyarrow as pa
 import trio
@@ -39,6 +42,7 @@ from dsdb.protocol.postgres.messages import (
     Sync,
     TooLarge,
     command_complete,
+    data_rows,
     decode_message,
     error_response,
     notice_response,
@@ -50,7 +54,7 @@ from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.postgres.copying import CopyServer
-from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, bound_parameters, describe_rows, row_form
+from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, bound_parameters, describe_rows, row_form, value_formats
 from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.session import Session
 from dsdb.sql.bind.scalars.session_formats import formats_of
@@ -91,7 +95,9 @@ _QUERY, _EXTENDED, _SYNC = 1, 2, 3
 _ENDING_VERBS = (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO)
 _TEXT_ERROR_CLASSES = ("0A", "22", "3F", "42")
 """Classes of the errors that planning a statement may raise."""
-_MAY_COPY = re.compile("copy", re.IGNORECASE)
+_ENDS_GROUP = (Query, Sync)
+_MAY_READ = (Query, Execute)
+"""They may run a COPY, which reads further messages, also Terminate."""
 _HAS_COPY = re.compile(r"(?:\A|;)\s*copy\b", re.IGNORECASE)
 
 
@@ -117,6 +123,18 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._unchecked: tuple[Prepared, list[bytes | pa.Buffer], int] | None = None
         # The settings that the client was told.
         self._told = self._state.settings
+        self._handlers: dict[type, Callable[[Any], Awaitable[None]]] = {
+            Query: self._query,
+            Parse: self._parse,
+            Bind: self._bind,
+            Describe: self._describe,
+            Execute: self._execute,
+            Close: self._close,
+            Sync: lambda _: self._commit_implicit(_SYNC),
+            Flush: lambda _: self._flush(),
+            TooLarge: self._refuse,
+            NotUtf8: self._refuse,
+        }
 
     def all_settings(self) -> bytes:
         """Encode the settings that a client is told when it connects."""
@@ -125,7 +143,10 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     def begin(self, greeting: bytes, data: bytes) -> None:
         """Queue the answer to the Startup, and take the bytes that followed it."""
         self.queue(greeting + READY[TransactionStatus.NONE])
-        self._take(data)
+        try:
+            self._take(data)
+        except ProtocolError as error:
+            self._fault = error
 
     # Messages.
 
@@ -134,10 +155,10 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             await self._finish()
         if not self._inbox:
             await self._flush()
-        while self._side.is_open:
-            message = self._inbox.popleft() if self._inbox else await self._read_message()
-            if message is None:
-                return
+        if not self._side.is_open:
+            return
+        session, inbox = self.session, self._inbox
+        while (message := inbox.popleft() if inbox else await self._read_message()) is not None:
             try:
                 is_handled = self._side.receive(message)
             except ProtocolError as error:
@@ -148,40 +169,20 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 # A cancellation that came too late for the statement must not interrupt its answer.  The next round handles it.  A session
                 # that is to end first answers all up to Sync: clients take an error before ReadyForQuery for a failure of their statement,
                 # which may have committed.
-                is_amid = bool(self._inbox) and not isinstance(message, Query | Sync)
-                if self.session.scope.cancel_called or (self.session.ending is not None and not is_amid):
-                    if self.session.ending is not None and not self.session.scope.cancel_called:
-                        self.session.interrupt(self.session.ending)
+                if session.is_interrupted or (session.ending is not None and (not inbox or type(message) in _ENDS_GROUP)):
+                    self._stop_serving()
                     return
-            if not self._inbox or self._outbox_bytes > self._limits.output_bytes:
+            if (not is_handled or type(message) in _MAY_READ) and not self._side.is_open:
+                await self._flush()
+                return
+            if not inbox or self._outbox_bytes > self._limits.output_bytes:
                 await self._flush()
 
     async def _handle(self, message: ClientMessage) -> None:
-        is_group = isinstance(message, Query | Sync)
+        kind = type(message)
+        is_group = kind in _ENDS_GROUP
         try:
-            match message:
-                case Query():
-                    await self._query(message)
-                case Parse():
-                    await self._parse(message)
-                case Bind():
-                    await self._bind(message)
-                case Describe():
-                    await self._describe(message)
-                case Execute():
-                    await self._execute(message)
-                case Close():
-                    await self._close(message)
-                case Sync():
-                    await self._commit_implicit(_SYNC)
-                case Flush():
-                    await self._flush()
-                case TooLarge():
-                    is_group = message.instead_of is Query
-                    raise self._too_large(message)
-                case NotUtf8():
-                    is_group = message.instead_of is Query
-                    raise CharacterError(message.reason)
+            await self._handlers[kind](message)
         except ClientGoneError:
             raise
         except Exception as error:
@@ -190,14 +191,18 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             if self._unchecked is not None:
                 await self._fail_parse(shown)
             self.queue(error_response(shown))
+            is_group = is_group or (isinstance(message, TooLarge | NotUtf8) and message.instead_of is Query)
             self._side.fail(is_extended=not is_group)
         if self.session.running_id:
             self.session.end_statement()
-        self.is_reading_input = False
-        if self._unchecked is not None and not isinstance(message, Parse | Bind | Describe):
+            self.is_reading_input = False
+        if self._unchecked is not None and kind not in (Parse, Bind, Describe):
             self._unchecked = None
         if is_group:
             await self._finish()
+
+    async def _refuse(self, message: TooLarge | NotUtf8) -> None:
+        raise self._too_large(message) if isinstance(message, TooLarge) else CharacterError(message.reason)
 
     async def _fail_parse(self, error: SqlError) -> None:
         """If an error is in the text of the statement that Parse has not checked, take back the answers since, so that Parse fails."""
@@ -224,8 +229,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if self._is_implicit:
             await self._end_implicit("ROLLBACK")
         if self._state.transaction is None and self._portals:
-            for name in list(self._portals):
+            for name in list(self._portals) if self._state.cursors else ():
                 await self._close_portal(name)
+            self._portals.clear()
         if self._state.settings is not self._told:
             for name, spelled in REPORTED.items():
                 if self._state.settings[name] != self._told[name]:
@@ -246,10 +252,12 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     # Running statements.
 
-    async def _prepare(self, text: str) -> list[ParsedStatement | CopyCommand]:
-        parts = None
-        if _MAY_COPY.search(text) and _HAS_COPY.search(masked(text)):
-            parts = split_copies(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(split_copies, text)
+    def _prepare(self, text: str) -> Awaitable[Sequence[ParsedStatement | CopyCommand]]:
+        has_copy = "copy" in text.lower() and _HAS_COPY.search(masked(text))
+        return self._prepare_copies(text) if has_copy else self.session.executor.prepare_in_thread(text)
+
+    async def _prepare_copies(self, text: str) -> list[ParsedStatement | CopyCommand]:
+        parts = split_copies(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(split_copies, text)
         found: list[ParsedStatement | CopyCommand] = []
         for part in [text] if parts is None else parts:
             if isinstance(part, CopyCommand):
@@ -308,24 +316,32 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 tag = await self._copying.run(statement, is_last=not left)
             else:
                 result = await self.run_statement(statement, (), is_last=not left)
-                if result.has_rows:
-                    self.queue(row_form(result.columns, (result.is_binary,), formats_of(self._state.settings)).description)
-                tag = (await self._send_rows(result, (result.is_binary,))).tag
+                tag = await self._answer(result, (result.is_binary,), is_described=result.has_rows)
             if left:
                 # They may all run without waiting, so let other tasks run in between.
                 await trio.lowlevel.checkpoint()
-            else:
+            elif self._is_implicit:
                 await self._commit_implicit(_QUERY)
             self.queue(command_complete(tag))
+
+    async def _answer(self, result: Result, binary: tuple[bool, ...], *, is_described: bool) -> str:
+        """Send the rows of a result, and return its command tag.  is_described: first send its columns, or that it has none."""
+        rows = result.rows
+        if rows is None and result.batches is None:
+            if is_described:
+                self.queue(NO_DATA)
+            return result.tag
+        form = row_form(result.columns, binary, formats_of(self._state.settings))
+        if is_described:
+            self.queue(form.description)
+        if rows is None or len(rows) > PART_ROWS:
+            return (await self._send_rows(result, binary)).tag
+        self.queue_rows(data_rows(rows, form.encoders))
+        return result.tag
 
     async def _send_rows(self, result: Result, binary: tuple[bool, ...]) -> OpenRows:
         """Send the rows of a result, and return them, for their number."""
         rows = OpenRows(result, self._state.settings, binary)
-        if not result.has_rows:
-            return rows
-        if (few := rows.few()) is not None:
-            self.queue_rows(rows.encode(few))
-            return rows
         try:
             while part := await rows.next_part(PART_ROWS):
                 self.queue_rows(rows.encode(part))
@@ -374,9 +390,12 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             raise ProgramLimitError(f"a session has at most {PORTALS_MAX} portals", hint="Close some.")
         prepared = self._statements.find(message.statement)
         self._check_not_failed(prepared)
-        if any(message.formats) and (len(prepared.declared) < prepared.parameters or UNKNOWN in prepared.declared):
+        if prepared.described is None and (UNKNOWN, True) in zip(prepared.types, value_formats(message)):
+            # Only the type that the context decides tells how to read a binary value.
             await self._described(prepared)
-        await self._close_portal(message.portal)
+        if self._state.cursors:
+            await self._close_portal(message.portal)
+        self._portals.pop(message.portal, None)
         if are_heavy(message.values):
             # Decoding counts as a statement, so that the time limit and a cancel request stop it.
             self.session.begin_statement(_EXTENDED, prepared.text)
@@ -436,7 +455,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             return
         if portal.tag is None and not message.rows_max:
             result = await self._run_portal(portal, is_last=is_last)
-            self.queue(command_complete((await self._send_rows(result, portal.binary)).tag))
+            self.queue(command_complete(await self._answer(result, portal.binary, is_described=portal.is_described)))
             return
         if portal.tag is None:
             await self._open_portal(message.portal, portal)
@@ -457,25 +476,24 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self.queue(PORTAL_SUSPENDED if rows.sent == message.rows_max else command_complete(portal.tag or rows.tag))
 
     async def _run_portal(self, portal: Portal, *, is_last: bool) -> Result:
-        """Run the statement of a portal, and describe its columns if the client waits for them."""
+        """Run the statement of a portal, and check its columns if the client was told them before."""
         prepared = portal.prepared
         assert isinstance(prepared.statement, ParsedStatement), prepared.text
         result = await self.run_statement(prepared.statement, portal.parameters, is_last=is_last)
         portal.tag, portal.has_rows = result.tag if result.batches is None else "", result.has_rows
-        if portal.is_described:
-            form = row_form(result.columns, portal.binary, formats_of(self._state.settings)) if result.has_rows else None
-            self.queue(NO_DATA if form is None else form.description)
-        elif prepared.described is not None and prepared.described.columns is None and prepared.was_told:
+        if portal.is_described or prepared.described is None:
+            return result
+        if prepared.described.columns is None and prepared.was_told:
             # Only running it tells the columns of BACKUP and the like, and a client cannot read rows that it was told not to expect.
-            result = Result(result.tag) if result.batches is None else result
-        elif prepared.described is not None:
-            call = PreparedCall(statement=prepared.statement, parameters=portal.parameters, columns=prepared.described.columns)
-            result = await check_columns(call, result)
-        return result
+            return Result(result.tag) if result.batches is None else result
+        call = PreparedCall(statement=prepared.statement, parameters=portal.parameters, columns=prepared.described.columns)
+        return await check_columns(call, result)
 
     async def _open_portal(self, name: str, portal: Portal) -> None:
         """Run the statement of a portal whose rows are read in steps."""
         result = await self._run_portal(portal, is_last=False)
+        if portal.is_described:
+            self.queue(describe_rows(result.columns if result.has_rows else None, portal.binary))
         if result.has_rows:
             portal.cursor = self.session.executor.cursor_of(result)
             self._state.cursors.add(name, portal.cursor)
@@ -535,24 +553,12 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 break
         raise SqlConnectionError("the client disconnected before the end of its rows")
 
-    async def _receive(self) -> None:
-        data = await self._link.receive()
-        self._has_run = False
-        if data:
-            self._take(data)
-        else:
-            self._is_at_end = True
-
     @property
     def _announced_bytes(self) -> int:
         return self._reader.announced_bytes
 
     def _take(self, data: bytes) -> None:
         # Dropped bytes take no memory.
-        kept_bytes = len(data) - self._reader.bytes_to_drop
-        try:
-            self._inbox.extend([decode_message(kind, fields) for kind, fields in self._reader.receive(data)])
-            if kept_bytes > 0:
-                self._inbox_bytes += kept_bytes
-        except ProtocolError as error:
-            self._fault = error
+        self._inbox_bytes += max(len(data) - self._reader.bytes_to_drop, 0)
+        self._has_run = False
+        self._inbox += list(starmap(decode_message, self._reader.receive(data)))

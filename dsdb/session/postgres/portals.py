@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import msgspec
 import pyarrow as pa
 
-from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, Bind, data_row, row_description
+from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, Bind, data_rows, row_description
 from dsdb.protocol.postgres.values import check_binary_type, decode_parameter, describe_column, encoder
 from dsdb.session.postgres.prepared import Prepared
 from dsdb.sql.bind.scalars.session_formats import Formats, formats_of
@@ -81,13 +81,6 @@ class OpenRows:
         """Return the command tag, after the last row."""
         return self._tag if self._has_count else f"{self._tag} {self.sent}"
 
-    def few(self) -> list[Row] | None:
-        """Return all rows if they are few and known; None if `next_part` must read them."""
-        if self._batches is not None or len(self._rows) > PART_ROWS:
-            return None
-        self.sent = len(self._rows)
-        return self._rows
-
     async def next_part(self, rows_max: int) -> list[Row]:
         """Return the next rows, [] at the end."""
         while self._at >= len(self._rows):
@@ -104,12 +97,11 @@ class OpenRows:
 
     def encode(self, rows: Sequence[Row]) -> bytes:
         """Encode rows as messages."""
-        encoders = self._encoders
-        return b"".join([data_row(self.values(row, encoders)) for row in rows])
+        return data_rows(rows, self._encoders)
 
-    def values(self, row: Row, encoders: Sequence[Callable[[Any], bytes]] | None = None) -> list[bytes | None]:
+    def values(self, row: Row) -> list[bytes | None]:
         """Encode the values of a row."""
-        return [None if value is None else encode(value) for encode, value in zip(encoders or self._encoders, row)]
+        return [None if value is None else encode(value) for encode, value in zip(self._encoders, row)]
 
     async def close(self) -> None:
         """Stop the query, on all nodes."""
@@ -152,6 +144,11 @@ def describe_rows(columns: Sequence[ResultColumn] | None, binary: Sequence[bool]
     return row_description(described)
 
 
+def value_formats(message: Bind) -> tuple[bool, ...]:
+    """Tell for each value of a Bind whether it is binary."""
+    return message.formats if len(message.formats) > 1 else (message.formats or (False,)) * len(message.values)
+
+
 def bound_parameters(message: Bind, prepared: Prepared, settings: Any) -> tuple[Parameter, ...]:
     """Decode the parameters of a Bind.  Raises SqlError.
 
@@ -163,14 +160,12 @@ def bound_parameters(message: Bind, prepared: Prepared, settings: Any) -> tuple[
             f"{prepared.parameters}"
         )
     formats, found, arrays = formats_of(settings), [], []
-    for at, data in enumerate(message.values):
-        binary = is_binary(message.formats, at, len(message.values))
-        type_ = prepared.declared[at] if at < len(prepared.declared) else UNKNOWN
-        if type_ == UNKNOWN and binary and prepared.described is not None:
+    for at, (data, type_, binary) in enumerate(zip(message.values, prepared.types, value_formats(message))):
+        if binary and type_ == UNKNOWN and prepared.described is not None:
             type_ = prepared.described.types[at]
             if data is not None and at < len(prepared.type_ids):
                 check_binary_type(prepared.type_ids[at], type_, number=at + 1)
-        if data is not None and type_.is_array and len(data) > BYTES_MAX:
+        if data is not None and len(data) > BYTES_MAX and type_.is_array:
             arrays.append(hold_items(min(len(data) // 4, int.from_bytes(data[12:16])) if binary else data.count(b",")))
         value = None if data is None else decode_parameter(data, type_, formats, is_binary=binary, number=at + 1)
         found.append(Parameter(type_, value))

@@ -13,6 +13,7 @@ from dsdb.sql.execute.prepared.prepare import PREPARED_MAX
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
 from dsdb.sql.parse.copy_command import CopyCommand
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.types.sql_type import UNKNOWN
 
 _PLANNED = (exp.Query, exp.Values, exp.Insert, exp.Update, exp.Delete)
 
@@ -31,14 +32,13 @@ class Prepared:
         self.statement = statement
         self.type_ids = type_ids
         self.declared = tuple(map(sql_type, type_ids))
+        self.parameters = statement.parameters if isinstance(statement, ParsedStatement) else len(type_ids)
+        """Their number."""
+        self.types = self.declared + (UNKNOWN,) * (self.parameters - len(type_ids))
+        """The declared type of each parameter."""
         self.described: PreparedStatement | None = None
         self.was_told = False
         """Whether the client has got the description."""
-
-    @property
-    def parameters(self) -> int:
-        """Return the number of parameters."""
-        return self.statement.parameters if isinstance(self.statement, ParsedStatement) else len(self.type_ids)
 
     @property
     def is_planned(self) -> bool:
@@ -80,12 +80,14 @@ class PreparedStatements:
 
     def find(self, name: str) -> Prepared:
         """Return a statement.  Raises UndefinedPreparedStatementError."""
-        self._forget_deallocated(name)
+        if name:
+            self._forget_deallocated(name)
         prepared = self._statements.get(name)
         if prepared is None and name in self._state.prepared:
             described = self._state.prepared[name]
             prepared = self._statements[name] = Prepared(described.statement.text, described.statement)
-            prepared.declared, prepared.described = described.types, described
+            prepared.declared = prepared.types = described.types
+            prepared.described = described
         if prepared is None:
             raise UndefinedPreparedStatementError(
                 f'prepared statement "{name}" does not exist' if name else "unnamed prepared statement does not exist"
