@@ -240,6 +240,12 @@ class Transaction(NewRows, Protocol):
     async def scan_many(self, scans: Sequence[SpanScan]) -> list[list[tuple[bytes, bytes]]]:
         """Return what `scan` returns for each of several spans, which may overlap."""
 
+    def reader(self) -> AbstractContextManager["Transaction"]:
+        """Open a view whose `get`, scans and stages see the writes so far, and no later ones.  All else acts on the transaction itself.
+
+        While it is open, the writes so far must not be rolled back, and `flush` raises FeatureNotSupportedError beside older nodes.
+        """
+
     def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncIterator[VersionBatch]:
         """Read the committed versions of a span with after < ts ≤ until, in pieces of some MiB.  No later commit adds any.
 
@@ -269,7 +275,7 @@ class Transaction(NewRows, Protocol):
     async def flush(self) -> None:
         """Store the buffered writes as intents, which no other transaction sees before the commit.
 
-        Do not call it while the transaction reads.  Raises KeyExistsError, TransactionRetryError, RangeUnavailableError, ProgramLimitError.
+        Meanwhile, only a `reader` may read.  Raises KeyExistsError, TransactionRetryError, RangeUnavailableError, ProgramLimitError.
         The transaction must then be rolled back.
         """
 

@@ -12,7 +12,7 @@ Invariants:
 - A read stops with `IntentsFoundError` at another attempt's intent at or below ts, with two exceptions that the caller knows and passes in
   the `View`.  If the attempt is *committed*, the intent is read as the version that it will become (rule 21).  If the attempt is *passable*
   at ts, because it will not commit there, the intent is ignored.
-- A reader sees its own intents at any timestamp, except writes that were rolled back.
+- A reader sees its own intents at any timestamp, except writes that were rolled back or lie above its sequence.
 - A version never changes.  Only `collect_garbage` and `clear` remove versions.  No version has `MAX_TIMESTAMP`: the intent has that place.
 - No stored key is a prefix of another (`keys`).  A bound of a span never extends a stored key, except `key_after` of one.
 
@@ -43,6 +43,7 @@ from dsdb.storage.versions import (
     is_conflicting,
     is_visible,
     not_a_version,
+    own_write,
     suffix_of,
     suffix_ts,
     version_suffix,
@@ -76,7 +77,7 @@ def _first_version(reader: Reader, key: bytes, ts: Timestamp) -> Version | None:
 
 def get(reader: Reader, key: bytes, view: View) -> Version | None:
     """Return the version of a key that the view sees, which may be a tombstone.  Raises IntentsFoundError."""
-    ts, own, passable, committed = view
+    ts, own, passable, committed, sequence = view
     found = _first_from(reader, key, INTENT_SUFFIX)
     if found is None:
         return None
@@ -84,8 +85,8 @@ def get(reader: Reader, key: bytes, view: View) -> Version | None:
     if stored[:1] == INTENT:
         intent = decode_intent(stored)
         if intent.attempt_id == own:
-            if not intent.is_rolled_back:
-                return Version(intent.ts, intent.value)
+            if (write := own_write(intent, sequence)) is not None:
+                return Version(write.ts, write.value)
         elif (sees := is_visible(intent, ts, committed)) is None:
             if is_conflicting(intent, ts, passable):
                 raise IntentsFoundError([(key, intent)])
@@ -302,7 +303,7 @@ def changed(reader: Reader, span: Span, low: Timestamp, view: View) -> tuple[byt
 
 def changes(reader: Reader, span: Span, low: Timestamp, view: View) -> Iterator[tuple[bytes, Timestamp] | None]:
     """Search as `changed` does, one chunk at a time.  Yields None after a chunk without a change, and ends after the first change."""
-    high, own, passable, committed = view
+    high, own, passable, committed, _ = view
     if low >= high:
         return
     # MAX_TIMESTAMP has the suffix of the intent, which is not a version.

@@ -68,7 +68,7 @@ class Intent(msgspec.Struct, frozen=True, array_like=True):
     is_rolled_back: bool = False
     """The write was rolled back to a savepoint, so resolving the intent creates no version."""
     older: tuple[tuple[int, bytes | None], ...] = ()
-    """Sequences and values of earlier writes to the key, ascending, which a rollback to a savepoint may restore."""
+    """Sequences and values of earlier writes to the key, ascending, which a rollback may restore, or a reader at a mark may see."""
 
 
 class View(NamedTuple):
@@ -81,6 +81,8 @@ class View(NamedTuple):
     """Attempt id → the attempt will not commit at or below this timestamp, so reads up to it ignore its intents."""
     committed: Mapping[bytes, Timestamp] = NONE_COMMITTED
     """Attempt id → commit timestamp, from its txn record.  Its intents are read as versions."""
+    sequence: int | None = None
+    """The reader sees its own writes only up to this sequence; None: all of them."""
 
 
 class KeyState(NamedTuple):
@@ -137,6 +139,16 @@ def decode_version(engine_key: bytes, stored: bytes) -> Version:
 def not_a_version(engine_key: bytes, stored: bytes) -> CorruptionError:
     """Return the error for an entry that is neither a version nor an intent."""
     return CorruptionError(f"no version under key {engine_key.hex()}: it begins with {stored[:1].hex() or 'nothing'}")
+
+
+def own_write(intent: Intent, sequence: int | None) -> Intent | None:
+    """Return the reader's own intent with the value that it had at a sequence, or has now if that is None.  None: nothing was written."""
+    if sequence is None or intent.sequence <= sequence:
+        return None if intent.is_rolled_back else intent
+    for older, value in reversed(intent.older):
+        if older <= sequence:
+            return msgspec.structs.replace(intent, value=value)
+    return None
 
 
 def is_visible(intent: Intent, ts: Timestamp, committed: Mapping[bytes, Timestamp]) -> bool | None:

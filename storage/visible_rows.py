@@ -17,6 +17,7 @@ from dsdb.storage.versions import (
     is_conflicting,
     is_visible,
     not_a_version,
+    own_write,
     payload_of,
     suffix_of,
     user_key_of,
@@ -32,7 +33,7 @@ class VisibleRows:
     """
 
     def __init__(self, view: View, *, reverse: bool) -> None:
-        self._ts, self._own, self._passable, self._committed = view
+        self._ts, self._own, self._passable, self._committed, self._sequence = view
         self._oldest_visible = version_suffix(view.ts)
         """The least suffix of the visible versions.  Newer versions have lower suffixes."""
         self._reverse = reverse
@@ -130,7 +131,7 @@ class VisibleRows:
         """Return an intent if the reader sees its value.  Add it to `conflicting` if the read must stop at it."""
         intent = decode_intent(entry)
         if intent.attempt_id == self._own:
-            return None if intent.is_rolled_back else intent
+            return own_write(intent, self._sequence)
         if (sees := is_visible(intent, self._ts, self._committed)) is not None:
             return intent if sees else None
         if is_conflicting(intent, self._ts, self._passable):

@@ -50,7 +50,7 @@ from dsdb.sql.ports import (
 )
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.txn import KvTransaction, Overlay
+from dsdb.txn import Overlay, StageTransaction
 
 log = logging.getLogger("dsdb.flow")
 
@@ -130,7 +130,7 @@ class Gatherer:
 
     async def run(self, stage: LeafStage, txn: Transaction, report: StageReport | None = None) -> AsyncIterator[pa.RecordBatch]:
         """Return a stage's batches; see `dsdb.sql.ports.StageRunner.run`."""
-        assert isinstance(txn, KvTransaction)
+        assert isinstance(txn, StageTransaction)
         assert self._nursery is not None
         ts = await txn.begin_read(stage.scan.spans)
         for span in stage.scan.spans:
@@ -172,7 +172,7 @@ class Gatherer:
         reports: Mapping[str, StageReport] = NO_REPORTS,
     ) -> None:
         """Run an exchange; see `dsdb.sql.ports.StageRunner.exchange`."""
-        assert isinstance(txn, KvTransaction)
+        assert isinstance(txn, StageTransaction)
         leading = {NodeId(node) for leaf in stage.leaves for node, _ in await self.placement(leaf.stage.scan.spans)}
         nodes = sorted({self.engine_node(node, stage.sql) for node in leading})
         # The time makes the name unique across restarts of this node.
@@ -201,7 +201,7 @@ class Gatherer:
         except (KvError, RpcError) as error:
             raise ExchangeBrokenError(str(error)) from error
 
-    async def _keep(self, keeping: LeafExchange, txn: KvTransaction, report: StageReport | None) -> None:
+    async def _keep(self, keeping: LeafExchange, txn: StageTransaction, report: StageReport | None) -> None:
         """Buffer the rows of a leaf on the nodes that read them.  Raises PortError, SqlError."""
         stage = keeping.leaf.stage
         ts = await txn.begin_read(stage.scan.spans)
@@ -242,7 +242,7 @@ class Gatherer:
         self, scans: Sequence[TableScan], txn: Transaction, *, bytes_max: int, reports: Sequence[StageReport] | None = None
     ) -> list[pa.Table] | None:
         """Read all rows of scans on this node; see `dsdb.sql.ports.StageRunner.read_local`."""
-        assert isinstance(txn, KvTransaction)
+        assert isinstance(txn, StageTransaction)
         tables = await self._local_reader.read(scans, txn, bytes_max=bytes_max, reports=reports)
         for scan, table in zip(scans, tables or ()):
             self._note_rows(scan, table.num_rows)
@@ -356,7 +356,7 @@ class _StageRun:
         gatherer: Gatherer,
         stage: LeafStage,
         ts: Timestamp,
-        txn: KvTransaction,
+        txn: StageTransaction,
         overlay: Overlay,
         send: trio.MemorySendChannel[pa.RecordBatch],
         report: StageReport,

@@ -28,7 +28,7 @@ from dsdb.sql.ports import FragmentCounts, StageReport, TableScan
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import Timestamp
-from dsdb.txn import KvTransaction
+from dsdb.txn import StageTransaction
 
 log = logging.getLogger("dsdb.flow")
 
@@ -112,7 +112,7 @@ class LocalReader:
         return True
 
     async def read(
-        self, scans: Sequence[TableScan], txn: KvTransaction, *, bytes_max: int, reports: Sequence[StageReport] | None = None
+        self, scans: Sequence[TableScan], txn: StageTransaction, *, bytes_max: int, reports: Sequence[StageReport] | None = None
     ) -> list[pa.Table] | None:
         """Return all rows of each scan; None if this node lacks some of them, or if they exceed `bytes_max` together.
 
@@ -143,7 +143,7 @@ class LocalReader:
         tables = [tied(table, budget) for table in found if table is not None]
         return tables if len(tables) == len(scans) else None
 
-    async def _read(self, scan: TableScan, txn: KvTransaction, budget: "_MemoryBudget", report: StageReport | None) -> pa.Table | None:
+    async def _read(self, scan: TableScan, txn: StageTransaction, budget: "_MemoryBudget", report: StageReport | None) -> pa.Table | None:
         ts = await txn.begin_read(scan.spans)
         for span in scan.spans:
             txn.note_read(span)
@@ -162,7 +162,7 @@ class LocalReader:
                 await trio.sleep(pause_s)
 
     async def _read_once(
-        self, scan: TableScan, txn: KvTransaction, ts: Timestamp, budget: "_MemoryBudget", report: StageReport | None
+        self, scan: TableScan, txn: StageTransaction, ts: Timestamp, budget: "_MemoryBudget", report: StageReport | None
     ) -> pa.Table | None:
         cut = await self._router.split_spans(scan.spans)
         if not all(self._is_here(entry) for entry, _ in cut):

@@ -11,8 +11,8 @@ Invariants:
 - The event loop runs between two chunks, so a scan never holds it for longer than a chunk takes, some milliseconds.
 """
 
-from collections.abc import AsyncGenerator, Iterator, Sequence
-from contextlib import AbstractContextManager, aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
+from contextlib import AbstractContextManager, aclosing, asynccontextmanager
 from decimal import Decimal
 from typing import NamedTuple, Protocol
 
@@ -71,6 +71,9 @@ class PieceSnapshot(Protocol):
     @property
     def has_blocks(self) -> bool:
         """Whether some rows may be in columnar blocks.  Then use `batches` or `tables` instead of `chunks`."""
+
+    def hide_writes_above(self, sequence: int) -> None:
+        """Read the transaction's flushed writes as they were at a sequence."""
 
     def chunks(self, *, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[tuple[list[bytes], list[bytes]]]:
         """Return keys and values in key order.  Raises IntentsFoundError in place of a chunk; earlier chunks remain valid."""
@@ -187,9 +190,7 @@ class Scanner:
         """Return the row values of a small piece; None if it is larger, or if foreign intents block it."""
         keys: list[bytes] = []
         values: list[bytes] = []
-        any_replica = self._attempt is None
-        pinned = await self._source.scan_snapshot(piece.range_id, piece.span, self._ts, self._attempt, any_replica=any_replica)
-        with pinned as snapshot:
+        async with self._snapshot(piece.range_id, piece.span) as snapshot:
             try:
                 for found in snapshot.chunks(chunk_rows=LISTED_ROWS + 1):
                     keys += found[0]
@@ -210,9 +211,7 @@ class Scanner:
         rest = piece.span
         while not rest.is_empty:
             in_the_way: list[tuple[bytes, Intent]] = []
-            any_replica = self._attempt is None
-            pinned = await self._source.scan_snapshot(piece.range_id, rest, self._ts, self._attempt, any_replica=any_replica)
-            with pinned as snapshot:
+            async with self._snapshot(piece.range_id, rest) as snapshot:
                 chunks = (self._block_chunks if snapshot.has_blocks else self._row_chunks)(snapshot, rest)
                 while True:
                     try:
@@ -228,6 +227,13 @@ class Scanner:
                     rest = Span(chunk.end, rest.end)
                     await trio.lowlevel.checkpoint()
             await self._source.clear_intents(piece.range_id, in_the_way, self._ts)
+
+    @asynccontextmanager
+    async def _snapshot(self, range_id: RangeId, span: Span) -> AsyncIterator[PieceSnapshot]:
+        with await self._source.scan_snapshot(range_id, span, self._ts, self._attempt, any_replica=self._attempt is None) as snapshot:
+            if self._overlay.sequence is not None:
+                snapshot.hide_writes_above(self._overlay.sequence)
+            yield snapshot
 
     def _row_chunks(self, snapshot: PieceSnapshot, span: Span) -> Iterator[Chunk]:
         start = span.start

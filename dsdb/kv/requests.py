@@ -43,6 +43,8 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Read the past at `ts`.  A replica without the lease may answer, too, if the timestamp is resolved there (rule 23)."""
     may_cut: bool = False
     """If the values are large, the reply may have only the first ones.  Nodes of the first release ignore this."""
+    sequence: int | None = None
+    """The attempt's flushed writes above this sequence are hidden (rule 35).  Older nodes ignore this."""
 
 
 class ReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -67,6 +69,10 @@ class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     attempt: AttemptId | None = None
     any_replica: bool = False
     """As in ReadRequest."""
+    sequence: int | None = None
+    """As in ReadRequest."""
+    more: tuple[tuple[Span, int, bool], ...] = ()
+    """Span, `rows_max` and `reverse` of further scans, which share `bytes_max`.  Older nodes ignore this."""
 
 
 class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -77,6 +83,8 @@ class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     values: tuple[bytes, ...]
     resume: Span | None = None
     """The part of the span that is left, or None if the scan is complete."""
+    more: "tuple[ScanReply, ...]" = ()
+    """The replies to the first of the further scans.  The caller asks again for the others."""
 
 
 class VouchRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -187,6 +187,7 @@ class NodeParts:
             counters=self.txn_counters,
             limits=self._config.transactions,
             worker=worker,
+            has_older_nodes=self.directory.has_outdated,
         )
 
     def _wire_cluster(self, own: NodeEntry) -> None:

@@ -10,7 +10,7 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.factory import AttemptIds, TransactionFactory
 from dsdb.txn.janitor import Janitor
 from dsdb.txn.row_locks import LockHeartbeats
-from dsdb.txn.transaction import KvTransaction
+from dsdb.txn.transaction import KvTransaction, StageTransaction
 
 __all__ = [
     "AttemptIds",
@@ -19,6 +19,7 @@ __all__ = [
     "KvTransaction",
     "LockHeartbeats",
     "Overlay",
+    "StageTransaction",
     "TransactionFactory",
     "TxnCleaner",
     "TxnCounters",

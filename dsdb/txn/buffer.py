@@ -3,6 +3,7 @@
     put, insert, delete ──▶ key → Write        in the order in which keys were first written
                        └──▶ journal            the write that each one replaced, and its *sequence*
     merged(rows, span)  ◀── reads put the writes over the rows of the ranges
+    open_mark ──▶ `Mark`                       the writes as they were then, for a reader that must not see later ones
     layers ──▶ the writes to flush, divided at the savepoints
 
 Each savepoint and each flush starts a new sequence number, which all writes up to the next one share.
@@ -34,6 +35,8 @@ class Overlay(msgspec.Struct, frozen=True, array_like=True):
 
     keys: tuple[bytes, ...] = ()
     values: tuple[bytes | None, ...] = ()
+    sequence: int | None = None
+    """Flushed writes above this sequence are hidden from the reader.  Older nodes ignore this."""
 
     def clipped(self, spans: Sequence[Span]) -> "Overlay":
         """Return the writes that lie in disjoint, ascending spans."""
@@ -45,7 +48,7 @@ class Overlay(msgspec.Struct, frozen=True, array_like=True):
             begin, end = bisect_left(self.keys, span.start), bisect_left(self.keys, span.end)
             keys += self.keys[begin:end]
             values += self.values[begin:end]
-        return Overlay(tuple(keys), tuple(values))
+        return Overlay(tuple(keys), tuple(values), self.sequence)
 
     def merged(self, rows: Sequence[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
         """Apply the writes to rows of the same span, and return the result in key order."""
@@ -54,6 +57,17 @@ class Overlay(msgspec.Struct, frozen=True, array_like=True):
         found: dict[bytes, bytes | None] = dict(rows)
         found.update(zip(self.keys, self.values))
         return [(key, value) for key in sorted(found) if (value := found[key]) is not None]
+
+
+NO_WRITES = Overlay()
+
+
+class Mark(msgspec.Struct, frozen=True, eq=False):
+    """A place in the writes, at which a reader stays."""
+
+    sequence: int
+    before: dict[bytes, Write | None]
+    """For each key that was buffered after the mark, the write that the buffer had for it before."""
 
 
 class Layer(msgspec.Struct, frozen=True):
@@ -76,6 +90,8 @@ class WriteBuffer:
         """Keys and values of all writes, including replaced ones."""
         self._sequence = 1
         """Sequence of the next write."""
+        self.marks: list[Mark] = []
+        """The marks of open readers."""
 
     def __len__(self) -> int:
         return len(self._writes)
@@ -85,8 +101,10 @@ class WriteBuffer:
         """The bytes that count against `BUFFER_BYTES_MAX`."""
         return self._bytes
 
-    def get(self, key: bytes) -> Write | None:
-        """Return the write of a key, or None."""
+    def get(self, key: bytes, mark: Mark | None = None) -> Write | None:
+        """Return the write of a key, now or at a mark; None if there is none."""
+        if mark is not None and key in mark.before:
+            return mark.before[key]
         return self._writes.get(key)
 
     def writes(self) -> tuple[Write, ...]:
@@ -109,20 +127,25 @@ class WriteBuffer:
             must_be_absent = previous.must_be_absent
         elif self._sorted is not None:
             insort(self._sorted, key)
+        for mark in self.marks:
+            mark.before.setdefault(key, previous)
         self._journal.append((key, previous, self._sequence))
         self._writes[key] = Write(key, value, must_be_absent)
         self._bytes += size
 
-    def overlay(self, spans: Sequence[Span]) -> Overlay:
-        """Return a copy of the writes in disjoint, ascending spans."""
-        if not self._writes:
-            return Overlay()
+    def overlay(self, spans: Sequence[Span], mark: Mark | None = None) -> Overlay:
+        """Return a copy of the writes in disjoint, ascending spans, now or at a mark."""
+        if not self._writes and mark is None:
+            return NO_WRITES
         if self._sorted is None:
             self._sorted = sorted(self._writes)
         keys: list[bytes] = []
         for span in spans:
             keys += self._sorted[bisect_left(self._sorted, span.start) : bisect_left(self._sorted, span.end)]
-        return Overlay(tuple(keys), tuple([self._writes[key].value for key in keys]))
+        if mark is None:
+            return Overlay(tuple(keys), tuple([self._writes[key].value for key in keys]))
+        writes = [write for key in keys if (write := self.get(key, mark)) is not None]
+        return Overlay(tuple([write.key for write in writes]), tuple([write.value for write in writes]), mark.sequence)
 
     # ---- Savepoints and flushes ----
 
@@ -130,6 +153,11 @@ class WriteBuffer:
         """Create a savepoint: return the current sequence, and start the next one."""
         self._sequence += 1
         return self._sequence - 1
+
+    def open_mark(self) -> Mark:
+        """Add a mark after the writes so far to `marks`.  The writes before it must not be rolled back while it is there."""
+        self.marks.append(Mark(self.savepoint(), {}))
+        return self.marks[-1]
 
     def rollback_to(self, savepoint: int) -> None:
         """Discard the writes after a savepoint."""
@@ -173,6 +201,8 @@ class WriteBuffer:
         """Empty the buffer, and return the highest sequence that it had."""
         self._writes.clear()
         self._journal.clear()
+        for mark in self.marks:
+            mark.before.clear()
         self._sorted = None
         self._bytes = 0
         return self.savepoint()

@@ -1,5 +1,7 @@
 """Creates the transactions of a node."""
 
+from collections.abc import Callable
+
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import AttemptId, NodeId
 from dsdb.oracle import OracleClient
@@ -43,6 +45,7 @@ class TransactionFactory:
         counters: TxnCounters,
         limits: TxnLimits | None = None,
         worker: Offload | None = None,
+        has_older_nodes: Callable[[], bool] = lambda: False,
     ) -> None:
         """worker: a thread for long computations; without one they run on the event loop."""
         self._router = router
@@ -53,6 +56,7 @@ class TransactionFactory:
         self.counters = counters
         self.limits = limits or TxnLimits()
         self._worker = worker
+        self._has_older_nodes = has_older_nodes
 
     def begin(self, *, read_ts: Timestamp | None = None, start_ts: Timestamp | None = None, spent_s: float = 0.0) -> KvTransaction:
         """Begin a transaction.  It costs nothing until it reads or commits.
@@ -72,6 +76,7 @@ class TransactionFactory:
             start_ts=start_ts,
             limits=self.limits,
             worker=self._worker,
+            has_older_nodes=self._has_older_nodes,
         )
 
     async def fresh_timestamp(self) -> Timestamp:

@@ -35,7 +35,7 @@ Values: TypeAlias = dict[bytes, bytes | None]
 class KeyReads(FirstTries):
     """One read of some keys."""
 
-    __slots__ = ("_began", "_found", "_groups", "_issued", "_keys", "_lead", "_owner", "_sender", "_take", "_ts")
+    __slots__ = ("_began", "_found", "_groups", "_issued", "_keys", "_lead", "_owner", "_sender", "_sequence", "_take", "_ts")
 
     def __init__(
         self,
@@ -44,8 +44,11 @@ class KeyReads(FirstTries):
         keys: Sequence[bytes],
         ts: Timestamp | None,
         take: Callable[[Timestamp, Values], None],
+        sequence: int | None = None,
     ) -> None:
         """Make the first tries if there are few keys.  owner: None for a read of the past.  take: is called by `keep`."""
+        self._sequence = sequence
+        """As in `ReadRequest`."""
         self._sender, self._owner, self._keys, self._take = sender, owner, keys, take
         self._ts = sender.oracle.fresh_nowait() if ts is None else ts
         self._found: Values = {}
@@ -77,7 +80,7 @@ class KeyReads(FirstTries):
         self._firsts = self._sender.begin_by_range(self._groups, self._request)
 
     def _request(self, desc: RangeDescriptor, group: tuple[bytes, ...]) -> ReadRequest:
-        return ReadRequest(desc.range_id, group, self._ts, self._owner, any_replica=self._owner is None, may_cut=True)
+        return ReadRequest(desc.range_id, group, self._ts, self._owner, self._owner is None, may_cut=True, sequence=self._sequence)
 
     def _note(self, group: tuple[bytes, ...], reply: Reply) -> int:
         """Keep the values of a reply, and return their number."""

@@ -1,6 +1,6 @@
 """A transaction at the gateway: it reads at one timestamp from the oracle, and buffers its writes until the commit.
 
-    get (`key_reads`), scan ──▶ read_ts (from the oracle) ──▶ leaseholders; buffered writes are merged in; read spans are recorded
+    get (`key_reads`), scan (`span_scans`) ──▶ read_ts ──▶ leaseholders; buffered writes are merged in; read spans are recorded
     put, insert, delete ──▶ buffer ── if full ──▶ `flushing`: intents and a PENDING record
     commit ──▶ all writes in one range ──▶ `one_range_commit`: one request
           ├──▶ writes in several ranges ─▶ `parallel_commit`: one round; intents are resolved after the client has its answer
@@ -11,30 +11,28 @@ Invariants:
 - The oracle issued read_ts and every commit timestamp after the transaction began.  A read of the past is an exception: it writes nothing,
   has no owner in the timestamp cache, and lies below an issued timestamp (rule 3).
 - Before `commit`, only flushed intents leave the gateway.  Nobody reads them unless the record becomes COMMITTED.
-- A scan sees the writes that were buffered when it began, and no later ones.  Only a statement that writes asks for a flush, and only while
-  no scan runs, so a statement never reads its own flushed writes (rule 27).
+- A read sees all writes so far, and must end before the next flush.  A read through `reader` sees the writes before its mark, whatever is
+  written or flushed meanwhile (rule 35).
 - Flushed writes that were rolled back are overwritten before the next read, flush or commit (rule 29).
 """
 
 import contextlib
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 
 from dsdb.env.disk import Offload
-from dsdb.kv.errors import BelowThreshold, KvError, RangeKeyMismatch
+from dsdb.kv.errors import BelowThreshold, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockWait, NewerReply
-from dsdb.kv.requests import ScanReply, ScanRequest
-from dsdb.ranges import CachedRange
-from dsdb.sql.errors import InvalidTransactionStateError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError, SqlError
 from dsdb.sql.memory_budget import Holding
-from dsdb.sql.ports import PortError, RangeUnavailableError, RowWait, SpanScan, TransactionRetryError, TransactionState, VersionBatch
+from dsdb.sql.ports import PortError, RowWait, TransactionRetryError, TransactionState, VersionBatch
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.after_commit import TxnCleaner
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
-from dsdb.txn.buffer import Overlay, WriteBuffer
+from dsdb.txn.buffer import Mark, Overlay, WriteBuffer
 from dsdb.txn.buffered_commit import BufferedCommit, finish_commit
 from dsdb.txn.change_reads import ChangesAsked, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
@@ -43,6 +41,7 @@ from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.key_reads import KeyReads
 from dsdb.txn.limits import TxnLimits
+from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import (
     below_threshold_error,
     changes_collected_error,
@@ -52,11 +51,10 @@ from dsdb.txn.port_errors import (
 )
 from dsdb.txn.read_spans import ReadSpans, UnrecordedReadSpans
 from dsdb.txn.row_locks import LockHeartbeats, TxnLocks
-from dsdb.txn.sender import CUTS_MAX, Sender
+from dsdb.txn.sender import Sender
+from dsdb.txn.span_scans import Cursor, SpanScans
 from dsdb.txn.value_cache import CACHED_KEYS_MAX, ValueCache
 
-SCAN_BYTES_MAX = 4 * 1024 * 1024
-"""Bytes of values in one reply of a scan."""
 MOVES_MAX = 20
 """Times that one locking read may move the read timestamp before the transaction must run again."""
 FIRST_TS_AGE_MAX_S = 1.0
@@ -65,8 +63,6 @@ WRITE_BYTES = 400
 """Memory that a buffered write takes beside its key and value."""
 MANY_WRITES = 1_024
 """With at least so many writes, a commit first waits until this node has resolved its own large transactions."""
-SCAN_ROWS_MAX = 10_000
-"""Rows in one reply of a scan."""
 
 
 class KvTransaction:
@@ -84,6 +80,7 @@ class KvTransaction:
         start_ts: Timestamp | None = None,
         limits: TxnLimits | None = None,
         worker: Offload | None = None,
+        has_older_nodes: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create an attempt.
 
@@ -105,6 +102,7 @@ class KvTransaction:
         """Memory of the buffer."""
         self._limits = limits or TxnLimits()
         self._worker = worker
+        self._has_older_nodes = has_older_nodes
         self._heartbeats = heartbeats
         self._flushed: FlushedWrites | None = None
         """Intents laid before the commit, if any."""
@@ -112,6 +110,8 @@ class KvTransaction:
         """Sequences of open savepoints, ascending.  Flushed intents keep the writes that a rollback to them needs."""
         self._undo_to: int | None = None
         """Savepoint to which flushed writes were rolled back, while their intents still have to be overwritten."""
+        self._undo_sequence = 0
+        """Sequence of the intents that overwrite them.  It is taken at the rollback, so that all later writes have a higher one."""
         self._is_undo_lossy = False
         """The savepoint `_undo_to` was not kept, so the writes before it are unknown, and the transaction can only be rolled back."""
         self._is_committing = False
@@ -156,9 +156,9 @@ class KvTransaction:
         """Record a span that a leaf stage reads for this transaction."""
         self._reads.add(span)
 
-    def overlay(self, spans: Sequence[Span]) -> Overlay:
-        """Return the writes that are buffered now in disjoint, ascending spans, for a leaf stage that reads them."""
-        return self._buffer.overlay(spans)
+    def overlay(self, spans: Sequence[Span], mark: Mark | None = None) -> Overlay:
+        """Return the writes that are buffered now, or were at a mark, in disjoint, ascending spans, for a leaf stage that reads them."""
+        return self._buffer.overlay(spans, mark)
 
     async def begin_read(self, spans: Sequence[Span]) -> Timestamp:
         """Prepare a read of spans by a leaf stage, and return its timestamp.  Raises PortError."""
@@ -166,19 +166,18 @@ class KvTransaction:
         await self._unpack(spans)
         return await self.read_timestamp()
 
-    async def get(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """Read values by key."""
-        if self._undo_to is not None:
-            await self._undo_flushed()
+    async def get(self, keys: Sequence[bytes], mark: Mark | None = None) -> list[bytes | None]:
+        """Read values by key.  mark: see only the writes up to it."""
         if self._flushed is not None:
+            await self._undo_flushed()
             await self._unpack_at(keys)
         if not self._buffer:
-            return await self._get_stored(keys)
+            return await self._get_stored(keys, mark)
         if len(keys) == 1:
-            write = self._buffer.get(keys[0])
-            return await self._get_stored(keys) if write is None else [write.value]
-        own = {key: write for key in keys if (write := self._buffer.get(key)) is not None}
-        below = iter(await self._get_stored([key for key in keys if key not in own]))
+            write = self._buffer.get(keys[0], mark)
+            return await self._get_stored(keys, mark) if write is None else [write.value]
+        own = {key: write for key in keys if (write := self._buffer.get(key, mark)) is not None}
+        below = iter(await self._get_stored([key for key in keys if key not in own], mark))
         return [own[key].value if key in own else next(below) for key in keys]
 
     async def get_locked(
@@ -239,27 +238,36 @@ class KvTransaction:
 
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         """Read keys and values of a span, in ascending or descending key order."""
-        if span.is_empty or limit == 0:
-            return []
-        ts = await self.begin_read([span])
-        overlay = self._buffer.overlay([span])
-        rows: list[tuple[bytes, bytes]] = []
-        rest = span
-        while not rest.is_empty and (limit is None or len(rows) < limit):
-            reply, done = await self._scan_piece(rest, ts, SCAN_ROWS_MAX if limit is None else limit - len(rows), reverse)
-            found = list(zip(reply.keys, reply.values))
-            if (written := overlay.clipped([done])).keys:
-                merged = written.merged(found)
-                found = merged[::-1] if reverse else merged
-            rows.extend(found)
-            rest = Span(rest.start, done.start) if reverse else Span(done.end, rest.end)
-        # Record the whole scanned span, also where it has no rows (rule 3).
-        self._reads.add(Span(rest.end, span.end) if reverse else Span(span.start, rest.start))
-        return rows if limit is None else rows[:limit]
+        return (await self.scan_many([(span, limit, reverse)]))[0]
 
-    async def scan_many(self, scans: Sequence[SpanScan]) -> list[list[tuple[bytes, bytes]]]:
-        """Read several spans."""
-        return [await self.scan(span, limit=limit, reverse=reverse) for span, limit, reverse in scans]
+    async def scan_many(self, scans: Sequence[tuple[Span, int | None, bool]], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
+        """Read spans, each with a limit and a direction.  mark: see only the writes up to it."""
+        if self._flushed is not None or self._past is not None:
+            await self.begin_read([span for span, _, _ in scans])
+        overlay, ts = self._buffer.overlay, self._read_ts
+        cursors = [Cursor(span, limit, reverse, overlay((span,), mark)) for span, limit, reverse in scans]
+        if wanted := [cursor for cursor in cursors if cursor.limit != 0 and cursor.span.start < cursor.span.end]:
+            try:
+                ts = await SpanScans(self._sender, self.owner, ts, None if mark is None else mark.sequence).run(wanted)
+            except KvError as error:
+                raise self.port_error(error) from error
+            if self._read_ts is None:
+                self._set_read_ts(ts)
+            elif self._read_ts != ts:
+                # Another read of the transaction has set the timestamp meanwhile.
+                return await self.scan_many(scans, mark)
+            for cursor in wanted:
+                self._reads.add(cursor.covered())
+        return [cursor.rows for cursor in cursors]
+
+    @contextlib.contextmanager
+    def reader(self) -> Iterator[MarkedReader]:
+        """Open a view of the transaction that reads the writes so far, and no later ones."""
+        mark = self._buffer.open_mark()
+        try:
+            yield MarkedReader(self, mark)
+        finally:
+            self._buffer.marks.remove(mark)
 
     async def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncIterator[VersionBatch]:
         """Read the versions of a span with after < ts ≤ until."""
@@ -313,6 +321,7 @@ class KvTransaction:
         self._buffer.rollback_to(savepoint)
         if self._flushed is not None and self._flushed.sequence > savepoint and (self._undo_to is None or savepoint < self._undo_to):
             self._undo_to, self._is_undo_lossy = savepoint, savepoint not in self._marks
+            self._undo_sequence = self._buffer.savepoint()
 
     def describe(self) -> TransactionState:
         """Return the state of the transaction, for system tables and logs."""
@@ -367,15 +376,19 @@ class KvTransaction:
         await self._undo_flushed()
         if not self._buffer:
             return
+        if self._buffer.marks and self._has_older_nodes():
+            # They would ignore the mark of a read, and return the newest writes.
+            raise FeatureNotSupportedError("this statement cannot write so many rows until all nodes run the new version of dsdb")
         # A prewrite finds rows in blocks for keys that must be absent, so only the other keys need unpacking.
         await self._unpack_at([write.key for write in self._buffer.writes() if not write.must_be_absent])
         ts = await self.read_timestamp()
         try:
-            layers = self._buffer.layers(self._marks)
+            marks = sorted([*self._marks, *[mark.sequence for mark in self._buffer.marks]])
+            layers = self._buffer.layers(marks)
             if self._flushed is None:
                 self._flushed = await self._new_flushed_writes(next(iter(layers[0].writes)))
                 self._locks.has_laid = True
-            await self._flushed.flush(layers, self._marks, ts)
+            await self._flushed.flush(layers, marks, ts)
         except KvError as error:
             raise self.port_error(error) from error
         # From now on, reads must find these writes in the ranges.
@@ -401,7 +414,7 @@ class KvTransaction:
         try:
             if self._flushed.block_sequence > to:
                 await self._flushed.unpack(self._flushed.block_spans)
-            await self._flushed.roll_back(to, self._buffer.savepoint())
+            await self._flushed.roll_back(to, self._undo_sequence)
         except KvError as error:
             raise self.port_error(error) from error
         self._undo_to = None
@@ -409,9 +422,9 @@ class KvTransaction:
 
     # ---- Blocks ----
 
-    def block_writer(self, layout: RowLayout) -> BlockWriter:
-        """Return a writer that lays many rows at once, as columnar blocks."""
-        return BlockWriter(layout, self._begin_blocks, self.port_error, self._worker)
+    def block_writer(self, layout: RowLayout) -> BlockWriter | None:
+        """Return a writer that lays many rows at once, as columnar blocks.  None while a reader is open: its scans could not pass them."""
+        return None if self._buffer.marks else BlockWriter(layout, self._begin_blocks, self.port_error, self._worker)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:
@@ -501,18 +514,21 @@ class KvTransaction:
 
     # ---- Reads, range by range ----
 
-    async def _get_stored(self, keys: Sequence[bytes]) -> list[bytes | None]:
+    async def _get_stored(self, keys: Sequence[bytes], mark: Mark | None) -> list[bytes | None]:
         if not keys:
             return []
-        if self._value_cache and self.has_read(keys):
+        # The cache has the newest flushed writes, which a reader at a mark may not see.
+        if self._value_cache and (mark is None or self._flushed is None) and self.has_read(keys):
             return [self._value_cache[key] for key in keys]
         ts = self._read_ts if self._past is None else await self.read_timestamp()
-        reads = KeyReads(self._sender, self.owner, keys, ts, self._note_read)
+        reads = KeyReads(self._sender, self.owner, keys, ts, self._note_read, None if mark is None else mark.sequence)
         try:
             _, values = reads.peek() or await reads.finish()
         except KvError as error:
             raise self.port_error(error) from error
         reads.keep()
+        if mark is not None and self._flushed is not None:
+            self._value_cache.clear()
         return values
 
     def _note_read(self, ts: Timestamp, found: dict[bytes, bytes | None]) -> None:
@@ -522,31 +538,6 @@ class KvTransaction:
         if len(found) <= CACHED_KEYS_MAX:
             for key, value in found.items():
                 self._value_cache.keep(key, value)
-
-    async def _scan_piece(self, rest: Span, ts: Timestamp, rows_max: int, reverse: bool) -> tuple[ScanReply, Span]:
-        """Scan the part of `rest` in its first range, or the last if `reverse`; return the reply and the span that it covers."""
-        for _ in range(CUTS_MAX):
-            try:
-                entry = await self._edge_range(rest, reverse)
-                piece = rest.clipped(entry.desc.span)
-                limits = (min(rows_max, SCAN_ROWS_MAX), SCAN_BYTES_MAX)
-                request = ScanRequest(entry.desc.range_id, piece, ts, *limits, reverse, self.owner, any_replica=self._past is not None)
-                reply = await self._sender.send(piece.start, lambda _, request=request: request)  # type: ignore[misc]
-            except KvError as error:
-                if isinstance(error.detail, RangeKeyMismatch):
-                    continue
-                raise self.port_error(error) from error
-            assert isinstance(reply, ScanReply)
-            if reply.resume is None:
-                return reply, piece
-            return reply, Span(reply.resume.end, piece.end) if reverse else Span(piece.start, reply.resume.start)
-        raise RangeUnavailableError("the range was split too often during a scan")
-
-    async def _edge_range(self, span: Span, reverse: bool) -> CachedRange:
-        """Return the first range of a span, or the last if `reverse`."""
-        if reverse:
-            return (await self._sender.router.ranges(span))[-1]
-        return await self._sender.lookup(span.start)
 
     def _set_read_ts(self, ts: Timestamp) -> None:
         # Another node may have issued it.  Later transactions of this gateway must still count as younger (rule 30).
@@ -559,3 +550,7 @@ class KvTransaction:
         if self._past is not None and isinstance(error.detail, BelowThreshold):
             return below_threshold_error(error.detail.threshold)
         return port_error(error)
+
+
+StageTransaction = KvTransaction | MarkedReader
+"""The readers for which a node runs leaf stages."""

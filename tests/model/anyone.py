@@ -26,7 +26,7 @@ class Attempt:
 
     __slots__ = (
         *("anchor", "client", "commit_ts", "first_ts", "id", "ignored", "laid", "may_be_staged", "misread", "read_ts", "reads", "seq"),
-        *("spans", "statements", "was_one", "writes"),
+        *("mark", "spans", "statements", "was_one", "writes"),
     )
 
     def __init__(self, attempt: AttemptId, client: Any) -> None:
@@ -42,6 +42,8 @@ class Attempt:
         """(sequence, key, value) of every write that was not rolled back."""
         self.seq = 0
         """Sequence of the last write."""
+        self.mark: int | None = None
+        """Sequence up to which its open reader sees writes."""
         self.laid: dict[str, tuple[int, int]] = {}
         """key → (sequence, timestamp) of the last flushed intent.  Timestamp 0: not acknowledged."""
         self.misread = False
@@ -69,6 +71,10 @@ class Attempt:
     def sequences(self) -> dict[str, int]:
         """Return key → sequence of its current write."""
         return {key: seq for seq, key, _ in self.statements}
+
+    def at_mark(self) -> dict[str, tuple[Any, int]]:
+        """Return key → (value, sequence) of the write that stood at the mark."""
+        return {key: (value, seq) for seq, key, value in self.statements if self.mark is not None and seq <= self.mark}
 
     def touched(self) -> list[str]:
         """Return all keys with intents or buffered writes."""

@@ -114,7 +114,8 @@ class Committing(Anyone):
     def prewrite(self, attempt: Attempt, key: str, ts: int, value: Any, seq: int = 0) -> Steps:
         """Lay one intent.  Returns ("ok", its timestamp), ("fail",) or TIMEOUT."""
         for _ in range(PREWRITE_TRIES_MAX):
-            reply = yield from self.ask(key, Range.prewrite, attempt.id, key, value, ts, attempt.anchor, attempt.first_ts, seq)
+            intent = (attempt.id, key, value, ts, attempt.anchor, attempt.first_ts, seq, attempt.mark or 0)
+            reply = yield from self.ask(key, Range.prewrite, *intent)
             if reply is TIMEOUT or reply[0] == "ok":
                 return reply
             if self.world.chance(0.1):

@@ -46,6 +46,8 @@ class Flushing(Committing):
             attempt.anchor = next(iter(missing))
             is_first = True
         self.world.seen["flush"] += bool(missing)
+        # Writes that stood at the mark, and were replaced in the buffer, are laid first.
+        marked = {k: write for k, write in attempt.at_mark().items() if attempt.laid.get(k, (0, 0))[0] < write[1] < missing[k][1]}
         for k, (_, seq) in missing.items():
             attempt.laid[k] = (seq, 0)
         is_first = is_first and self.world.flush_way == "pending"
@@ -53,6 +55,10 @@ class Flushing(Committing):
             if not (yield from self.begin_first(attempt)):
                 return False
             is_first = False
+        if marked and "mark_layers" not in self.off:
+            replies = yield [self.lay(attempt, k, ts, value, seq) for k, (value, seq) in marked.items()]
+            if any(reply is TIMEOUT or reply[0] != "ok" for reply in replies):
+                return False
         jobs = [self.lay(attempt, k, ts, value, seq) for k, (value, seq) in missing.items()]
         if is_first:
             jobs.append(self.ask(attempt.anchor, Range.begin, attempt.id, attempt.first_ts, attempt.anchor))

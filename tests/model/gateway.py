@@ -33,13 +33,13 @@ class Gateway(Flushing):
 
     # ---- Statements ----
 
-    def read(self, attempt: Attempt, keys: list[str], lock: bool) -> Steps:
+    def read(self, attempt: Attempt, keys: list[str], lock: bool, mark: int | None = None) -> Steps:
         """Read keys of one range at read_ts.  Returns values, None to give up, or {} if the keys are in several ranges now."""
         waits = 0
         for _ in range(READ_TRIES_MAX):
             rg = self.world.at[keys[0]]
             holder = attempt.id if lock else None
-            own = attempt.sequences() if attempt.laid else None
+            own = mark if mark is not None else attempt.sequences() if attempt.laid else None
             reply = yield from self.call(rg, Range.read, attempt.id, attempt.ignored, keys, attempt.read_ts, holder, own)
             if reply is TIMEOUT:
                 return None
@@ -81,6 +81,8 @@ class Gateway(Flushing):
                     savepoint = attempt.seq
                 case "b":
                     attempt.rollback(savepoint)
+                case "m":
+                    attempt.mark = attempt.seq
                 case _:
                     if not (yield from self.query(attempt, op, keys)):
                         return False
@@ -91,15 +93,17 @@ class Gateway(Flushing):
     def query(self, attempt: Attempt, op: str, keys: str) -> Steps:
         """Run a statement that reads.  Returns False for a restart or abort."""
         # Flushed writes have left the buffer, and are read from their intents.
-        stands = attempt.sequences()
-        todo = [k for k in keys if k not in attempt.writes or attempt.laid.get(k, (0, 0))[0] == stands[k]]
+        mark = attempt.mark if op == "a" else None
+        writes = attempt.at_mark() if op == "a" else {k: (attempt.writes[k], seq) for k, seq in attempt.sequences().items()}
+        laid = {k: seq for k, (seq, _) in attempt.laid.items()}
+        todo = [k for k in keys if k not in writes or laid.get(k, 0) == writes[k][1] or (op == "a" and laid.get(k, 0) > writes[k][1])]
         while todo:
-            values = yield from self.read(attempt, self.together(todo), op == "u")
+            values = yield from self.read(attempt, self.together(todo), op == "u", mark)
             if values is None:
                 return False
             for k, value in values.items():
-                if k in attempt.writes:
-                    attempt.misread = attempt.misread or value != attempt.writes[k]
+                if k in writes:
+                    attempt.misread = attempt.misread or value != writes[k][0]
                     continue
                 attempt.reads.append((k, value))
                 attempt.spans[k] = attempt.spans.get(k, False) or value is not None or op != "s"

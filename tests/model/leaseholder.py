@@ -17,6 +17,7 @@ from tests.model.state import MISMATCH, NOTHING, WAIT, AttemptId, Command, Inten
 
 Ignored = dict[AttemptId, int]
 """attempt → timestamp below which its intents may be ignored, because it was pushed or aborted."""
+Own = dict[str, int] | int | None
 
 
 class Range(Splitting):
@@ -25,11 +26,11 @@ class Range(Splitting):
     # ---- Reads ----
 
     def read(
-        self, attempt: AttemptId, ignored: Ignored, keys: list[str], ts: int, lock: AttemptId | None, own: dict[str, int] | None = None
+        self, attempt: AttemptId, ignored: Ignored, keys: list[str], ts: int, lock: AttemptId | None, own: Own = None
     ) -> object:
         """Return values at ts, or the first foreign intent that may matter.
 
-        lock: the attempt that wants an unreplicated lock.  own: key → sequence of the reader's own write there.
+        lock: the attempt that wants an unreplicated lock.  own: key → sequence of the reader's own write there; or its mark.
         """
         if self.lacks(keys):
             return MISMATCH
@@ -50,7 +51,7 @@ class Range(Splitting):
             self.locks[k] = lock
             if self.versions[k] and self.versions[k][-1][0] > ts:
                 return "newer", self.versions[k][-1][0]
-        values = {k: self.intents[k].value if self.is_own(attempt, k, own) else side.visible(k, ts) for k in keys}
+        values = {k: side.visible(k, ts) if (value := self.own_value(attempt, k, own)) == NOTHING else value for k in keys}
         if side is self and "read_cache" not in self.off:
             for k in keys:
                 if values[k] is not None or len(keys) == 1 or "read_cache_absent" not in self.off:
@@ -60,12 +61,16 @@ class Range(Splitting):
                         self.note(k, ts, attempt)
         return "ok", values
 
-    def is_own(self, attempt: AttemptId, key: str, own: dict[str, int] | None) -> bool:
-        """Return whether a read must return the transaction's own flushed value."""
+    def own_value(self, attempt: AttemptId, key: str, own: Own) -> Any:
+        """Return the transaction's own flushed value that a read must return, or NOTHING."""
         intent = self.intents.get(key)
-        if not own or not intent or intent.attempt != attempt or intent.value == NOTHING or "flush_read_own" in self.off:
-            return False
-        return intent.seq == own.get(key) or "savepoint_read" in self.off
+        if own is None or not intent or intent.attempt != attempt or "flush_read_own" in self.off:
+            return NOTHING
+        if isinstance(own, dict):
+            return intent.value if intent.seq == own.get(key) or "savepoint_read" in self.off else NOTHING
+        if intent.seq <= own or "mark_read" in self.off:
+            return intent.value
+        return intent.kept[1] if intent.kept else NOTHING
 
     def read_latest(self, attempt: AttemptId, key: str) -> object:
         """Return the newest value without a timestamp (rule read_timestamp removed)."""
@@ -216,8 +221,10 @@ class Range(Splitting):
 
     # ---- Many-range commit: intents ----
 
-    def prewrite(self, attempt: AttemptId, key: str, value: Any, ts: int, anchor: str, first_ts: int, seq: int = 0) -> object:
-        """Lay an intent at or above ts."""
+    def prewrite(
+        self, attempt: AttemptId, key: str, value: Any, ts: int, anchor: str, first_ts: int, seq: int = 0, mark: int = 0
+    ) -> object:
+        """Lay an intent at or above ts.  It keeps the write that stood at the mark."""
         if self.lacks((key,)):
             return MISMATCH
         if self.latched((key,)):
@@ -228,7 +235,10 @@ class Range(Splitting):
         if intent and (intent.seq == seq or (intent.seq > seq and "flush_sequence" not in self.off)):
             return "ok", intent.ts
         bound = self.bump(key, ts, attempt)
-        return Command((key,), self.apply_prewrite, key, Intent(attempt, bound + 1 if bound else ts, value, anchor, first_ts, seq))
+        kept = None
+        if intent and "mark_kept" not in self.off:
+            kept = (intent.seq, intent.value) if intent.seq <= mark else intent.kept
+        return Command((key,), self.apply_prewrite, key, Intent(attempt, bound + 1 if bound else ts, value, anchor, first_ts, seq, kept))
 
     def apply_prewrite(self, key: str, intent: Intent) -> tuple:
         self.intents[key] = intent

@@ -88,6 +88,10 @@ RULES: dict[str, str] = {
     "savepoint_nothing": "... or with an intent of nothing, not just removed: a late copy could be laid again",
     "savepoint_resolve_notes": "resolving an intent of nothing records the key as read by nobody, against late copies",
     "savepoint_read": "a read does not see a flushed write that was rolled back",
+    # readers at a mark
+    "mark_read": "a reader at a mark does not see a write that was flushed with a higher sequence",
+    "mark_kept": "... but the write that stood at the mark, which the later intent keeps",
+    "mark_layers": "... and which is flushed first, if it was replaced in the buffer",
     # garbage collection of versions
     "gc_reads": "a read below the threshold is refused",
     "gc_refresh": "... and a refresh from below it, as a deletion may be gone",

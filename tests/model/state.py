@@ -31,6 +31,8 @@ class Intent(NamedTuple):
     first_ts: int
     seq: int = 0
     """Sequence of the write in its attempt."""
+    kept: tuple[int, Any] | None = None
+    """Sequence and value of the replaced write that stood at a reader's mark."""
 
 
 NOTHING = "nothing"

@@ -48,6 +48,9 @@ CAUGHT_WITHIN_HISTORIES = {
     "flush_first_ts": 600,
     "flush_two_rounds": 400,
     "savepoint_undo": 200,
+    "mark_read": 200,
+    "mark_kept": 200,
+    "mark_layers": 200,
     "full_verdicts": 1000,
 }
 """Removed rule → number of histories from seed 0 that suffice to find a violation."""

@@ -5,7 +5,8 @@ import random
 Program = list[tuple[str, str]]
 """One transaction: (kind, keys) in turn.
 
-Kinds: r read, s read of a span, u locking read and update, w write, d delete; f flush the buffer, p savepoint, b roll back to it.
+Kinds: r read, s read of a span, u locking read and update, w write, d delete; f flush the buffer, p savepoint, b roll back to it;
+m open a reader at a mark, a read through it.
 """
 
 
@@ -26,7 +27,10 @@ def large(rng: random.Random, keys: str) -> Program:
     made: Program = [("r", rng.choice(keys))] if rng.random() < 0.5 else []
     write = [("d" if rng.random() < 0.1 else "w", rng.choice(keys)) for _ in range(4)]
     made.append(write[0])
-    rolls_back = rng.random() < 0.5
+    chance = rng.random()
+    if chance > 0.8:
+        return made + marked(rng, write)
+    rolls_back = chance < 0.5
     if rolls_back:
         made += [("p", ""), write[1]]
     elif rng.random() < 0.5:
@@ -43,6 +47,15 @@ def large(rng: random.Random, keys: str) -> Program:
     if rng.random() < 0.3:
         made.append(write[3])
     return made
+
+
+def marked(rng: random.Random, write: Program) -> Program:
+    """Create the steps of a statement that reads at a mark, after the first write, while it writes and flushes."""
+    made: Program = [("f", ""), ("m", "")] if rng.random() < 0.5 else [("m", "")]
+    made += [("w", write[0][1]), write[1], ("f", "")]
+    if rng.random() < 0.4:
+        made += [("p", ""), write[2], ("f", ""), ("b", ""), ("f", "")]
+    return [*made, ("a", write[0][1]), ("a", write[1][1]), ("r", write[0][1])]
 
 
 def program(rng: random.Random, keys: str, single: float) -> Program:

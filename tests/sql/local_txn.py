@@ -108,7 +108,7 @@ class LocalTransaction:
 
     async def get(self, keys: Sequence[bytes]) -> list[bytes | None]:
         ts = await self.read_timestamp()
-        self._read_spans += map(point_span, keys)
+        self._read_spans.extend(map(point_span, keys))
         stored = mvcc.get_many(self.store.engine, keys, View(ts))
         writes = self.writes
         return [writes.get(key, value) for key, value in zip(keys, stored)]
@@ -156,6 +156,10 @@ class LocalTransaction:
             yield LocalReads(spans, self._read_spans)
         finally:
             self._read_spans = spans
+
+    @contextlib.contextmanager
+    def reader(self) -> Iterator[LocalReader]:
+        yield LocalReader(self)
 
     def _unlock(self) -> None:
         self.store.locks = {key: txn for key, txn in self.store.locks.items() if txn is not self}
@@ -256,6 +260,19 @@ class LocalTransaction:
             mvcc.put(batch, key, commit_ts, value)
         engine.write(batch)
         return commit_ts
+
+
+class LocalReader:
+    """Reads a transaction with a copy of its writes, and leaves all else to it."""
+
+    def __init__(self, txn: LocalTransaction) -> None:
+        self._txn = txn
+        self.writes = dict(txn.writes)
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._txn, name)
+
+    get, scan, scan_many, read_span = LocalTransaction.get, LocalTransaction.scan, LocalTransaction.scan_many, LocalTransaction.read_span
 
 
 @functools.cache

@@ -57,6 +57,8 @@ def test_a_scan_over_the_buffer_is_one_over_what_would_be_stored(
         span = Span(KEYS[min(bounds)], key_after(KEYS[max(bounds)]))
         expected = sorted(((key, value) for key, value in model.items() if span.contains(key)), reverse=reverse)[:limit]
         assert await txn.scan(span, limit=limit, reverse=reverse) == expected
+        # These ranges answer only the first scan of a request, as older nodes do.
+        assert await txn.scan_many([(span, limit, reverse)] * 3) == [expected] * 3
         assert await txn.get(KEYS) == [model.get(key) for key in KEYS]
 
     run_in_simulated_time(main)

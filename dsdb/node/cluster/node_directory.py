@@ -88,6 +88,10 @@ class Directory:
         entry = self._nodes.get(node_id)
         return entry is not None and entry.format < formats.CLUSTER
 
+    def has_outdated(self) -> bool:
+        """Say whether any node that was not given up runs an older version than this one."""
+        return any(self.is_outdated(node_id) for node_id in self._nodes if node_id not in self.given_up)
+
     def machines(self) -> int:
         """Return the number of machines that the nodes run on."""
         return len({entry.address.host for entry in self._nodes.values()}) or 1

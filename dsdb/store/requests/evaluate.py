@@ -120,7 +120,7 @@ def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
         raise KvError(BelowThreshold(state.threshold))
     try:
         replica.machine.provisional.check_keys_read(keys, ts, request.attempt, replica.passable)
-        values = replica.rows.get_many(keys, View(ts, request.attempt, replica.passable, replica.committed))
+        values = replica.rows.get_many(keys, View(ts, request.attempt, replica.passable, replica.committed, request.sequence))
     except IntentsFoundError as error:
         raise IntentsMet(error.intents, ts, is_write=False, is_read=True) from None
     note = replica.cache.note_key
@@ -172,54 +172,62 @@ def check_span_read(replica: Replica, span: Span, ts: Timestamp, *, is_past: boo
 
 
 def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
-    """Read the rows of a span at `ts` up to the limits, and record the part that was read.  Raises Blocked, IntentsMet, KvError."""
-    span = request.span
-    if request.rows_max < 1 or span.is_empty:
-        raise KvError(InvalidRequest(f"a scan of {request.rows_max} rows in {span.start.hex()} to {span.end.hex()}"))
+    """Read the rows of spans at `ts` up to the limits, and record the parts that were read.  Raises Blocked, IntentsMet, KvError."""
     is_past = request.any_replica and replica.serves_past_read(ts)
-    check_span_read(replica, span, ts, is_past=is_past)
     config = replica.context.config
-    rows_max = min(request.rows_max, config.scan_rows_max)
-    bytes_max = min(max(request.bytes_max, 1), config.scan_read_bytes_max)
+    view = View(ts, request.attempt, replica.passable, replica.committed, request.sequence)
+    rows_left, bytes_left = config.scan_rows_max, min(max(request.bytes_max, 1), config.scan_read_bytes_max)
+    replies: list[ScanReply] = []
+    for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
+        if rows_max < 1 or span.start >= span.end:
+            raise KvError(InvalidRequest(f"a scan of {rows_max} rows in {span.start.hex()} to {span.end.hex()}"))
+        check_span_read(replica, span, ts, is_past=is_past)
+        try:
+            if not is_past:
+                replica.machine.provisional.check_span_read(span, ts, request.attempt, replica.passable)
+            keys, values, size, is_over = _first_rows(replica, span, view, reverse, min(rows_max, rows_left), bytes_left)
+        except IntentsFoundError as error:
+            raise IntentsMet(error.intents, ts, is_write=False, is_read=True) from None
+        if size > bytes_left and replies:
+            break
+        done, resume = (span, None) if is_over else _cut_after(span, keys[-1], reverse)
+        if not is_past:
+            replica.cache.note_span(done, ts, request.attempt)
+        replica.read_bytes += size
+        replies.append(ScanReply(ts, tuple(keys), tuple(values), resume))
+        rows_left, bytes_left = rows_left - len(keys), bytes_left - size
+        if rows_left <= 0 or bytes_left <= 0:
+            break
+    return replies[0] if len(replies) == 1 else msgspec.structs.replace(replies[0], more=tuple(replies[1:]))
+
+
+def _first_rows(
+    replica: Replica, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int
+) -> tuple[list[bytes], list[bytes], int, bool]:
+    """Return keys and values up to the limits, but at least one row; the bytes of the values; and whether the span has no more rows."""
     keys: list[bytes] = []
     values: list[bytes] = []
-    try:
-        if not is_past:
-            replica.machine.provisional.check_span_read(span, ts, request.attempt, replica.passable)
-        is_over = _collect_rows(replica, request, ts, rows_max, bytes_max, keys, values)
-    except IntentsFoundError as error:
-        raise IntentsMet(error.intents, ts, is_write=False, is_read=True) from None
-    done, resume = span, None
-    if is_over is False:
-        if request.reverse:
-            done, resume = Span(keys[-1], span.end), Span(span.start, keys[-1])
-        else:
-            done, resume = Span(span.start, key_after(keys[-1])), Span(key_after(keys[-1]), span.end)
-        if resume.is_empty:
-            done, resume = span, None
-    if not is_past:
-        replica.cache.note_span(done, ts, request.attempt)
-    replica.read_bytes += sum(map(len, values))
-    return ScanReply(ts, tuple(keys), tuple(values), resume)
-
-
-def _collect_rows(
-    replica: Replica, request: ScanRequest, ts: Timestamp, rows_max: int, bytes_max: int, keys: list[bytes], values: list[bytes]
-) -> bool:
-    """Append rows up to the limits; return whether the span was read to its end."""
-    taken = 0
+    size = 0
     # One more row shows whether any are left.
-    chunk_rows = min(rows_max + 1, SCAN_CHUNK_ROWS)
-    view = View(ts, request.attempt, replica.passable, replica.committed)
-    chunks = replica.rows.scan(request.span, view, reverse=request.reverse, chunk_rows=chunk_rows)
-    for chunk_keys, chunk_values in chunks:
-        for key, value in zip(chunk_keys, chunk_values):
-            if len(keys) >= rows_max or (keys and taken + len(value) > bytes_max):
-                return False
-            keys.append(key)
-            values.append(value)
-            taken += len(value)
-    return True
+    for chunk_keys, chunk_values in replica.rows.scan(span, view, reverse=reverse, chunk_rows=min(rows_max + 1, SCAN_CHUNK_ROWS)):
+        keys += chunk_keys
+        values += chunk_values
+        size += sum(map(len, chunk_values))
+        if len(keys) > rows_max or (size > bytes_max and len(keys) > 1):
+            while len(keys) > rows_max or (size > bytes_max and len(keys) > 1):
+                keys.pop()
+                size -= len(values.pop())
+            return keys, values, size, False
+    return keys, values, size, True
+
+
+def _cut_after(span: Span, last_key: bytes, reverse: bool) -> tuple[Span, Span | None]:
+    """Divide a span into the part that a scan has read up to a key, and the rest; None if nothing is left."""
+    if reverse:
+        done, rest = Span(last_key, span.end), Span(span.start, last_key)
+    else:
+        done, rest = Span(span.start, bound := key_after(last_key)), Span(bound, span.end)
+    return (done, rest) if rest.start < rest.end else (span, None)
 
 
 # ---- Commits ----

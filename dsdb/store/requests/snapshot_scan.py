@@ -41,6 +41,10 @@ class SnapshotScan:
         self.on_tables: Callable[[Columns], None] | None = None
         """Called with the columns that `tables` reads; set by the store."""
 
+    def hide_writes_above(self, sequence: int) -> None:
+        """Read the attempt's flushed writes as they were at a sequence (rule 35)."""
+        self.view = self.view._replace(sequence=sequence)
+
     def chunks(self, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[tuple[list[bytes], list[bytes]]]:
         """Yield the keys and values that are live at the timestamp, in order, some thousand at a time.
 

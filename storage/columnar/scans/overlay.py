@@ -23,6 +23,7 @@ from dsdb.storage.versions import (
     decode_version,
     is_conflicting,
     is_visible,
+    own_write,
     suffix_of,
     suffix_ts,
     user_key_of,
@@ -102,7 +103,7 @@ class VersionPicker:
         """Return an intent if the reader sees its value.  Add it to `conflicting` if the read must stop at it."""
         intent = decode_intent(entry)
         if intent.attempt_id == self._view.own:
-            return None if intent.is_rolled_back else intent
+            return own_write(intent, self._view.sequence)
         if (sees := is_visible(intent, self._view.ts, self._view.committed)) is not None:
             return intent if sees else None
         if is_conflicting(intent, self._view.ts, self._view.passable):
