@@ -17,6 +17,7 @@ Not here: the passes over a statement, and the cache (`dsdb.sql.execute.shared_p
 
 from collections.abc import Callable, Sequence
 from decimal import Decimal
+from operator import itemgetter
 from typing import Any, TypeAlias
 
 from sqlglot import exp
@@ -28,12 +29,12 @@ from dsdb.sql.types.sql_type import NUMERIC, SqlType
 from dsdb.storage.datum import INT64_MAX, Datum
 
 KIND, DIGITS, VALUE = range(3)
-"""What a plan needs to know of a literal: whether it is a string, INT, BIGINT or DECIMAL; also its number of digits; or all of it."""
+"""What a plan needs to know of a literal: whether it is a string, INT, BIGINT or DECIMAL; also its number of digits or items; or all."""
 SLOT = "slot"
 """Key in the meta of a parsed literal that may become a parameter: its `Slot`."""
 
-Step: TypeAlias = tuple[int, Callable[[Any], Datum]]
-"""Appends to the values of a run what a function makes of the value at an index."""
+Step: TypeAlias = tuple[int | None, Callable[[Any], Datum]]
+"""Appends to the values of a run what a function makes of the value at an index; without an index, of all values."""
 
 
 class UnfitLiteralError(Exception):
@@ -49,7 +50,7 @@ def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...
             key.append(text)
             values.append(None)
         elif text[0] == "'":
-            key.append(need and (len(text), text.find("."), text.find("0") in (1, 2)))
+            key.append(need and _outline(text))
             values.append(string_value(text))
         elif "." in text:
             values.append(decimal := Decimal(text))
@@ -62,11 +63,16 @@ def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...
     return tuple(key), values
 
 
+def _outline(string: str) -> object:
+    """Return what usually decides the length of an array in quotes, or the precision of a number.  The steps check it."""
+    return (string.count(","), string == "'{}'") if string[1] == "{" else (len(string), string.find("."), string.find("0") in (1, 2))
+
+
 def take_steps(steps: Sequence[Step], values: list[Datum]) -> list[Datum]:
     """Append the results of some steps to the values of literals, and return all.  Raises UnfitLiteralError."""
     try:
         for index, function in steps:
-            values.append(function(values[index]))
+            values.append(function(values if index is None else values[index]))
     except SqlError:
         raise UnfitLiteralError from None
     return values
@@ -94,7 +100,9 @@ class LiteralParameters:
 class Slot:
     """One literal during a pass.  Its bound nodes have it in `meta["literal"]`."""
 
-    def __init__(self, literals: LiteralParameters, index: int) -> None:
+    def __init__(self, literals: LiteralParameters, index: int, parts: Sequence["Slot"] = ()) -> None:
+        """parts: the items, if this is an array of literals."""
+        self._parts = parts
         self._literals = literals
         self._index = index
         self._is_pinned = False
@@ -118,6 +126,12 @@ class Slot:
     def pin(self) -> None:
         """Note that the plan depends on the value."""
         self._is_pinned = True
+        for part in self._parts:
+            part.pin()
+
+    def present_value(self, node: exp.Expr) -> Datum:
+        """Return the value of a node in this statement.  It may only suggest whether to `pin`."""
+        return self._literals.values[self._place(node)]
 
     def bind(self) -> exp.Expr:
         """Make the literal's node."""
@@ -139,17 +153,37 @@ class Slot:
             index = self._step(index, function)
         if isinstance(type_, SqlType):
             return self._node(index, type_)
-        type_of_value, decided = type_, type_(literals.values[index])
+        decided = type_(literals.values[index])
         self._digit_uses += not decided.is_integer
+        return self._node(self._checked(index, type_), decided)
+
+    def array_of(self, items: Sequence[exp.Expr], type_: SqlType) -> exp.Expr:
+        """Make the node of an array from those of some literals."""
+        places = [self._place(item) for item in items]
+        index = self._step(None, lambda values: tuple([values[place] for place in places]))
+        return Slot(self._literals, index, [item.meta["literal"] for item in items])._node(index, type_)
+
+    def items_of(self, array: exp.Expr, element: SqlType) -> list[exp.Expr]:
+        """Make the nodes of the items of an array.  Raises UnfitLiteralError if one is NULL."""
+        index = self._checked(self._place(array), lambda items: (len(items), None in items))
+        items: Any = self._literals.values[index]
+        if None in items:
+            raise UnfitLiteralError
+        self._digit_uses += 1
+        return [self._node(self._step(index, itemgetter(at)), element) for at in range(len(items))]
+
+    def _checked(self, index: int, property_of: Callable[[Any], object]) -> int:
+        """Add a step that only passes values with a property of the present one."""
+        expected = property_of(self._literals.values[index])
 
         def checked(value: Datum) -> Datum:
-            if type_of_value(value) != decided:
+            if property_of(value) != expected:
                 raise UnfitLiteralError
             return value
 
-        return self._node(self._step(index, checked), decided)
+        return self._step(index, checked)
 
-    def _step(self, index: int, function: Callable[[Any], Datum]) -> int:
+    def _step(self, index: int | None, function: Callable[[Any], Datum]) -> int:
         literals = self._literals
         literals.steps.append((index, function))
         return len(take_steps(literals.steps[-1:], literals.values)) - 1

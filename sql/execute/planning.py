@@ -130,9 +130,8 @@ class StatementPlanner:
         """Do the same as `prepare`, but parse a long text in a worker thread."""
         found = self._texts.get(text)
         if found is None:
-            found = self._texts.keep(
-                text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text)
-            )
+            parsed = parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text)
+            found = self._texts.keep(text, parsed)
         return found
 
     async def plan_in_thread(
@@ -164,25 +163,27 @@ class StatementPlanner:
         if len(types) > count:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
         declared = [*types, *[UNKNOWN] * (count - len(types))]
-        key = (statement.text, statement.start, *declared, catalog.version, _context_of(session, ()))
+        key: object = (statement.text, statement.start, *declared, catalog.version, _context_of(session, ()))
+        size = TREE_BYTES_PER_CHAR * len(statement.text)
+        if statement.literals is not None:
+            # Texts that share a plan share its description.
+            shared = self.plan(session, statement, [Parameter(type_, None) for type_ in declared], catalog)
+            key, size = shared.plan, shared.size
         found = self._descriptions.get(key)
         if found is None:
             with in_formats(formats_of(session.settings)):
                 found = describe_statement(exact(statement), StatementBinder(catalog, session, declared, count), _plan_statement)
             if isinstance(statement.tree, exp.Expr) and is_cached(statement) and catalog.version >= 0:
-                self._descriptions.keep(key, found, TREE_BYTES_PER_CHAR * len(statement.text))
+                self._descriptions.keep(key, found, size)
         # A session tells its prepared statements apart by identity.
-        return copy(found)
+        return msgspec.structs.replace(found, statement=statement)
 
     def _known_plan(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan | None:
         context = _context_of(session, parameters)
-        if statement.literals is not None and (
-            cached := shared_plan(statement.literals, lambda key: self._cached_plan((key, context), catalog))
-        ):
-            return cached
-        return self._cached_plan((statement.text, context), catalog)
+        shared = statement.literals and shared_plan(statement.literals, lambda key: self._cached_plan((key, context), catalog))
+        return shared or self._cached_plan((statement.text, context), catalog)
 
     def _cached_plan(self, key: object, catalog: Catalog) -> CachedPlan | None:
         plans = self._plans if catalog.version >= 0 else self._draft_plans

@@ -6,7 +6,7 @@
 
 Invariants:
 - The pass that gives the plan sees no value of a literal that the key lacks: the tree has a unique stand-in for each.
-- What a form needs only grows, so the passes end.
+- What a form needs only grows.
 - Errors come from planning the exact text, and so have its positions.
 
 Not here: how the binder notes what it needs (`dsdb.sql.bind.literal_parameters`).
@@ -21,12 +21,14 @@ from sqlglot import exp
 
 from dsdb.sql.bind.literal_parameters import SLOT, VALUE, LiteralParameters, UnfitLiteralError, read_literals, take_steps
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.errors import SqlError
+from dsdb.sql.errors import SqlError, StatementTooComplexError
 from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.text_cache import exact
 from dsdb.sql.fingerprint import Literals, literal_nodes
 from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
 
+PASSES_MAX = 6
+"""Passes of the binder over one statement.  Most forms take two at first, and one later."""
 _STAND_IN = 10**40
 """Numbers from here on stand in for literals.  No scanned number is so long."""
 
@@ -65,7 +67,7 @@ def _bind_in_passes(statement: ParsedStatement, literals: Literals, plan: Planne
     statement = msgspec.structs.replace(statement, tree=parse_general(literals.source)[literals.index].tree)
     # The first pass over a new form has the values, to find the literals that are no expressions.
     needs, hides_values = form.needs, any(form.needs)
-    while True:
+    for _ in range(PASSES_MAX):
         known, values = read_literals(literals.texts, needs)
         parameters = LiteralParameters(statement.parameters, values)
         try:
@@ -81,6 +83,7 @@ def _bind_in_passes(statement: ParsedStatement, literals: Literals, plan: Planne
                 return (form.key, needs, known), msgspec.structs.replace(made, steps=tuple(parameters.steps), literals=values)
             hides_values = True
         needs = found
+    raise StatementTooComplexError("each pass of the binder needs more literals")
 
 
 def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralParameters, plan: Planner, *, hides_values: bool) -> CachedPlan:

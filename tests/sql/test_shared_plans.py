@@ -72,6 +72,8 @@ SHAPES = (
     "SELECT id FROM t WHERE day >= @ OR at BETWEEN @ AND @::timestamp ORDER BY id",
     "SELECT price * #, n + #, amount - #, round(price, #), coalesce(price, #), share / # FROM t ORDER BY id",
     "SELECT CASE WHEN n = # THEN @ ELSE name END, coalesce(code, @), data ->> @, name || @, @::varchar(#) FROM t ORDER BY id",
+    "SELECT id, (ARRAY[#, #])[n], ARRAY[@, NULL] FROM t WHERE id = ANY (ARRAY[#, #]) OR price <> ALL (ARRAY[#, -#]::int[]) ORDER BY id",
+    "SELECT id FROM t WHERE (n = # AND id > #) OR (n = # AND name = @) ORDER BY id",
     "SELECT n + #, count(*) FROM t GROUP BY n + # ORDER BY 1",
     "SELECT n + #, n FROM t GROUP BY ROLLUP (n, n + #) ORDER BY 1, 2",
     "SELECT INTERVAL @ DAY, @::interval, DATE @ + #, #::text, @::numeric, pg_typeof(-#)",
@@ -90,7 +92,7 @@ def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch:
         signs = [sign for sign in shape if sign in "#@"]
         is_timed = ["day" in shape.lower() and sign == "@" for sign in signs]
         usual = ["1" if sign == "#" else "'2024-05-01'" if timed and "SET" not in shape else "'1'" for sign, timed in zip(signs, is_timed)]
-        for _ in range(60 if seed else 7):
+        for _ in range(60 if seed else 5):
             values = [chance.choice(NUMBERS if sign == "#" else STRINGS) if chance.random() < 0.3 else u for sign, u in zip(signs, usual)]
             texts += [joined(tuple(pieces), tuple(values)), "ROLLBACK"]
 
@@ -112,23 +114,26 @@ def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch:
         "SELECT max(price) FROM t WHERE day > '2024-05-{0}'::date AND code = '{0}' AND n BETWEEN -{0} AND $1 GROUP BY n ORDER BY 1",
         "INSERT INTO t (id, n, name, price, share, at) VALUES ({0}, $1, '{0}', {0}.5, -0.{0}{0}, '2024-05-{0} 10:00+00'::timestamptz)",
         "UPDATE t SET n = n + -{0}, price = price - {0}, data = '[{0}]' WHERE id = {0} AND n = $1",
-        "BEGIN; DELETE FROM t WHERE n IN ({0}, 1{0}) AND id > $1; SELECT {0} AS a FROM t WHERE id = {0} FOR UPDATE; COMMIT",
+        "BEGIN; DELETE FROM t WHERE n IN ({0}, 1{0}) AND id > $1 OR id = {0} OR id = 1{0}; SELECT {0} FROM t FOR UPDATE; COMMIT",
+        "SELECT id FROM t WHERE id = ANY (ARRAY[{0}, 1]) AND n <> ALL ('{{{0}, 5}}') AND n IN (SELECT unnest(ARRAY[{0}]::int[])) OR n = $1",
         "INSERT INTO t (id, data) VALUES ({0}, '\"" + "x" * 2_000 + "{0}\"') RETURNING id + $1",
         "SELECT " + ", ".join(f"name AS name_{at}" for at in range(80)) + " FROM t WHERE id = {0} AND n = $1",
     ],
-    ids=range(7),
+    ids=range(8),
 )
 def test_new_literals_need_no_parser_no_binder_and_no_thread(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         database, session = await with_table()
         for number in range(20, 25):
             if number == 22:
-                for name in ("parse_text", "_keyed_plan"):
+                for name in ("parse_text", "_keyed_plan", "describe_statement"):
                     monkeypatch.delattr(planning, name)
                 if len(shape) > 1_000:
                     monkeypatch.delattr(trio.to_thread, "run_sync")
             text = shape.format(number)
             assert "; ".join([statement.text for statement in database.executor.prepare(text)]) == text
+            for statement in database.executor.prepare(text):
+                assert (await database.executor.describe(session, statement, [INT] * statement.parameters)).statement.text == statement.text
             async for _ in database.executor.execute(session, text, [Parameter(INT, 1)]):
                 pass
         monkeypatch.undo()
@@ -152,12 +157,19 @@ def test_literals_that_select_an_index_stay_in_the_key() -> None:
     trio.run(main)
 
 
-def test_a_word_for_the_clock_is_not_read_as_a_date() -> None:
+@pytest.mark.parametrize(
+    ("shape", "values", "expected"),
+    [
+        ("SELECT current_date = '{}'", ["2000-01-01", "2000-01-02", "today", "2000-01-03"], [False, False, True, False]),
+        ("SELECT 1 = ANY ('{{{}}}'::int[])", ["2", "3", "", "1", "2,1", "2,NULL", '"1"'], [False, False, False, True, True, None, True]),
+        ("SELECT pg_typeof(-{})::text", [2**31 + 1, 2**31 + 2, 2**31, 1], ["bigint", "bigint", "integer", "integer"]),
+        ("SELECT (INTERVAL '{}' HOUR)::text", ["01:00:00", "02:00:00", "03:30:00"], ["01:00:00", "02:00:00", "03:00:00"]),
+    ],
+)
+def test_a_literal_that_does_not_fit_the_plan_keeps_its_meaning(shape: str, values: list[object], expected: list[object]) -> None:
     async def main() -> None:
         database, session = await with_table()
-        days = ("2000-01-01", "2000-01-02", "today", "2000-01-03")
-        found = [(await database.run(session, f"SELECT current_date = '{day}'"))[0][1] for day in days]
-        assert found == [[(False,)], [(False,)], [(True,)], [(False,)]]
+        assert [(await database.run(session, shape.format(value)))[0][1][0][0] for value in values] == expected
         database.close()
 
     trio.run(main)

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, has_value, is_constant, is_literal, nullable_of, type_of
+from dsdb.sql.bind.bound import call_of, column, constant_of, has_value, is_constant, is_literal, nullable_of, type_of
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
 from dsdb.sql.errors import GroupingError, StatementTooComplexError
@@ -25,24 +25,31 @@ SETS_MAX = 4_096
 _GROUPING = "grouping(each...)"
 
 
-def is_same(left: exp.Expr, right: exp.Expr) -> bool:
-    """Return whether two bound expressions are equal, including the types, overloads and DISTINCT in their meta."""
+def is_same(left: exp.Expr, right: exp.Expr, *, may_miss: bool = False) -> bool:
+    """Return whether two bound expressions are equal, including the types, overloads and DISTINCT in their meta.
+
+    may_miss: a wrong "no" changes no result, so literals that differ now may stay parameters.
+    """
     if left != right:
-        _pin_if_alike(left, right)
+        _pin_if_alike(left, right, may_miss)
         return False
     return [_identity(node) for node in left.walk()] == [_identity(node) for node in right.walk()]
 
 
-def _pin_if_alike(left: exp.Expr, right: exp.Expr) -> None:
+def _pin_if_alike(left: exp.Expr, right: exp.Expr, may_miss: bool) -> None:
     """Pin the literals of two expressions that other values could make equal."""
     values: list[exp.Expr] = []
     for pair in zip(left.walk(prune=_is_value), right.walk(prune=_is_value)):
-        if all(map(_is_value, pair)):
+        if all(map(_is_value, pair)) and not (may_miss and _present(pair[0]) != _present(pair[1])):
             values += pair
-        elif type(pair[0]) is not type(pair[1]) or (isinstance(pair[0], exp.Column) and pair[0] != pair[1]):
+        elif any(map(_is_value, pair)) or type(pair[0]) is not type(pair[1]) or (isinstance(pair[0], exp.Column) and pair[0] != pair[1]):
             return
     for value in values:
         is_constant(value)
+
+
+def _present(node: exp.Expr) -> object:
+    return node.meta["literal"].present_value(node) if is_literal(node) else constant_of(node)
 
 
 def _is_value(node: exp.Expr) -> bool:

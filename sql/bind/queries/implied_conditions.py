@@ -22,7 +22,8 @@ def derive_conditions(condition: exp.Expr, sources: Sequence[BaseSource]) -> Ite
     if not 2 <= len(branches) <= BRANCHES_MAX:
         return
     parts = [conjuncts_of(branch) for branch in branches]
-    common = [part for part in parts[0] if _is_plain(part) and all(any(is_same(part, other) for other in rest) for rest in parts[1:])]
+    plain = filter(_is_plain, parts[0])
+    common = [part for part in plain if all(any(is_same(part, other, may_miss=True) for other in rest) for rest in parts[1:])]
     yield from (part.copy() for part in common)
     for source in sources:
         own = [[part for part in branch if _is_plain(part) and _is_of(part, source)] for branch in parts]

@@ -8,7 +8,8 @@ from collections.abc import Callable
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, constant_of, is_constant, mark, type_of
+from dsdb.sql.bind.bound import constant, constant_of, is_constant, is_literal, mark, type_of
+from dsdb.sql.bind.literal_parameters import Slot
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
@@ -39,7 +40,10 @@ def array_of_items(items: list[exp.Expr], position: int | None, convert: Callabl
     if any(type_of(item).is_array for item in items):
         raise several_dimensions()
     made = make_call("ARRAY", [convert(item) for item in items], position)
-    if all(map(is_constant, made.expressions)):
+    if all(map(is_literal, made.expressions)):
+        slot: Slot = made.expressions[0].meta["literal"]
+        return slot.array_of(made.expressions, type_of(made))
+    if sum(map(is_constant, made.expressions)) == len(items):  # pins all at once
         return constant(tuple([constant_of(item) for item in made.expressions]), type_of(made), position=position)
     return made
 
@@ -88,8 +92,12 @@ def _subscript(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 def items_of(array: exp.Expr) -> list[exp.Expr] | None:
     """Return the items of a bound array that is written out; None for others."""
+    element = type_of(array).element
+    if is_literal(array) and element is not None:
+        slot: Slot = array.meta["literal"]
+        return slot.items_of(array, element)
     if is_constant(array):
-        values, element = constant_of(array), type_of(array).element
+        values = constant_of(array)
         return None if values is None or element is None else [constant(item, element) for item in values]  # type: ignore[union-attr]
     return arguments_of(array) if array.meta.get("call") == "ARRAY(any...)" else None
 

@@ -31,6 +31,7 @@ from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
 from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.text_cache import exact
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement, position_of
 from dsdb.sql.parse.session.prepared import ExecuteStatement
@@ -81,8 +82,8 @@ async def resolve_execute(
     if explained is None:
         return PreparedCall(statement=prepared.statement, parameters=values, columns=prepared.columns)
     text = f"EXPLAIN {explained.options} {prepared.statement.text}"  # the key of its plan
-    shown = msgspec.structs.replace(explained, statement=prepared.statement)
-    described = msgspec.structs.replace(prepared.statement, text=text, tree=shown)
+    inner = exact(prepared.statement)
+    described = msgspec.structs.replace(inner, text=text, tree=msgspec.structs.replace(explained, statement=inner))
     return PreparedCall(statement=described, parameters=values, columns=None)
 
 
