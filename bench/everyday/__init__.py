@@ -1,0 +1,1 @@
+"""Everyday SQL: the statements that Django and SQLAlchemy send for a shop, and pgbench and sysbench, beside PostgreSQL."""

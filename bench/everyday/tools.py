@@ -1,0 +1,64 @@
+"""Runs pgbench and sysbench, unchanged."""
+
+import re
+import subprocess
+from typing import NamedTuple
+
+from psycopg.conninfo import conninfo_to_dict
+
+SYSBENCH_ROWS = 10_000
+"""Its default."""
+TIMEOUT_S = 300
+
+
+class ToolError(Exception):
+    """A tool has failed."""
+
+
+class Load(NamedTuple):
+    """A load of a tool.  takes_clients: it only reads, so its clients do not conflict."""
+
+    program: str
+    options: tuple[str, ...]
+    takes_clients: bool
+
+
+LOADS = {
+    "pgbench -S": Load("pgbench", ("--select-only", "--protocol=simple"), takes_clients=True),
+    "pgbench": Load("pgbench", (), takes_clients=False),
+    "sysbench oltp_read_only": Load("sysbench", (), takes_clients=True),
+}
+
+
+def prepare(program: str, url: str) -> None:
+    """Let a tool create its tables.  Raises ToolError."""
+    _output(["pgbench", "--initialize", "--quiet", url] if program == "pgbench" else [*_sysbench(url), "prepare"])
+
+
+def rate(load: Load, url: str, seconds: int, clients: int) -> float:
+    """Return transactions a second.  Raises ToolError."""
+    clients = clients if load.takes_clients else 1
+    if load.program == "pgbench":
+        command, pattern = ["pgbench", *load.options, "--no-vacuum", f"--time={seconds}", f"--client={clients}", url], r"tps = ([\d.]+)"
+    else:
+        command, pattern = [*_sysbench(url), f"--time={seconds}", f"--threads={clients}", "run"], r"transactions: +\d+ +\(([\d.]+) per sec"
+    found = re.search(pattern, output := _output(command))
+    if found is None:
+        raise ToolError(f"{load.program} printed no rate: {output}")
+    return float(found[1])
+
+
+def _sysbench(url: str) -> list[str]:
+    parts = conninfo_to_dict(url)
+    server = [f"--pgsql-{option}={parts[key]}" for option, key in (("host", "host"), ("port", "port"), ("user", "user"), ("db", "dbname"))]
+    return ["sysbench", "oltp_read_only", "--db-driver=pgsql", f"--table-size={SYSBENCH_ROWS}", *server]
+
+
+def _output(command: list[str]) -> str:
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
+    except subprocess.TimeoutExpired as error:
+        raise ToolError(f"{command[0]} has not ended after {TIMEOUT_S} s") from error
+    if done.returncode:
+        raise ToolError(f"{command[0]} failed: {(done.stderr or done.stdout).strip()[-500:]}")
+    return done.stdout
