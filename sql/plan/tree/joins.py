@@ -113,7 +113,9 @@ def _as_join(condition: exp.Expr, names: frozenset[str], scope: Scope) -> tuple[
     if query is None:
         rows = exp.Select(expressions=[as_output(other.copy(), value.name)])
     else:
-        output = as_output(scope.planning.column(scope.planning.names_of(query)[0]), value.name)
+        name = scope.planning.names_of(query)[0]
+        scope.planning.used.add(name)
+        output = as_output(scope.planning.column(name), value.name)
         source = exp.From(this=query.this.subquery(f"in_{value.name}"))
         keys = exp.Tuple(expressions=[output.this.copy()]) if type_of(value).has_spellings else None
         rows = exp.Select(expressions=[output], from_=source, distinct=exp.Distinct(on=keys))
@@ -141,7 +143,9 @@ class _JoinSearch:
     def _item(self, node: exp.Expr, names: frozenset[str], kind: JoinKind, on: Sequence[exp.Expr]) -> _Item:
         if kind is JoinKind.LEFT and any(_rejects_nulls(condition.node, names) for condition in self._conditions):
             self._conditions += tuple(map(self._condition, on))
-            kind, on = JoinKind.INNER, ()
+            kind = JoinKind.INNER
+        # The ON of an inner join is among the conditions, and does not constrain the order.
+        on = () if kind is JoinKind.INNER else on
         needs = (self._names - names) & self._scope.names_in(node)
         may_repeat = kind is not JoinKind.FULL and not any(map(is_volatile, node.walk()))
         return _Item(node, names, needs, kind, tuple(map(self._condition, on)), may_repeat)

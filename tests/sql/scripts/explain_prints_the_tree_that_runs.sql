@@ -24,6 +24,30 @@ Limit  (cost=8.00..29.00 rows=3)
 Executor: rows on the gateway, or the engine beyond a cost of 3000
 EXPLAIN
 
+# A join may begin with any of its tables, or with the sub-query of IN.
+EXPLAIN (COSTS OFF) SELECT o.* FROM orders o JOIN customers c ON o.customer = c.id WHERE c.name = 'n1';
+---
+QUERY PLAN
+Nested Loop
+  ->  Index Only Scan using customers_name_key on customers c
+        Index Cond: (name = 'n1'::text)
+  ->  Index Scan using by_customer on orders o
+        Index Cond: (customer = c.id)
+Executor: rows on the gateway, or the engine if they are many
+EXPLAIN
+
+EXPLAIN (COSTS OFF) SELECT * FROM customers WHERE id IN (SELECT customer FROM orders WHERE id IN (1, 2));
+---
+QUERY PLAN
+Nested Loop
+  ->  Unique
+        Group Key: orders.customer
+        ->  Index Scan using orders_pkey on orders
+              Index Cond: (id = ANY (ARRAY[1, 2]))
+  ->  Index Scan using customers_pkey on customers
+        Index Cond: (id = orders.customer)
+EXPLAIN
+
 EXPLAIN (COSTS OFF) SELECT count(*) FROM orders WHERE customer = 3 AND placed BETWEEN '2024-01-01' AND now();
 ---
 QUERY PLAN
