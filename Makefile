@@ -7,7 +7,7 @@ STAMP := $(VENV)/.installed
 # If set, every node process would compile all of dsdb at its start.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup demo test test-long lint platforms oldest model sim sim-many mutants differential scripts lives regress applications bench crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
+.PHONY: setup demo test test-long lint platforms oldest model sim sim-many mutants differential scripts lives regress applications bench everyday crash chaos failover ranges ingest upgrade bench-tpch fuzz fuzz-wire lag sqlalchemy-suite clean
 
 setup: $(STAMP)
 
@@ -59,6 +59,11 @@ bench: $(VENV)/.installed-bench
 	$(BIN)/python -m bench --install $(if $(PEERS),--peers $(PEERS)) $(if $(WORK),--work $(WORK)) $(if $(CLIENTS),--clients $(CLIENTS)) \
 		$(if $(SECONDS),--seconds $(SECONDS)) $(if $(TURNS),--turns $(TURNS)) $(if $(SCALE),--scale $(SCALE)) \
 		$(if $(AGAINST),--against $(AGAINST)) $(if $(BUSY),--busy $(BUSY))
+
+# make everyday [AGAINST=commit] [ONLY=name] [NO_TOOLS=1] [SCALE=1] [RUNS=30]: statements of ORMs, pgbench and sysbench, beside PostgreSQL
+everyday: $(STAMP)
+	$(BIN)/python -m bench.everyday $(if $(AGAINST),--against $(AGAINST)) $(if $(ONLY),--only '$(ONLY)') $(if $(NO_TOOLS),--no-tools) \
+		$(if $(SCALE),--scale $(SCALE)) $(if $(RUNS),--runs $(RUNS))
 
 # make lag [SECONDS=60] [SCALE=1]: event-loop lag under full load
 lag: $(STAMP)

@@ -3,7 +3,7 @@
     benchmark ── keep("read, 16 clients", "5,914/s") ──▶ bench/figures.json ── python -m bench.table ──▶ docs/benchmarks.md
 
 A benchmark keeps its figures after a run of the usual size, so a quick try does not replace them.  A figure replaces the earlier one with
-the same name; a new name goes to the end.  To drop a figure, delete it from the file.
+the same name; a new name goes to the end, and the headline's figures come first.  To drop a figure, delete it from the file.
 """
 
 import os
@@ -19,6 +19,7 @@ ROOT = Path(__file__).parent.parent
 FIGURES = ROOT / "bench" / "figures.json"
 PAGE = ROOT / "docs" / "benchmarks.md"
 BEGIN, END = "<!-- figures: begin -->", "<!-- figures: end -->"
+HEADLINE = "bench.everyday"
 PRODUCT = ("dsdb", "sql", "storage")
 """Folders whose uncommitted changes mark a commit as changed."""
 
@@ -81,7 +82,7 @@ def _commit() -> str:
 def markdown(figures: dict[str, Figure]) -> str:
     """Return the table."""
     lines = ["|module|measured|dsdb|compared with|commit|Python|cores|", "|---|---|--:|---|---|---|--:|"]
-    for name, one in figures.items():
+    for name, one in sorted(figures.items(), key=lambda named: named[1].module != HEADLINE):
         lines.append(f"|{one.module}|{name}|{one.value}|{one.compared}|{one.commit}|{one.python}|{one.cores}|")
     return "\n".join(lines)
 
