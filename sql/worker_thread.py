@@ -12,7 +12,7 @@ Invariants:
 from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from functools import partial
-from typing import ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 import trio
 
@@ -27,6 +27,7 @@ SYNCHRONOUS_CHARS_MAX = 1_024
 THREADS_MAX = 2
 """Threads of one event loop for all its heavy statements."""
 
+_LENGTHS_MAX = {str: BYTES_MAX, bytes: BYTES_MAX, tuple: ITEMS_MAX, list: ITEMS_MAX}
 _is_heavy: ContextVar[bool] = ContextVar("is_heavy", default=False)
 _threads: trio.lowlevel.RunVar[trio.CapacityLimiter] = trio.lowlevel.RunVar("threads for heavy statements")
 
@@ -34,12 +35,10 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def are_heavy(values: Sequence[object]) -> bool:
+def are_heavy(values: Sequence[Any]) -> bool:
     """Tell whether a statement with these parameters is heavy."""
     for value in values:
-        if (type(value) is str or type(value) is bytes) and len(value) > BYTES_MAX:
-            return True
-        if (type(value) is tuple or type(value) is list) and len(value) > ITEMS_MAX:
+        if type(value) in _LENGTHS_MAX and len(value) > _LENGTHS_MAX[type(value)]:
             return True
     return len(values) > VALUES_MAX
 

@@ -86,9 +86,9 @@ async def run_attempt(
         if arrays is not None:
             arrays.close()
             forget_hashed_arrays()
-        if not execution.is_in_block and (execution.txn.has_flushed or execution.has_locked):
-            await execution.txn.rollback()
         if not execution.is_in_block:
+            if execution.has_locked or execution.txn.has_flushed:
+                await execution.txn.rollback()
             session.end_local_settings()
         # A schema change waits until no statement holds an older version.
         execution.release_catalog()
