@@ -6,12 +6,13 @@
 
 Invariants:
 - All keys are read at the same timestamp.  If none was given, the oracle issued it after the read began (rule 5).
-- The transaction learns of the timestamp and the values only by `keep`.  So a caller may abandon a read at any time.
 """
 
-from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
 
+import msgspec
 import trio
 
 from dsdb.env.pending import Pending
@@ -29,13 +30,44 @@ READ_KEYS_MAX = 512
 READS_AT_ONCE = 8
 """Concurrent requests of one read."""
 
-Values: TypeAlias = dict[bytes, bytes | None]
+
+async def read_in_one_range(
+    sender: Sender, owner: AttemptId, keys: tuple[bytes, ...], ts: Timestamp | None, sequence: int | None
+) -> ReadReply | None:
+    """Read a few ascending keys with one request, as most reads can.  Return None if they need `KeyReads`.  Raises KvError."""
+    router = sender.router
+    entry = router.cache.lookup(keys[0])
+    if entry is None or keys[-1] >= entry.end_key:
+        return None
+    if ts is None and (ts := sender.oracle.fresh_nowait()) is None and len(keys) > 1 and entry.leaseholder != sender.oracle.store_id:
+        return None
+    request = ReadRequest(entry.desc.range_id, keys, ts, owner, False, True, sequence)
+    first = router.begin_at(entry, request, sender.patience_s)
+    if first is None:
+        return None
+    reply = first.answer
+    if type(reply) is not ReadReply:
+        try:
+            reply = await sender.send(keys[0], partial(_for_range, request), None, first)
+        except KvError as error:
+            if isinstance(error.detail, RangeKeyMismatch):
+                return None
+            raise
+        assert isinstance(reply, ReadReply)
+    return reply if len(reply.values) == len(keys) else None
+
+
+def _for_range(request: ReadRequest, desc: RangeDescriptor) -> ReadRequest:
+    """Return the request for another try, if one range still has its keys.  Raises RangeKeyMismatch."""
+    if not desc.span.contains(request.keys[-1]):
+        raise KvError(RangeKeyMismatch((desc,)))
+    return msgspec.structs.replace(request, range_id=desc.range_id)
 
 
 class KeyReads(FirstTries):
     """One read of some keys."""
 
-    __slots__ = ("_began", "_found", "_groups", "_issued", "_keys", "_lead", "_owner", "_sender", "_sequence", "_take", "_ts")
+    __slots__ = ("_began", "_found", "_groups", "_issued", "_keys", "_lead", "_owner", "_sender", "_sequence", "_ts")
 
     def __init__(
         self,
@@ -43,15 +75,14 @@ class KeyReads(FirstTries):
         owner: AttemptId | None,
         keys: Sequence[bytes],
         ts: Timestamp | None,
-        take: Callable[[Timestamp, Values], None],
         sequence: int | None = None,
     ) -> None:
-        """Make the first tries if there are few keys.  owner: None for a read of the past.  take: is called by `keep`."""
+        """Make the first tries if there are few keys.  owner: None for a read of the past."""
         self._sequence = sequence
         """As in `ReadRequest`."""
-        self._sender, self._owner, self._keys, self._take = sender, owner, keys, take
+        self._sender, self._owner, self._keys = sender, owner, keys
         self._ts = sender.oracle.fresh_nowait() if ts is None else ts
-        self._found: Values = {}
+        self._found: dict[bytes, bytes | None] = {}
         self._began = sender.now()
         self._firsts = ()
         self._issued: Pending[Timestamp] | None = None
@@ -110,12 +141,6 @@ class KeyReads(FirstTries):
             self._note(group, reply)
         return self._result() if all(map(self._found.__contains__, self._keys)) else None
 
-    async def wait(self) -> None:
-        """Wait until the first tries have succeeded, or one has not."""
-        while (answer := self._awaited()) is not None:
-            await answer.wait_settled()
-        self._sender.count_wait(self._began)
-
     async def finish(self) -> tuple[Timestamp, list[bytes | None]]:
         """Return the timestamp and the values.  Raises KvError."""
         sender = self._sender
@@ -155,8 +180,3 @@ class KeyReads(FirstTries):
     def _result(self) -> tuple[Timestamp, list[bytes | None]]:
         assert self._ts is not None
         return self._ts, list(map(self._found.__getitem__, self._keys))
-
-    def keep(self) -> None:
-        """Record the read in its transaction, after it has succeeded."""
-        assert self._ts is not None
-        self._take(self._ts, self._found)

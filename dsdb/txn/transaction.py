@@ -17,6 +17,7 @@ Invariants:
 """
 
 import contextlib
+import operator
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 
 from dsdb.env.disk import Offload
@@ -39,7 +40,7 @@ from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
-from dsdb.txn.key_reads import KeyReads
+from dsdb.txn.key_reads import KeyReads, read_in_one_range
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import (
@@ -51,7 +52,7 @@ from dsdb.txn.port_errors import (
 )
 from dsdb.txn.read_spans import ReadSpans, UnrecordedReadSpans
 from dsdb.txn.row_locks import LockHeartbeats, TxnLocks
-from dsdb.txn.sender import Sender
+from dsdb.txn.sender import FEW_ITEMS, Sender
 from dsdb.txn.span_scans import Cursor, SpanScans
 from dsdb.txn.value_cache import CACHED_KEYS_MAX, ValueCache
 
@@ -520,24 +521,27 @@ class KvTransaction:
         # The cache has the newest flushed writes, which a reader at a mark may not see.
         if self._value_cache and (mark is None or self._flushed is None) and self.has_read(keys):
             return [self._value_cache[key] for key in keys]
-        ts = self._read_ts if self._past is None else await self.read_timestamp()
-        reads = KeyReads(self._sender, self.owner, keys, ts, self._note_read, None if mark is None else mark.sequence)
+        sequence, reply = None if mark is None else mark.sequence, None
         try:
-            _, values = reads.peek() or await reads.finish()
+            if self._past is None and len(keys) <= FEW_ITEMS and (len(keys) == 1 or all(map(operator.lt, keys, keys[1:]))):
+                reply = await read_in_one_range(self._sender, self.attempt, tuple(keys), self._read_ts, sequence)
+            if reply is not None:
+                ts, values = reply.ts, list(reply.values)
+            else:
+                known = self._read_ts if self._past is None else await self.read_timestamp()
+                reads = KeyReads(self._sender, self.owner, keys, known, sequence)
+                ts, values = reads.peek() or await reads.finish()
         except KvError as error:
             raise self.port_error(error) from error
-        reads.keep()
-        if mark is not None and self._flushed is not None:
-            self._value_cache.clear()
-        return values
-
-    def _note_read(self, ts: Timestamp, found: dict[bytes, bytes | None]) -> None:
         if self._read_ts is None:
             self._set_read_ts(ts)
-        self._reads.add_keys(found)
-        if len(found) <= CACHED_KEYS_MAX:
-            for key, value in found.items():
+        self._reads.add_keys(keys)
+        if mark is not None and self._flushed is not None:
+            self._value_cache.clear()
+        elif len(keys) <= CACHED_KEYS_MAX:
+            for key, value in zip(keys, values):
                 self._value_cache.keep(key, value)
+        return values
 
     def _set_read_ts(self, ts: Timestamp) -> None:
         # Another node may have issued it.  Later transactions of this gateway must still count as younger (rule 30).

@@ -41,7 +41,7 @@ from dsdb.sql.execute.prepared.execute import CALLS, check_columns, resolve_exec
 from dsdb.sql.execute.result import Parameter, Result, as_batches
 from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
-from dsdb.sql.execute.statement_kinds import check_reads_only, runs_in_block, writes_rows
+from dsdb.sql.execute.statement_kinds import ROW_STATEMENTS, check_reads_only, runs_in_block, writes_rows
 from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX, SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement
@@ -87,7 +87,10 @@ class StatementExecutor:
         `session.has_committed` tells.
         """
         try:
-            return await self._run(session, statement, parameters, begin)
+            is_special = session.transaction or begin or session.next_runs or session.read_only or session.temporary.empties_at_commit
+            if is_special or type(statement.tree) not in ROW_STATEMENTS:
+                return await self._run(session, statement, parameters, begin)
+            return await self._attempts(session, statement, parameters)
         except _OF_DISKS as error:
             self._name_full_disks(error)
             raise
