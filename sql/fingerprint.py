@@ -22,6 +22,8 @@ from sqlglot import exp
 
 SCANNED_CHARS_MAX = 16_384
 """Longest text whose literals are split off."""
+LITERALS_MAX = 256
+"""The scan ends after so many literals."""
 
 _WORD = r"[\w$\x80-\U0010ffff]"
 _SKIPPED = rf"""
@@ -69,15 +71,14 @@ class Literals(msgspec.Struct, frozen=True):
     index: int
 
 
-@lru_cache(512)
+@lru_cache(128)
 def scan(text: str) -> tuple[Fingerprint, tuple[str, ...]]:
     """Return the fingerprint of a text of at most SCANNED_CHARS_MAX characters, and its literals as they are written."""
-    found = _PIECE.findall(text)
-    if len(found) > 1 and not found[-2][2]:
-        found.pop()  # the empty match after the rest
-    last, _, _, rest = found.pop()
-    pieces, quotes, texts, _ = zip(*found) if found else ((), (), (), ())
-    return Fingerprint((*pieces, last + rest), quotes), texts
+    # Each match gives an empty text and its four groups.  What follows the last literal is one piece.
+    parts = _PIECE.split(text, LITERALS_MAX)
+    texts = tuple(filter(None, parts[3::5]))
+    end = 5 * len(texts)
+    return Fingerprint((*parts[1:end:5], "".join(filter(None, parts[end:]))), tuple(parts[2:end:5])), texts
 
 
 def joined(pieces: tuple[str, ...], texts: tuple[str, ...]) -> str:

@@ -17,9 +17,8 @@ from sqlglot import exp
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plan_cache import SizedCache
 from dsdb.sql.execute.statement_kinds import catalog_change
-from dsdb.sql.fingerprint import SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, literal_nodes, offsets_of, scan
+from dsdb.sql.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, literal_nodes, offsets_of, scan
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
-from dsdb.sql.worker_thread import VALUES_MAX
 
 TEXTS_MAX = 2_048
 TEXTS_BYTES_MAX = 32 << 20
@@ -99,7 +98,7 @@ def parse_text(text: str) -> ParsedText:
     """Parse a text for the cache.  Raises as `parse_statements` does."""
     statements = tuple(parse_statements(text))
     is_bulk = any(statement.rows is not None and len(statement.rows) > 1 for statement in statements)
-    if is_bulk or len(text) > SCANNED_CHARS_MAX or any(map(catalog_change, statements)) or not 0 < len(scan(text)[1]) <= VALUES_MAX:
+    if is_bulk or len(text) > SCANNED_CHARS_MAX or any(map(catalog_change, statements)) or not 0 < len(scan(text)[1]) < LITERALS_MAX:
         return ParsedText(statements, None)
     try:
         general = statements if all(statement.rows is None for statement in statements) else tuple(parse_general(text))

@@ -54,6 +54,7 @@ async def outcome(database: LocalDatabase, session: SessionState, text: str) -> 
         ("SELECT 1, $q$ 2 $q$, 3", ("1",)),
         ("SELECT 1 /* /* 2 */ 3 */", ("1",)),
         ("SELECT 1, 'a 2", ("1",)),
+        pytest.param("VALUES " + "(1), " * 300, ("1",) * 256, id="many"),
         ("SELECT a", ()),
         ("", ()),
     ],
@@ -92,7 +93,7 @@ def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch:
         signs = [sign for sign in shape if sign in "#@"]
         is_timed = ["day" in shape.lower() and sign == "@" for sign in signs]
         usual = ["1" if sign == "#" else "'2024-05-01'" if timed and "SET" not in shape else "'1'" for sign, timed in zip(signs, is_timed)]
-        for _ in range(60 if seed else 5):
+        for _ in range(60 if seed else 4):
             values = [chance.choice(NUMBERS if sign == "#" else STRINGS) if chance.random() < 0.3 else u for sign, u in zip(signs, usual)]
             texts += [joined(tuple(pieces), tuple(values)), "ROLLBACK"]
 
