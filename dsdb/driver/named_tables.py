@@ -139,6 +139,7 @@ def _tables_in(sql: str) -> list[str]:
 
     from dsdb.sql.errors import SqlError
     from dsdb.sql.parse.parser import ExplainStatement, parse_statements
+    from dsdb.sql.parse.writes.parts import writes_in
 
     try:
         statements = parse_statements(sql)
@@ -150,7 +151,7 @@ def _tables_in(sql: str) -> list[str]:
     tree = statement.tree.statement.tree if isinstance(statement.tree, ExplainStatement) else statement.tree
     if not isinstance(tree, exp.Expr):
         return []
-    written = tree.this if isinstance(tree, exp.Insert | exp.Update | exp.Delete) else None
+    written = {id(write.this) for write in writes_in(tree)}
     common = {found.alias for found in tree.find_all(exp.CTE)}
-    tables = [table for table in tree.find_all(exp.Table) if isinstance(table.this, exp.Identifier) and table is not written]
+    tables = [table for table in tree.find_all(exp.Table) if isinstance(table.this, exp.Identifier) and id(table) not in written]
     return sorted({table.name for table in tables if not table.db and table.name not in common})

@@ -60,9 +60,9 @@ def own_nodes(node: exp.Expr) -> Iterator[exp.Expr]:
 
 
 def is_effect(node: exp.Expr) -> bool:
-    """Tell whether a node locks rows, or calls a function that must be awaited, such as nextval()."""
+    """Tell whether a node locks or writes rows, or calls a function that must be awaited, such as nextval()."""
     key = call_of(node)
-    return isinstance(node, exp.Lock) if key is None else OVERLOADS[key].has_effect
+    return isinstance(node, exp.Lock | exp.Merge) if key is None else OVERLOADS[key].has_effect
 
 
 def written_at(call: exp.Expr) -> object:

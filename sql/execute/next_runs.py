@@ -16,15 +16,17 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 import trio
-from sqlglot import exp
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
-from dsdb.sql.execute.dml.update import DeletePlan, UpdatePlan
+from dsdb.sql.execute.dml.keyed_writes import KeyedChange
+from dsdb.sql.execute.dml.point_runs import PointRuns
+from dsdb.sql.execute.dml.write_plan import WritePlan
 from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.writes.parts import WRITES
 from dsdb.storage.datum import Datum
 
 SECONDS_MAX = 0.25
@@ -38,7 +40,7 @@ PART_RUNS_MAX = 256
 def may_run_together(statement: ParsedStatement, services: Services) -> bool:
     """Tell whether a statement changes rows and returns none, and need not be recorded for an audit run by run."""
     tree, audit = statement.tree, services.audit
-    return isinstance(tree, exp.Insert | exp.Update | exp.Delete) and not tree.args.get("returning") and (audit is None or not audit.is_on)
+    return isinstance(tree, WRITES) and not tree.args.get("returning") and (audit is None or not audit.is_on)
 
 
 class NextRuns:
@@ -57,10 +59,10 @@ class NextRuns:
     async def run(self) -> Result:
         """Run the plan until a run fails or the time is over.  Raises PortErrors, and SqlErrors of the first run."""
         plan = self._cached.plan
-        point_runs = plan.point_runs() if isinstance(plan, UpdatePlan | DeletePlan) else None
-        while point_runs is not None and (part := self._next_part()):
-            runs, rows = await point_runs.run(part, self._execution)
-            self._runs, self._rows, self._command = self._runs + runs, self._rows + rows, point_runs.command
+        keyed = plan.keyed if isinstance(plan, WritePlan) else None
+        while isinstance(keyed, KeyedChange) and keyed.is_independent and (part := self._next_part()):
+            runs, rows = await PointRuns(keyed).run(part, self._execution)
+            self._runs, self._rows, self._command = self._runs + runs, self._rows + rows, keyed.write.command.upper()
             if runs < len(part):
                 break
         while (part := self._next_part()) and await self._run_each(plan, part):

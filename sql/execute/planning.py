@@ -40,9 +40,7 @@ from dsdb.sql.execute.ddl.indexes import plan_create_index
 from dsdb.sql.execute.ddl.schedules import SchedulePlan
 from dsdb.sql.execute.discard import DiscardPlan
 from dsdb.sql.execute.dml.deferred_constraints import SetConstraintsPlan
-from dsdb.sql.execute.dml.early_queries import EarlyQueriesPlan, has_early_queries
-from dsdb.sql.execute.dml.insert import InsertPlan
-from dsdb.sql.execute.dml.update import DeletePlan, UpdatePlan
+from dsdb.sql.execute.dml.write_plan import WritePlan
 from dsdb.sql.execute.objects.comments import COMMENTED_OBJECTS, plan_object_comment
 from dsdb.sql.execute.objects.new_tables import plan_create
 from dsdb.sql.execute.objects.statements import plan_object
@@ -97,6 +95,7 @@ from dsdb.sql.parse.transfer.backup_statements import BackupCommand
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.writes.parts import writes_in
 from dsdb.sql.plurals import counted
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
@@ -229,7 +228,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     is_shared = is_cached(statement)
     binder = StatementBinder(recording, copy(session) if is_shared else session, types, statement.parameters)
     plan = _plan_statement(statement, binder)
-    if statement.literals is not None and not isinstance(plan, QueryPlan | InsertPlan | UpdatePlan | DeletePlan):
+    if statement.literals is not None and not isinstance(plan, QueryPlan):
         raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
     converters = parameter_converters(types, binder)
     # Schema changes are not cached, and look up most of their names only when they run.
@@ -283,15 +282,11 @@ def _plan_statement(statement: ParsedStatement, binder: StatementBinder) -> Plan
 
 def _plan_rows(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> Plan:
     """Plan a query, a change of rows, or CREATE TABLE and INDEX."""
-    if has_early_queries(tree):
-        return EarlyQueriesPlan(statement, binder, _plan_statement)
+    if writes_in(tree):
+        if statement.as_of is not None:
+            raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a statement that changes rows")
+        return WritePlan(binder.bind_writing(statement))
     match tree:
-        case exp.Insert():
-            return InsertPlan(statement, binder)
-        case exp.Update():
-            return UpdatePlan(tree, binder)
-        case exp.Delete():
-            return DeletePlan(tree, binder)
         case exp.Create() if tree.args.get("kind") == "INDEX":
             return plan_create_index(tree, binder)
         case exp.Create():

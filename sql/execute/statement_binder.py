@@ -10,14 +10,13 @@ from contextlib import AbstractContextManager
 from copy import copy
 from typing import TypeAlias
 
-import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, is_literal, type_of
+from dsdb.sql.bind.bound import conjunction, type_of
 from dsdb.sql.bind.policy_values import PolicyValues
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import policy_of
-from dsdb.sql.bind.queries.whole_query import bind_whole_query
+from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
@@ -25,29 +24,28 @@ from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, Formats, formats_of, in_formats
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.bind.stored.reading import stored_tree, view_query
+from dsdb.sql.bind.writes.assignments import assigned
+from dsdb.sql.bind.writes.statement import bind_writing
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, Right
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
+from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.services import current_database, names_of
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.names import name_parts
-from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.rows.client_tables import by_key
-from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, plain_type
+from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, plain_type
 from dsdb.storage.datum import Datum
 
 Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 """Function of (row, parameters) that returns a datum."""
 
 SERIAL_SEQUENCE = "pg_get_serial_sequence"
-HIDDEN_NAME = "row id of {name}"
-"""Name of a hidden key column in the queries that find rows to change.  Its blanks keep it apart from the names in statements."""
 
 
 class NotEvaluableError(FeatureNotSupportedError):
@@ -188,7 +186,7 @@ class StatementBinder:
         """Bind an expression, and cast it to the type of the column that it is assigned to.  Raises DatatypeMismatchError."""
         with self.formats():
             bound = bind_scalar(node, scope, self.context.within(clause))
-            return self._assign(bound, node, column)
+            return assigned(bound, node, column)
 
     def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
         """Bind a stored expression of a table.  column: the one that gets its value.
@@ -204,18 +202,6 @@ class StatementBinder:
         if column is not None:
             return self.bind_assignment(node, scope, column, use.value)
         return (self.bind_scalar if use is Use.INDEX_KEY else self.bind_condition)(node, scope, use.value)
-
-    def _assign(self, bound: exp.Expr, node: exp.Expr, column: ColumnDescriptor) -> exp.Expr:
-        if is_literal(bound) and node.is_number and type_of(bound).name is NUMERIC.name and column.type.is_numeric:
-            bound = bound.meta["literal"].without_digits(bound)
-        try:
-            return coerce(bound, column.type, CastContext.ASSIGNMENT)
-        except DatatypeMismatchError:
-            raise DatatypeMismatchError(
-                f'column "{column.name}" is of type {column.type.plain} but expression is of type {type_of(bound).plain}',
-                hint="You will need to rewrite or cast the expression.",
-                position=position_of(node),
-            ) from None
 
     def formats(self) -> AbstractContextManager[None]:
         """Bind with the session's time zone and format of BYTEA, or with those of `in_zone`."""
@@ -257,24 +243,15 @@ class StatementBinder:
         with self.formats():
             return QueryPlan(bind_whole_query(node, self.catalog, self.database.database_id, context))
 
-    def plan_query(
-        self,
-        node: exp.Expr,
-        *,
-        unhide: TableDescriptor | None = None,
-        changed: Mapping[int, Sequence[str]] | None = None,
-        as_of: str | None = None,
-    ) -> QueryPlan:
-        """Plan a query.
-
-        unhide: a table whose hidden key the query names (`Target.key_names`); the caller has checked the rights on it.  changed: as of
-        `QueryState`.
-        """
-        catalog = self.catalog if unhide is None or not _has_hidden(unhide) else _Unhidden(self.catalog, unhide)
-        unchecked = None if unhide is None else unhide.table_id
+    def plan_query(self, node: exp.Expr, *, as_of: str | None = None) -> QueryPlan:
+        """Plan a query."""
         with self.formats():
-            bound = bind_whole_query(node, catalog, self.database.database_id, self.context, unchecked=unchecked, changed=changed or {})
-        return QueryPlan(bound, as_of=as_of)
+            return QueryPlan(bind_whole_query(node, self.catalog, self.database.database_id, self.context), as_of=as_of)
+
+    def bind_writing(self, statement: ParsedStatement) -> WholeQuery:
+        """Bind a statement that changes rows."""
+        with self.formats():
+            return bind_writing(statement, query_state(self.catalog, self.database.database_id, self.context), self)
 
     def plan_view(self, view: TableDescriptor) -> QueryPlan:
         """Plan the query of a materialised view."""
@@ -288,26 +265,3 @@ def array_text(names: Sequence[str]) -> str:
     """Return names as PostgreSQL spells an array of them."""
     quoted = ['"' + re.sub(r'(["\\])', r"\\\1", name) + '"' if re.search(r'[\s{},"\\]|^$', name) else name for name in names]
     return "{" + ",".join(quoted) + "}"
-
-
-def _has_hidden(table: TableDescriptor) -> bool:
-    return any(column.hidden for column in table.columns)
-
-
-def with_hidden_named(column: ColumnDescriptor) -> ColumnDescriptor:
-    """Return a column; a hidden one becomes visible, under a name that queries can use."""
-    return msgspec.structs.replace(column, hidden=False, name=HIDDEN_NAME.format(name=column.name)) if column.hidden else column
-
-
-class _Unhidden(Catalog):
-    """A catalogue in which the hidden key of one table is a visible column."""
-
-    def __init__(self, catalog: Catalog, table: TableDescriptor) -> None:
-        self.__dict__.update(catalog.__dict__)
-        self._catalog = catalog
-        self._table = msgspec.structs.replace(table, columns=tuple(map(with_hidden_named, table.columns)))
-
-    def table(self, schema_id: int, name: str) -> TableDescriptor | None:
-        """Return a table by its exact name."""
-        found = self._catalog.table(schema_id, name)
-        return self._table if found is not None and found.table_id == self._table.table_id else found

@@ -42,8 +42,9 @@ from dsdb.sql.parse.transfer.backup_statements import BackupStatement, RestoreSt
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ChangeScheduleStatement, CreateScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.writes.parts import WRITES, writes_in
 
-ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete})
+ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge})
 """The most frequent kinds of statements.  One look-up in this set spares them the checks for all others."""
 _OWN_CHANGES: dict[type, str] = {
     TruncateStatement: "TRUNCATE TABLE",
@@ -147,8 +148,8 @@ def runs_in_block(statement: ParsedStatement) -> bool:
 
 
 def writes_rows(statement: ParsedStatement) -> bool:
-    """Tell whether a statement is INSERT, UPDATE or DELETE."""
-    return isinstance(statement.tree, exp.Insert | exp.Update | exp.Delete)
+    """Tell whether a statement is INSERT, UPDATE, DELETE or MERGE, or has one in its WITH."""
+    return bool(writes_in(statement.tree))
 
 
 def check_reads_only(statement: ParsedStatement, session: SessionState) -> None:
@@ -157,10 +158,10 @@ def check_reads_only(statement: ParsedStatement, session: SessionState) -> None:
     if isinstance(tree, DeclareStatement):
         check_reads_only(tree.query, session)
     name = catalog_change(statement)
-    if name is None and isinstance(tree, exp.Insert | exp.Update | exp.Delete):
-        target = tree.this.this if isinstance(tree.this, exp.Schema) else tree.this
-        is_temporary = isinstance(target, exp.Table) and _is_temporary([part.name for part in target.parts], session)
-        name = None if is_temporary else tree.key.upper()
+    for write in writes_in(tree):
+        target = write.this.this if isinstance(write.this, exp.Schema) else write.this
+        if not isinstance(target, exp.Table) or not _is_temporary([part.name for part in target.parts], session):
+            name = tree.key.upper() if isinstance(tree, WRITES) else "SELECT"
     if name is None and isinstance(tree, CopyStatement) and not _is_temporary(tree.table, session):
         name = "COPY FROM"
     if name is None and isinstance(tree, ImportStatement):

@@ -1,7 +1,6 @@
 """Reads parts of statements that sqlglot does not know, many of which dumps of PostgreSQL have.
 
 SELECT pg_catalog.setval('s', 5)                                  the same as setval
-INSERT INTO t OVERRIDING SYSTEM VALUE VALUES (1, 'x')
 CREATE UNIQUE INDEX i ON t (a) NULLS NOT DISTINCT                 a storage parameter, for sqlglot
 CREATE INDEX i ON t (a) USING HASH                                the same as ON t USING HASH (a)
 SELECT '101'::bit varying(3)                                       varbit(3)
@@ -9,10 +8,10 @@ SELECT '{1}'::oid[]
 SELECT * FROM (VALUES (1) UNION VALUES (2)) t                     the same as ((VALUES (1)) UNION VALUES (2))
 """
 
+
 from sqlglot.dialects.dialect import Dialect
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.word_reader import TYPE_MARK, keyword, keywords
 
 NULLS_DISTINCT = "nulls_distinct"
@@ -132,17 +131,3 @@ def with_method_first(tokens: list[Token]) -> list[Token]:
     if method < columns or words[method : method + 2] != ["USING", "HASH"]:
         return tokens
     return [*tokens[:columns], *tokens[method : method + 2], *tokens[columns:method], *tokens[method + 2 :]]
-
-
-def take_overriding(tokens: list[Token]) -> tuple[list[Token], bool]:
-    """Remove OVERRIDING SYSTEM VALUE from an INSERT.  Return whether it was there.  Raises FeatureNotSupportedError for USER VALUE."""
-    for index, token in enumerate(tokens):
-        if token.token_type is TokenType.VALUES or token.token_type is TokenType.SELECT:
-            break
-        if keyword(token) == "OVERRIDING":
-            following = keywords(tokens[index + 1 : index + 3])
-            if following == ["USER", "VALUE"]:
-                raise FeatureNotSupportedError("OVERRIDING USER VALUE is not supported", position=token.start + 1)
-            if following == ["SYSTEM", "VALUE"]:
-                return [*tokens[:index], *tokens[index + 3 :]], True
-    return tokens, False

@@ -34,7 +34,6 @@ from dsdb.sql.parse.constraint_words import SetConstraints, without_default_word
 from dsdb.sql.parse.copy_statement import CopyStatement, parse_copy
 from dsdb.sql.parse.feed_statements import FeedStatement, parse_feed
 from dsdb.sql.parse.missing_syntax import (
-    take_overriding,
     with_array_brackets,
     with_bit_types,
     with_method_first,
@@ -90,6 +89,8 @@ from dsdb.sql.parse.transfer.import_statement import ImportStatement, parse_impo
 from dsdb.sql.parse.transfer.schedule_statements import SCHEDULE_VERBS, ScheduleStatement, parse_schedule
 from dsdb.sql.parse.view_statements import ViewStatement, parse_view
 from dsdb.sql.parse.word_reader import DESCENDING, NAME_MARK, TableName, Words, keyword, keywords, syntax_error, word_set
+from dsdb.sql.parse.writes.forms import take_overriding, with_merge_forms
+from dsdb.sql.parse.writes.parts import IS_OVERRIDING
 from dsdb.storage.datum import Datum
 
 
@@ -164,7 +165,7 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
 
     text: its part of the text that the client sent.  parameters: the highest parameter number.
     rows: the rows of a bulk INSERT, as `bulk_values.ValuesText` describes them; the tree has a single row with a NULL in their place.
-    as_of: the text after AS OF SYSTEM TIME, which the tree lacks.  is_overriding: an INSERT with OVERRIDING SYSTEM VALUE.
+    as_of: the text after AS OF SYSTEM TIME, which the tree lacks.
     start: the offset of its text when it was parsed.  literals: if the tree is that of another text of its fingerprint (`text_cache`).
     """
 
@@ -173,7 +174,6 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     parameters: int = 0
     rows: list[tuple[Datum, ...]] | None = None
     as_of: str | None = None
-    is_overriding: bool = False
     start: int = 0
     literals: Literals | None = None
 
@@ -184,7 +184,7 @@ _PARSER = _DIALECT.parser_class
 _SPECIAL_SYNTAX = word_set(
     "CAST EXTRACT POSITION SUBSTRING TRIM OVERLAY FILTER OVER WITHIN VALUES IN EXISTS ANY ALL SOME UNNEST ARRAY ROW IF NOT AND OR AS ON "
     "CASE LIKE USING CHAR VARCHAR CHARACTER NCHAR BPCHAR DECIMAL NUMERIC FLOAT BIT TIME TIMESTAMP TIMESTAMPTZ INTERVAL KEY CHECK "
-    "UNIQUE REFERENCES DEFAULT PARTITION"
+    "UNIQUE REFERENCES DEFAULT PARTITION INSERT"
 )
 _KNOWN_CALLS = (frozenset(_PARSER.FUNCTIONS) | frozenset(_PARSER.FUNCTION_PARSERS)) - _SPECIAL_SYNTAX
 _QUOTED_SYNTAX = word_set(
@@ -193,7 +193,7 @@ _QUOTED_SYNTAX = word_set(
     "regcollation smallint int integer bigint real decimal boolean money inet xml point extract overlay substring unnest"
 )
 """Built-in types and functions that sqlglot must recognize in quotes too."""
-_ROW_VERBS = word_set("SELECT WITH VALUES INSERT UPDATE DELETE (")
+_ROW_VERBS = word_set("SELECT WITH VALUES INSERT UPDATE DELETE MERGE (")
 _PARSED_VERBS = _ROW_VERBS | word_set("CREATE DROP ALTER TABLE")
 
 
@@ -297,22 +297,24 @@ def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
         storage = StorageClauses(tokens)
         tokens, descending = _take_key_order(without_default_words(with_identity_options(storage.tokens)))
         tokens = with_null_treatment(with_method_first(tokens))
-    is_overriding = False
-    if verb == "INSERT":
-        tokens, is_overriding = take_overriding(_without_source_parentheses(tokens))
+    inserts: dict[int, bool] = {}
+    if verb in ("INSERT", "MERGE", "WITH"):
+        tokens, inserts = take_overriding(_without_source_parentheses(tokens) if verb == "INSERT" else with_merge_forms(tokens))
     tokens, parameters = _number_parameters(tokens)
     tree = _parse_tree(tokens, sql)
     if isinstance(tree, exp.Command):
         raise refused_form(tokens)
     if storage is not None:
         storage.put_into(tree)
-    elif verb in ("SELECT", "WITH", "(") and any(token.token_type is TokenType.INTO for token in tokens):
+    elif verb in ("SELECT", "WITH", "(") and isinstance(tree, exp.Query) and any(token.token_type is TokenType.INTO for token in tokens):
         tree = as_create_table(tree)
+    if inserts:
+        _mark_overriding(tree, inserts)
     if descending:
         _mark_descending(tree, descending)
     if on_commit is not None:
         mark_temporary(tree, on_commit)
-    return ParsedStatement(text=text, tree=tree, parameters=parameters, as_of=as_of, is_overriding=is_overriding)
+    return ParsedStatement(text=text, tree=tree, parameters=parameters, as_of=as_of)
 
 
 def _take_key_order(tokens: list[Token]) -> tuple[list[Token], set[int]]:
@@ -337,6 +339,13 @@ def _mark_descending(tree: exp.Expr, offsets: set[int]) -> None:
     for key in tree.find_all(exp.PrimaryKey):
         for part in key.expressions:
             part.meta[DESCENDING] = (position_of(part) or 0) - 1 in offsets
+
+
+def _mark_overriding(tree: exp.Expr, inserts: dict[int, bool]) -> None:
+    """Mark each INSERT by the last such word before its table, or in MERGE before its columns or values."""
+    for node in tree.find_all(exp.Insert):
+        position = position_of(node.this or node.expression)
+        node.meta[IS_OVERRIDING] = inserts[max([start for start in inserts if position is None or start < position])]
 
 
 def _without_source_parentheses(tokens: list[Token]) -> list[Token]:

@@ -68,10 +68,10 @@ def parse_view(words: Words, verb: str, parse: Parse) -> ViewStatement | None:
     words.expect("AS")
     tokens = words.tokens[words.index :]
     has_data, tokens = _take_data(tokens) if is_materialized else (True, tokens)
+    if not is_materialized and keywords(tokens[-2:]) == ["CHECK", "OPTION"]:
+        parameters, tokens = _take_check_option(parameters, tokens)
     if not tokens:
         raise words.error()
-    if not is_materialized and keywords(tokens[-2:]) == ["CHECK", "OPTION"]:
-        raise FeatureNotSupportedError("WITH CHECK OPTION is not supported", hint="No row can be written through a view.")
     return CreateViewStatement(
         name=name,
         is_temporary=is_temporary or name[-2:-1] == ("pg_temp",),
@@ -83,6 +83,16 @@ def parse_view(words: Words, verb: str, parse: Parse) -> ViewStatement | None:
         has_data=has_data,
         parameters=parameters,
     )
+
+
+def _take_check_option(parameters: tuple[StorageParameter, ...], tokens: list[Token]) -> tuple[tuple[StorageParameter, ...], list[Token]]:
+    """Turn WITH [LOCAL | CASCADED] CHECK OPTION at the end of a statement into a parameter."""
+    before = keywords(tokens[-4:-2])
+    if before in (["WITH", "LOCAL"], ["WITH", "CASCADED"]):
+        return (*parameters, StorageParameter("check_option", before[1].lower())), tokens[:-4]
+    if before[-1:] == ["WITH"]:
+        return (*parameters, StorageParameter("check_option", "cascaded")), tokens[:-3]
+    return parameters, tokens
 
 
 def _take_data(tokens: list[Token]) -> tuple[bool, list[Token]]:

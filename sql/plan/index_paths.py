@@ -22,6 +22,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, conjuncts_of
+from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.scalars.binder import BindContext
@@ -33,7 +34,6 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, Inde
 from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
-from dsdb.sql.plan.implication import follows
 from dsdb.sql.plan.spans import KeyAccess, key_access
 from dsdb.sql.table.index_table import index_table
 

@@ -23,6 +23,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.index_paths import IndexPath
 from dsdb.sql.plan.select import SelectPlan
@@ -101,6 +102,7 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     access: gives the spans, of the index if there is one.  is_covering: the rows are the entries of the index, and the table is not read.
     conditions: those that the spans do not decide.  is_ordered: the rows must come in key order, also if they lie in several spans.
     share: of the rows that are expected to pass the conditions.  lock: lock the rows at its keys as they are read.
+    is_for_write: the locks only make a write queue behind others (`Execution.get_for_update`).
     """
 
     input_name: str
@@ -113,6 +115,7 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     is_ordered: bool = False
     is_backwards: bool = False
     lock: RowWait | None = None
+    is_for_write: bool = False
 
 
 class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
@@ -200,9 +203,13 @@ class Limit(Unary, frozen=True, kw_only=True, eq=False):
 
 
 class With(Unary, frozen=True, kw_only=True, eq=False):
-    """Names queries for the `CteScan`s of its source.  Each runs when it is first read."""
+    """Names queries for the `CteScan`s of its source.  Each runs when it is first read.
+
+    writes: the names of those that change rows.  They run after the source if it has not read them, the last one first.
+    """
 
     queries: tuple[tuple[str, Operator], ...]
+    writes: tuple[str, ...] = ()
 
 
 class LockedTable(NamedTuple):
@@ -232,6 +239,34 @@ class SkipLocked(Unary, frozen=True, kw_only=True, eq=False):
     limit: exp.Expr | None
     offset: exp.Expr | None
     after: int
+
+
+class Locking(enum.Enum):
+    """When a write locks the rows that its source has found, if they are few."""
+
+    NONE = enum.auto()
+    """It finds no rows of its table, or a `Scan` locks them."""
+    BEFORE_RECORDING = enum.auto()
+    """Before the source's reads are recorded, so that it can search again after a wait."""
+    AFTER_EFFECTS = enum.auto()
+    """After the only run of a source with effects."""
+
+
+class Mutate(Unary, frozen=True, kw_only=True, eq=False):
+    """Inserts, updates or deletes a row of a table for each row of the source, and gives the written rows if it has RETURNING.
+
+    scalars: those that `write` refers to by number.  has_siblings: the statement has other writes too.
+    """
+
+    source_types: tuple[SqlType, ...]
+    write: Write
+    scalars: tuple[exp.Expr, ...]
+    locking: Locking
+    has_siblings: bool
+
+
+class Snapshot(Unary, frozen=True, kw_only=True, eq=False):
+    """Hides the writes of its source from the reads of its source."""
 
 
 # ---- Operators with several sources ----

@@ -15,7 +15,7 @@ Invariants:
 Not here: NOT NULL, CHECK and the check of foreign keys (`dsdb.sql.execute.dml`), and bulk loads (`dsdb.sql.execute.copy.ingest`).
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
 import pyarrow as pa
@@ -53,7 +53,7 @@ class WritingStatement(Protocol):
     def changed_keys(self) -> ChangedKeys:
         """What it has changed about foreign keys."""
 
-    async def flush(self) -> None:
+    def flush(self) -> Awaitable[None]:
         """Store the buffered writes as intents."""
 
 

@@ -20,11 +20,11 @@ from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.intent_requests import RecordReply, TxnStatus
 from dsdb.kv.requests import BumpReply
 from dsdb.node import parts
+from dsdb.sql.bind.writes import actions
 from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.ddl import index_fill, table_work
 from dsdb.sql.execute.ddl.online_change import OnlineChange
-from dsdb.sql.execute.dml import insert, update
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.storage import mvcc
 from dsdb.store.load import key_sample, range_load
@@ -412,8 +412,7 @@ class Hooks:
         self.wrap(table_work, "PART_ROWS_MAX", lambda _: 2 * PART_ROWS_MIN)
         self.wrap(draft, "can_outlive", can_outlive)
         self.wrap(OnlineChange, "run", run)
-        for module in (insert, update):
-            self.wrap(module, "bind_writer", bind_writer)
+        self.wrap(actions, "bind_writer", bind_writer)
 
     def _wrap_commits(self) -> None:
         def apply_intents(original: Any) -> Any:

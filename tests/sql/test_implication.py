@@ -7,11 +7,11 @@ from decimal import Decimal
 import pytest
 
 from dsdb.sql.bind.bound import conjuncts_of
+from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.parse.parser import parse_expression
-from dsdb.sql.plan.implication import follows
 from dsdb.sql.types.sql_type import BOOL, INT, NUMERIC, SqlType, TypeName
 
 COLUMNS = {"a": INT, "v": SqlType(TypeName.VARCHAR, length=9), "p": BOOL, "n": NUMERIC}

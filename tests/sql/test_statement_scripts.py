@@ -12,8 +12,8 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.dml import row_finder
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.setting_kinds import DEFAULT_SETTINGS
 from dsdb.sql.types.text_format import format_text
 from tests.sql.conformance import LocalDatabase
 
@@ -68,15 +68,15 @@ def test_script(path: Path) -> None:
 @pytest.mark.parametrize(
     "path", [path for path in SCRIPTS if re.search(r"^(UPDATE|DELETE) .*WHERE", path.read_text(), re.MULTILINE)], ids=lambda path: path.stem
 )
-def test_script_with_late_materialisation(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Find the rows to change by a query, as in large tables."""
-    monkeypatch.setattr(row_finder, "FEW_ROWS", -1)
+def test_script_with_the_engine_as_source(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Find the rows to change by the engine, as in large tables."""
+    monkeypatch.setitem(DEFAULT_SETTINGS, "executor", "engine")
     text = path.read_text()
     assert trio.run(replayed, text) == text
 
 
 def test_a_large_update_evaluates_its_condition_once_for_each_row(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(row_finder, "FEW_ROWS", -1)
+    monkeypatch.setitem(DEFAULT_SETTINGS, "executor", "engine")
 
     async def main() -> None:
         database, session = LocalDatabase(), SessionState()

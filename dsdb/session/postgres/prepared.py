@@ -15,7 +15,7 @@ from dsdb.sql.parse.copy_command import CopyCommand
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.types.sql_type import UNKNOWN
 
-_PLANNED = (exp.Query, exp.Values, exp.Insert, exp.Update, exp.Delete)
+_PLANNED = (exp.Query, exp.Values, exp.Insert, exp.Update, exp.Delete, exp.Merge)
 
 
 class Prepared:

@@ -32,7 +32,7 @@ from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import schema_name
@@ -55,6 +55,8 @@ from dsdb.sql.types.sql_type import DOUBLE
 
 NO_FROM = FromItem(tree=None, joins=[], relations=(), visible=(), filterable=())
 """The item of a query without FROM."""
+SHOWS_HIDDEN = "shows_hidden"
+"""Mark of a parsed table whose hidden columns the query may name (`hidden_name`)."""
 
 
 def bind_from(state: QueryState, first: exp.Expr | None, joins: Sequence[exp.Join], environment: Environment) -> FromItem:
@@ -62,9 +64,11 @@ def bind_from(state: QueryState, first: exp.Expr | None, joins: Sequence[exp.Joi
 
     Raises: UndefinedTableError, DuplicateAliasError, FeatureNotSupportedError, and the errors of the join conditions.
     """
-    if first is None:
-        return NO_FROM
-    item = _bind_item(state, first, NO_FROM, environment)
+    return NO_FROM if first is None else bind_joins(state, _bind_item(state, first, NO_FROM, environment), joins, environment)
+
+
+def bind_joins(state: QueryState, item: FromItem, joins: Sequence[exp.Join], environment: Environment) -> FromItem:
+    """Bind what follows the first item of a FROM list.  Raises as `bind_from` does."""
     done: FromItem = NO_FROM
     for join in joins:
         if _is_comma(join):
@@ -188,12 +192,14 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     cte = environment.ctes.get(name) if not node.args.get("db") else None
     if cte is not None:
         refuse_clauses(node, "this", "alias", "joins", "only")
+        if not cte.has_rows:
+            raise FeatureNotSupportedError(f'WITH query "{name}" does not have a RETURNING clause', position=position_of(node))
         columns = tuple(msgspec.structs.replace(column, engine_name=state.engine_name()) for column in cte.columns)
         renamed = exp.TableAlias(
             this=exp.to_identifier(state.query_name()), columns=[exp.to_identifier(column.engine_name) for column in columns]
         )
         tree = exp.Table(this=exp.to_identifier(cte.engine_name), alias=renamed)
-        relation = Relation(alias=alias.name if alias else name, columns=_rename_columns(columns, alias, name))
+        relation = Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name))
         return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=())
     reference = reference_of(node)
     table = state.table(node) if reference is None else _referenced(state, reference)
@@ -205,6 +211,28 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
         raise ObjectNotInStateError(
             f'materialized view "{table.name}" has not been populated', hint="Use the REFRESH MATERIALIZED VIEW command."
         )
+    source = base_source(state, table)
+    source.policy = state.row_policy(source, (SELECT,))
+    state.sources.append(source)
+    if node.args.get("sample") is not None:
+        source.add_filter(_in_sample(state, node.args["sample"]))
+    columns = source.columns
+    if node.meta.get(SHOWS_HIDDEN):
+        columns = tuple([msgspec.structs.replace(each, name=hidden_name(own), hidden=False) for each, own in zip(columns, table.columns)])
+    relation = _named_relation(state, node, table, columns, reference)
+    tree = exp.Table(this=exp.to_identifier(source.input_name))
+    # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
+    filterable = () if is_given(table) else (source,)
+    return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=filterable)
+
+
+def hidden_name(column: ColumnDescriptor) -> str:
+    """Return the name of a column under SHOWS_HIDDEN.  The blanks keep a hidden one apart from the names in statements."""
+    return f"row id of {column.name}" if column.hidden else column.name
+
+
+def base_source(state: QueryState, table: TableDescriptor) -> BaseSource:
+    """Make a new use of a table, with engine names for all its columns."""
     positions = {state.engine_name(): position for position in range(len(table.columns))}
     columns = tuple(
         RelationColumn(
@@ -220,15 +248,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     )
     source = BaseSource(state.input_name(), table, positions)
     source.columns, source.access = columns, state.row_access
-    source.policy = state.row_policy(source, state.changed.get(table.table_id, (SELECT,)))
-    state.sources.append(source)
-    if node.args.get("sample") is not None:
-        source.add_filter(_in_sample(state, node.args["sample"]))
-    relation = _named_relation(state, node, table, columns, reference)
-    tree = exp.Table(this=exp.to_identifier(source.input_name))
-    # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
-    filterable = () if is_given(table) else (source,)
-    return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=filterable)
+    return source
 
 
 def _in_sample(state: QueryState, sample: exp.Expr) -> exp.Expr:
@@ -280,7 +300,7 @@ def _named_relation(
             if (position := position_of(node)) is not None:
                 state.named[position] = named
     qualifier = () if alias or is_given(table) else (state.database, schema)
-    return Relation(alias=alias.name if alias else name, columns=_rename_columns(columns, alias, name), qualifier=qualifier)
+    return Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), qualifier=qualifier)
 
 
 def _schema_of(state: QueryState, table: TableDescriptor) -> str:
@@ -299,7 +319,7 @@ def _derived(state: QueryState, node: exp.Expr, environment: Environment) -> Fro
         node.set("joins", None)
     bound = state.bind_query(node, environment)
     name = alias.name if alias else ""
-    relation = Relation(alias=name, columns=_rename_columns(bound.columns, alias, name))
+    relation = Relation(alias=name, columns=rename_columns(bound.columns, alias, name))
     tree = bound.tree.subquery(state.query_name(), copy=False)
     return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=bound.filterable)
 
@@ -309,11 +329,12 @@ def _with_alias(item: FromItem, node: exp.Expr) -> FromItem:
     alias = node.args.get("alias")
     if alias is None:
         return item
-    relation = Relation(alias=alias.name, columns=_rename_columns(item.visible, alias, alias.name))
+    relation = Relation(alias=alias.name, columns=rename_columns(item.visible, alias, alias.name))
     return msgspec.structs.replace(item, relations=(relation,), visible=relation.columns)
 
 
-def _rename_columns(columns: Sequence[RelationColumn], alias: exp.TableAlias | None, name: str) -> tuple[RelationColumn, ...]:
+def rename_columns(columns: Sequence[RelationColumn], alias: exp.TableAlias | None, name: str) -> tuple[RelationColumn, ...]:
+    """Apply the list of columns in the alias of a relation, if there is one."""
     names = [column.name for column in alias.columns] if alias is not None else []
     shown = [column for column in columns if not column.hidden]
     if alias is not None and alias.meta.get(EXACT_COLUMNS) and len(names) != len(shown):

@@ -25,6 +25,7 @@ from dsdb.sql.bind.queries.select import bind_select, filler
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.writes.bound_write import holder_of
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     DuplicateAliasError,
@@ -33,6 +34,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.writes.parts import WRITES
 from dsdb.sql.types.sql_type import NUMERIC, TEXT, UNKNOWN, SqlType, TypeName
 
 
@@ -59,13 +61,17 @@ def _bind_with_unknowns(state: QueryState, node: exp.Expr, environment: Environm
         case exp.Values():
             refuse_clauses(node, "expressions", "with_", "order", "limit", "offset", "alias")
             bound = _with_order_and_limit(state, node, _bind_values(state, node, environment), environment)
-        case exp.Insert() | exp.Update() | exp.Delete():
-            raise FeatureNotSupportedError("a statement that changes data inside a query is not supported", position=position_of(node))
+        case exp.Insert() | exp.Update() | exp.Delete() | exp.Merge():
+            if state.bind_write is None:
+                message = "WITH clause containing a data-modifying statement must be at the top level"
+                raise FeatureNotSupportedError(message, position=position_of(node))
+            bound = state.bind_write(node, environment)
         case _:
             raise SqlSyntaxError(f"{node.key} is not a query", position=position_of(node))
     if ctes:
         bound = _wrap(state, bound) if bound.tree.args.get("with_") else bound
-        bound.tree.set("with_", exp.With(expressions=ctes, recursive=bool(with_ is not None and with_.args.get("recursive"))))
+        is_recursive = bool(with_ is not None and with_.args.get("recursive"))
+        holder_of(bound.tree, ctes).set("with_", exp.With(expressions=ctes, recursive=is_recursive))
     return bound
 
 
@@ -263,7 +269,8 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
         names = [exp.to_identifier(found.engine_name) for found in columns]
         alias = exp.TableAlias(this=exp.to_identifier(engine_name), columns=names)
         trees.append(exp.CTE(this=bound.tree, alias=alias, materialized=node.args.get("materialized")))
-        environment = environment.with_ctes({name: Cte(engine_name=engine_name, columns=columns)})
+        has_rows = not isinstance(node.this, WRITES) or bool(node.this.args.get("returning"))
+        environment = environment.with_ctes({name: Cte(engine_name=engine_name, columns=columns, has_rows=has_rows)})
     return trees, environment
 
 

@@ -33,10 +33,10 @@ def used_columns(state: QueryState, bound: BoundQuery) -> set[str]:
     return used
 
 
-def check_reads(state: QueryState, bound: BoundQuery, unchecked: int | None = None) -> None:
-    """Check the user's right to read what a query names.  unchecked: id of a table to leave out.  Raises InsufficientPrivilegeError."""
+def check_reads(state: QueryState, bound: BoundQuery) -> None:
+    """Check the user's right to read what a query names.  Raises InsufficientPrivilegeError."""
     used: set[str] | None = None
-    own = [(named, state.context.access) for named in state.reads if named.table.table_id != unchecked]
+    own = [(named, state.context.access) for named in state.reads]
     for named, access in own:
         if access is not None:
             access.check_schema(named.table)

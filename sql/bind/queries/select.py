@@ -68,7 +68,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     conditions += [more for condition in conditions for more in derive_conditions(condition, item.filterable)]
     conditions = push_down(conditions, item.filterable)
     select, scope, series = extract_series(state, select, scope)
-    items = _items(state, select, scope)
+    items = _items(state, select.expressions, scope, Clause.SELECT)
     orders = _orders(state, select, scope, items)
     distinct_on = _distinct_on(state, select, scope, items, orders)
     having = select.args.get("having")
@@ -76,7 +76,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     body = exp.Select()
     if series:
         item, conditions = _with_series(state, item, conditions, series), []
-    _set_source(body, item, conditions)
+    set_source(body, item, conditions)
     expressions = [found.bound for found in items] + [order.this for order in orders] + distinct_on
     expressions += [having_bound] if having_bound is not None else []
     if select.args.get("group") or having_bound is not None or scope.aggregates or any(map(contains_aggregate, expressions)):
@@ -85,7 +85,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
         grouping = _grouping(state, select, scope, items)
         if grouping.computed:
             inner = exp.Select(expressions=[exp.Star(), *grouping.computed])
-            _set_source(inner, item, conditions)
+            set_source(inner, item, conditions)
             body = exp.Select(from_=exp.From(this=inner.subquery(state.query_name(), copy=False)))
         grouper = Grouper(grouping, scope, [source for source in state.sources if source.positions.keys() <= scope.engine_names])
         for found in items:
@@ -131,11 +131,12 @@ def _passed(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
 def _with_series(state: QueryState, item: FromItem, conditions: Sequence[exp.Expr], series: Sequence[Series]) -> FromItem:
     """Return a FROM item with one row for each element of the SELECT list's series."""
     rows = exp.Select(expressions=[exp.Star()] if item.tree is not None else [])
-    _set_source(rows, item, conditions)
+    set_source(rows, item, conditions)
     return msgspec.structs.replace(item, tree=repeat_rows(state, rows, series).subquery(state.query_name(), copy=False), joins=[])
 
 
-def _set_source(body: exp.Select, item: FromItem, conditions: Sequence[exp.Expr]) -> None:
+def set_source(body: exp.Select, item: FromItem, conditions: Sequence[exp.Expr]) -> None:
+    """Set the FROM and WHERE of a bound SELECT."""
     if item.tree is not None:
         body.set("from_", exp.From(this=item.tree))
         body.set("joins", item.joins)
@@ -144,9 +145,14 @@ def _set_source(body: exp.Select, item: FromItem, conditions: Sequence[exp.Expr]
         body.set("where", exp.Where(this=where))
 
 
-def _items(state: QueryState, select: exp.Select, scope: QueryScope) -> list[_Item]:
+def bind_outputs(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clause: Clause) -> list[tuple[RelationColumn, exp.Expr]]:
+    """Bind a list like that of SELECT.  Return each output column with its value."""
+    return [(item.column, item.bound) for item in _items(state, nodes, scope, clause)]
+
+
+def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clause: Clause) -> list[_Item]:
     items: list[_Item] = []
-    for raw in [field for element in select.expressions for field in _fields(state, element, scope)]:
+    for raw in [field for element in nodes for field in _fields(state, element, scope)]:
         star = _star(raw)
         if star is not None:
             if not scope.relations:
@@ -155,7 +161,7 @@ def _items(state: QueryState, select: exp.Select, scope: QueryScope) -> list[_It
                 node = column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal, position=position_of(raw))
                 items.append(_item(state, None, node, found.name))
             continue
-        bound = state.scalar(raw.this if isinstance(raw, exp.Alias) else raw, scope, Clause.SELECT)
+        bound = state.scalar(raw.this if isinstance(raw, exp.Alias) else raw, scope, clause)
         items.append(_item(state, raw, bound, output_name(raw, type_of(bound).name)))
     return items
 

@@ -47,6 +47,10 @@ class Clause(enum.Enum):
     LIMIT = "LIMIT"
     VALUES = "VALUES"
     FUNCTION = "functions in FROM"
+    UPDATE = "UPDATE"
+    WHEN = "MERGE WHEN conditions"
+    CONFLICT = "ON CONFLICT"
+    RETURNING = "RETURNING"
 
 
 _WITH_AGGREGATES = frozenset({Clause.SELECT, Clause.HAVING, Clause.ORDER_BY})
@@ -54,10 +58,11 @@ _WITH_WINDOWS = frozenset({Clause.SELECT, Clause.ORDER_BY})
 
 
 class Cte(msgspec.Struct, frozen=True, kw_only=True):
-    """A common table expression: its name in the engine's SQL, and its columns."""
+    """A common table expression: its name in the engine's SQL, and its columns.  has_rows: false for a write without RETURNING."""
 
     engine_name: str
     columns: tuple[RelationColumn, ...]
+    has_rows: bool = True
 
 
 class UserName(NamedTuple):
@@ -119,8 +124,8 @@ class QueryState:
         """Those of `reads` with a position in the text, by that, for queries that are stored."""
         self.row_access = context.access
         """Whose policies hold: the user's, or in a view its owner's."""
-        self.changed: Mapping[int, Sequence[str]] = {}
-        """Commands whose policies hold, by id of a table whose rows are found to be changed or locked; for others, those of SELECT."""
+        self.bind_write: Callable[[exp.Expr, Environment], BoundQuery] | None = None
+        """Binds INSERT, UPDATE, DELETE and MERGE; None if the statement may not write."""
         self.is_definition = False
         """Whether the query is only stored, so that a materialised view in it needs no rows."""
         self.view_depth = 0
@@ -177,14 +182,14 @@ class QueryState:
             return CATALOG_TABLES[node.name]
         return found or self.names.table(parts, position=position_of(node))
 
-    def row_policy(self, source: BaseSource, commands: Sequence[str]) -> exp.Expr | None:
+    def row_policy(self, source: BaseSource, commands: Sequence[str], *, of_new_rows: bool = False) -> exp.Expr | None:
         """Bind the condition of a table's policies for some commands, if they concern its reader.  Raises InsufficientPrivilegeError."""
         table, columns = source.table, source.columns
         if not table.has_row_security:
             return None
         is_off = self.context.settings().get("row_security") == "off"
         values = self.context.policy_values
-        found = [policy_of(table, source.access, command, values, self.names, is_off=is_off) for command in commands]
+        found = [policy_of(table, source.access, each, values, self.names, is_off=is_off, of_new_rows=of_new_rows) for each in commands]
         trees = [tree for tree in found if tree is not None]
         if not trees:
             return None

@@ -123,7 +123,7 @@ class Series(NamedTuple):
 
 def extract_series(state: QueryState, select: exp.Select, scope: QueryScope) -> tuple[exp.Select, QueryScope, list[Series]]:
     """Replace the series in a SELECT list by columns.  Return the changed SELECT, the scope with these columns, and the series."""
-    if not any(_is_expanded(as_call(node)) for raw in select.expressions for node in _own_nodes(raw)):
+    if not any(is_set_returning(as_call(node)) for raw in select.expressions for node in _own_nodes(raw)):
         return select, scope, []
     select = select.copy()
     for unnested in [node for raw in select.expressions for node in _own_nodes(raw) if isinstance(node, exp.Explode)]:
@@ -131,7 +131,7 @@ def extract_series(state: QueryState, select: exp.Select, scope: QueryScope) -> 
     columns: list[RelationColumn] = []
     series: list[Series] = []
     for raw in list(select.expressions):
-        for node in [node for node in _own_nodes(raw) if _is_expanded(node)]:
+        for node in [node for node in _own_nodes(raw) if is_set_returning(node)]:
             _check_place(node)
             values, element_type, zone = _expanded(state, scope, node)
             found = RelationColumn(name=str(len(columns) + 1), engine_name=state.engine_name(), type=element_type)
@@ -245,12 +245,13 @@ def _is_series(node: exp.Expr) -> bool:
     return isinstance(node, exp.Anonymous) and node.name in ("generate_series", _PARTITIONS)
 
 
-def _is_expanded(node: exp.Expr) -> bool:
+def is_set_returning(node: exp.Expr) -> bool:
+    """Tell whether a parsed node calls a set-returning function."""
     return _is_series(node) or (isinstance(node, exp.Anonymous) and (node.name in JSON_ROWS or node.name in ARRAY_ROWS))
 
 
 def _own_nodes(raw: exp.Expr) -> list[exp.Expr]:
-    return list(raw.walk(prune=lambda node: isinstance(node, exp.Query) or _is_expanded(node)))
+    return list(raw.walk(prune=lambda node: isinstance(node, exp.Query) or is_set_returning(node)))
 
 
 def _output(element: exp.Expr, found: RelationColumn, zone: TimeZone | None) -> exp.Expr:

@@ -10,6 +10,9 @@ Invariants:
 """
 
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 import msgspec
 from sqlglot import exp
 
@@ -38,6 +41,20 @@ _ALL_ROWS = 2**61
 
 def bind_view(state: QueryState, view: TableDescriptor) -> BoundQuery:
     """Bind the query of a view.  Raises StatementTooComplexError."""
+    with enter_view(state, view):
+        if state.row_access is not None:
+            _check_reader(state, view, state.row_access)
+        bound = state.bind_query(view_query(view, state.names), Environment())
+    bound = _with_declared_times(state, bound, view)
+    if is_on(view.parameters, SECURITY_BARRIER):
+        bound = _behind_barrier(state, bound)
+    columns = [msgspec.structs.replace(found, name=each.name) for found, each in zip(bound.columns, view.columns, strict=True)]
+    return BoundQuery(tree=bound.tree, columns=tuple(columns), filterable=bound.filterable)
+
+
+@contextmanager
+def enter_view(state: QueryState, view: TableDescriptor) -> Iterator[None]:
+    """Bind parts of a view's query, under the rights that the view reads with.  Raises StatementTooComplexError."""
     state.view_depth += 1
     state.view_count += 1
     if state.view_depth > DEPTH_MAX:
@@ -46,17 +63,10 @@ def bind_view(state: QueryState, view: TableDescriptor) -> BoundQuery:
         raise StatementTooComplexError(f"the statement uses more than {VIEWS_MAX} views", hint="Use materialized views.")
     access = state.context.access
     reader = access if access is None or is_on(view.parameters, SECURITY_INVOKER) else access.of_role(view.owner_id)
-    if reader is not None:
-        _check_reader(state, view, reader)
     outside, state.row_access = state.row_access, reader
-    bound = state.bind_query(view_query(view, state.names), Environment())
+    yield
     state.row_access = outside
     state.view_depth -= 1
-    bound = _with_declared_times(state, bound, view)
-    if is_on(view.parameters, SECURITY_BARRIER):
-        bound = _behind_barrier(state, bound)
-    columns = [msgspec.structs.replace(found, name=each.name) for found, each in zip(bound.columns, view.columns, strict=True)]
-    return BoundQuery(tree=bound.tree, columns=tuple(columns), filterable=bound.filterable)
 
 
 def _with_declared_times(state: QueryState, bound: BoundQuery, view: TableDescriptor) -> BoundQuery:

@@ -1,6 +1,6 @@
 """Binds the query of a statement, checks the rights that it needs, and gives all that the planner must know about it."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 import msgspec
 from sqlglot import exp
@@ -26,23 +26,11 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
     names: Mapping[str, UserName] = {}
 
 
-def bind_whole_query(
-    tree: exp.Expr,
-    catalog: CatalogSnapshot,
-    database_id: int,
-    context: BindContext,
-    *,
-    unchecked: int | None = None,
-    changed: Mapping[int, Sequence[str]] = {},
-) -> WholeQuery:
-    """Bind a query.  unchecked: id of a table that the user need not have the right to read; changed: as of `QueryState`.
-
-    Raises SqlErrors about the query.
-    """
+def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int, context: BindContext) -> WholeQuery:
+    """Bind a query.  Raises SqlErrors about it."""
     state = query_state(catalog, database_id, context)
-    state.changed = changed
     bound = bind_query(state, tree, Environment())
-    check_reads(state, bound, unchecked)
+    check_reads(state, bound)
     return whole_query(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))
 
 

@@ -30,8 +30,14 @@ _PLACE = "place"
 
 def stored_tree(text: str, use: Use, table: TableDescriptor, names: Names | None, references: Sequence[ViewReference] = ()) -> exp.Expr:
     """Return the tree of a text of a table.  names: None if only the types of the columns are known.  Raises UndefinedObjectError."""
-    tree = _parsed(text, use).copy()
+    tree = marked_tree(text, use, references)
     resolve_types(tree, stored_types(table, names))
+    return tree
+
+
+def marked_tree(text: str, use: Use, references: Sequence[ViewReference]) -> exp.Expr:
+    """Return the tree of a stored text, in which the tables have their references.  Its types are not resolved."""
+    tree = _parsed(text, use).copy()
     for node in tree.find_all(exp.Table) if references else ():
         if node._meta and _PLACE in node._meta:
             node._meta = Marks({REFERENCE: references[node._meta[_PLACE]]})

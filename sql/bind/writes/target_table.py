@@ -1,14 +1,13 @@
 """The table that a statement writes: its columns for the binder, and its NOT NULL, CHECK and DEFAULT as compiled functions.
 
-    engine names   c1, c2, …   columns of the row               positions 0 … n−1 in the input of compiled functions
-                   e1, e2, …   `excluded`, in ON CONFLICT       positions n … 2n−1
+    engine names   c1, c2, …   columns of the row, at positions 0 … n−1 in the input of compiled functions
 
 Invariants:
 - A row that has passed `RowRules.check` satisfies NOT NULL and CHECK.  `completed` also computes its generated columns.
 - Stored expressions are bound when the statement is planned, so an invalid one fails before any row is written.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Protocol
 
 from sqlglot import exp
@@ -20,11 +19,11 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, Inde
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, refuse_system
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     CheckViolationError,
-    DatatypeMismatchError,
     DuplicateColumnError,
     InsufficientPrivilegeError,
     NotNullViolationError,
@@ -41,7 +40,6 @@ from dsdb.sql.table.writer import IndexEntries, RowFunction, TableWriter
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
 
-EXCLUDED = "excluded"
 SHOWN_CHARS_MAX = 64
 """Characters of each value of a failing row in errors."""
 
@@ -64,40 +62,25 @@ class TableBinder(Protocol):
 
 
 class Target:
-    """The table that a statement writes, under its name or alias.
+    """The table that a statement writes.
 
     relation, scope: its columns for the binder; stored_scope: for expressions in descriptors, which may name columns that are being added;
     columns: position in a row by engine name.
     """
 
-    def __init__(self, table: TableDescriptor, database: str, *, alias: str | None = None, schema: str = PUBLIC_SCHEMA) -> None:
+    def __init__(self, table: TableDescriptor, database: str, *, schema: str = PUBLIC_SCHEMA) -> None:
         self.table = table
         self.rows: TableRows = rows_of(table)
-        self.relation = _relation(table, alias or table.name, "c", () if alias else (database, schema))
+        self.relation = _relation(table, (database, schema))
         self.scope = QueryScope((self.relation,), self.relation.columns)
         self.stored_scope = self.scope
         if any(column.hidden for column in table.columns):
-            whole = _relation(table, table.name, "c", (database, schema), unhide=True)
+            whole = _relation(table, (database, schema), unhide=True)
             self.stored_scope = QueryScope((whole,), whole.columns)
         self.columns: Mapping[str, int] = {column.engine_name: column.ordinal for column in self.relation.columns}
 
-    def with_excluded(self) -> tuple[QueryScope, Mapping[str, int]]:
-        """Return the scope of ON CONFLICT DO UPDATE: the existing row, and `excluded`, the row proposed for insertion."""
-        excluded = _relation(self.table, EXCLUDED, "e", ())
-        width = len(self.table.columns)
-        columns = {**self.columns, **{column.engine_name: width + column.ordinal for column in excluded.columns}}
-        return QueryScope((self.relation, excluded), self.relation.columns + excluded.columns), columns
-
     def position(self, name: str, *, node: exp.Expr | None = None) -> int:
-        """Return the position of a column.  Raises UndefinedColumnError, DatatypeMismatchError (a field of a column)."""
-        if isinstance(node, exp.Column) and len(node.parts) > 1:
-            first = node.parts[0].name
-            if any(column.name == first for column in self.table.columns):
-                raise DatatypeMismatchError(
-                    f'cannot assign to field "{name}" of column "{first}" because its type is not a composite type',
-                    position=position_of(node),
-                )
-            name = first
+        """Return the position of a column.  Raises UndefinedColumnError."""
         for position, column in enumerate(self.table.columns):
             if column.name == name and not column.hidden:
                 return position
@@ -118,20 +101,41 @@ class Target:
         return [position for position, column in enumerate(self.table.columns) if not column.hidden]
 
 
-def find_written(parts: Sequence[str], binder: TableBinder, verb: str, *, position: int | None = None) -> TableDescriptor:
-    """Find a table to write to.  verb: for the error about a view.
+def find_relation(parts: Sequence[str], names: Names, verb: str, *, position: int | None = None) -> TableDescriptor:
+    """Find a table or view to write to.  verb: for errors, as in `insert into`.
 
     Raises UndefinedTableError, FeatureNotSupportedError, WrongObjectTypeError, ObjectNotInStateError.
     """
     if len(parts) > 1 and parts[-2] == INFORMATION_SCHEMA and parts[-1] in INFORMATION_TABLES:
-        raise ObjectNotInStateError(f'cannot {verb} view "{parts[-1]}"', detail="Views can only be read.", position=position)
+        raise ObjectNotInStateError(f'cannot {verb} view "{parts[-1]}"', detail="This view can only be read.", position=position)
     refuse_system(parts)
-    table = binder.names.table(parts, position=position)
+    table = names.table(parts, position=position)
     if table.is_materialized:
         raise WrongObjectTypeError(f'cannot change materialized view "{table.name}"', position=position)
-    if table.is_view:
-        raise ObjectNotInStateError(f'cannot {verb} view "{table.name}"', detail="Views can only be read.", position=position)
     return table
+
+
+def find_written(parts: Sequence[str], binder: TableBinder, verb: str) -> TableDescriptor:
+    """Do the same as `find_relation`, but refuse views."""
+    table = find_relation(parts, binder.names, verb)
+    if table.is_view:
+        raise ObjectNotInStateError(f'cannot {verb} view "{table.name}"', hint="Name its table, or use INSERT.")
+    return table
+
+
+def check_write(binder: TableBinder, target: Target, right: Right, positions: Collection[int] = ()) -> None:
+    """Check a right on the target, or on its columns at some positions.  Raises InsufficientPrivilegeError."""
+    if not binder.access.may(target.table, right):
+        binder.access.check(target.table, right, [target.table.columns[position].column_id for position in positions])
+
+
+def check_default(binder: TableBinder, column: ColumnDescriptor) -> None:
+    """Check that the user may take numbers from the sequence in a column's DEFAULT.  An identity column needs no right on its sequence.
+
+    Raises InsufficientPrivilegeError.
+    """
+    if column.identity is not None and column.identity.is_default and (found := binder.catalog.sequence_by_id(column.identity.sequence_id)):
+        binder.access.check_reached(found, Right.USAGE | Right.UPDATE)
 
 
 def bind_writer(target: Target, binder: TableBinder) -> TableWriter:
@@ -151,11 +155,11 @@ def bind_index(index: IndexDescriptor, target: Target, binder: TableBinder) -> I
     return IndexEntries(target.table, index, [compiled(found.text, Use.INDEX_KEY) for found in index.expressions], predicate)
 
 
-def _relation(table: TableDescriptor, alias: str, prefix: str, qualifier: tuple[str, ...], *, unhide: bool = False) -> Relation:
+def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: bool = False) -> Relation:
     columns = tuple(
         RelationColumn(
             name=column.name,
-            engine_name=f"{prefix}{position + 1}",
+            engine_name=f"c{position + 1}",
             type=column.type,
             nullable=column.nullable,
             ordinal=position,
@@ -163,7 +167,7 @@ def _relation(table: TableDescriptor, alias: str, prefix: str, qualifier: tuple[
         )
         for position, column in enumerate(table.columns)
     )
-    return Relation(alias=alias, columns=columns, qualifier=qualifier)
+    return Relation(alias=table.name, columns=columns, qualifier=qualifier)
 
 
 class RowRules:
@@ -201,24 +205,30 @@ class RowRules:
         """Return the positions of columns that a statement sets, with those of the generated columns."""
         return frozenset([*positions, *[position for position, _ in self.generated]])
 
-    def completed_rows(self, rows: Sequence[Row], parameters: Sequence[Datum]) -> Sequence[Row]:
-        """Do for many rows what `completed` does."""
-        if self.generated or self._checks or self._policies:
-            return [self.completed(row, parameters) for row in rows]
-        required = self._required
+    def with_generated_values(self, rows: Sequence[Row], parameters: Sequence[Datum]) -> Sequence[Row]:
+        """Compute the generated columns of some rows.  Raises the errors of the expressions."""
+        return [self._generated(row, parameters) for row in rows] if self.generated else rows
+
+    def _generated(self, row: Sequence[Datum], parameters: Sequence[Datum]) -> Row:
+        changed = list(row)
+        for position, value in self.generated:
+            changed[position] = value(row, parameters)
+        return tuple(changed)
+
+    def check_rows(self, rows: Sequence[Row], parameters: Sequence[Datum]) -> None:
+        """Do for many rows what `check` does."""
+        required, has_conditions = self._required, bool(self._checks or self._policies)
         for row in rows:
+            if has_conditions:
+                self.check(row, parameters)
             for position in required:
                 if row[position] is None:
                     self.check(row, parameters)
-        return rows
 
     def completed(self, row: Sequence[Datum], parameters: Sequence[Datum]) -> Row:
         """Compute the generated columns of a row, and check it.  Raises the same errors as `check`, and those of the expressions."""
         if self.generated:
-            given, changed = tuple(row), list(row)
-            for position, value in self.generated:
-                changed[position] = value(given, parameters)
-            row = changed
+            row = self._generated(row, parameters)
         self.check(row, parameters)
         return tuple(row)
 

@@ -55,7 +55,8 @@ OF_TABLES: Known = {
     "user_catalog_table": _BOOLEAN,
 }
 SECURITY_BARRIER, SECURITY_INVOKER = "security_barrier", "security_invoker"
-OF_VIEWS: Known = {SECURITY_BARRIER: _BOOLEAN, SECURITY_INVOKER: _BOOLEAN}
+CHECK_OPTION = "check_option"
+OF_VIEWS: Known = {SECURITY_BARRIER: _BOOLEAN, SECURITY_INVOKER: _BOOLEAN, CHECK_OPTION: _Values("enum")}
 OF_COLUMNS: Known = dict.fromkeys(("n_distinct", "n_distinct_inherited"), _Values("floating point", -1, _FLOAT_MAX))
 OF_INDEXES: Mapping[str, Known] = {
     "btree": {
@@ -80,8 +81,6 @@ def with_parameters(old: Sequence[str], given: Iterable[tuple[str, str | None]],
             if _boolean(name, value):
                 raise FeatureNotSupportedError("tables declared WITH OIDS are not supported")
             continue
-        if name == "check_option" and known is OF_VIEWS:
-            raise FeatureNotSupportedError("WITH CHECK OPTION is not supported", hint="No row can be written through a view.")
         namespace, _, short = name.rpartition(".")
         if namespace and not any(each.startswith(f"{namespace}.") for each in known):
             raise InvalidParameterError(f'unrecognized parameter namespace "{namespace}"')
@@ -106,9 +105,17 @@ def is_on(parameters: Sequence[str], name: str) -> bool:
     return any(_boolean(name, each.partition("=")[2]) for each in parameters if each.partition("=")[0] == name)
 
 
+def check_option_of(parameters: Sequence[str]) -> str | None:
+    """Return "local" or "cascaded" for a view WITH CHECK OPTION; else None."""
+    return next((each.partition("=")[2].lower() for each in parameters if each.partition("=")[0] == CHECK_OPTION), None)
+
+
 def _check(name: str, value: str, values: _Values) -> None:
     if values.kind == "boolean":
         _boolean(name, value)
+    elif name == CHECK_OPTION:
+        if value.lower() not in ("local", "cascaded"):
+            raise _invalid(name, value, values.kind, 'Valid values are "local" and "cascaded".')
     elif values.kind == "enum":
         if value.lower() not in _CLEANUPS:
             raise _invalid(name, value, values.kind, 'Valid values are "on", "off", and "auto".')

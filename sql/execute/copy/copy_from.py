@@ -13,7 +13,7 @@ from contextlib import aclosing
 import pyarrow as pa
 from sqlglot import exp
 
-from dsdb.sql.bind.writes.target_table import Target, bind_writer, find_written
+from dsdb.sql.bind.writes.target_table import Target, bind_writer, check_default, check_write, find_written
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import (
@@ -26,7 +26,6 @@ from dsdb.sql.execute.client_inputs import InputStream
 from dsdb.sql.execute.copy.import_parts import PartJob, begin_part, end_part, run_job
 from dsdb.sql.execute.copy.ingest import open_ingest
 from dsdb.sql.execute.dml.whole_rows import WholeRows
-from dsdb.sql.execute.dml.write_rights import check_default, check_write
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.statement_binder import StatementBinder

@@ -5,7 +5,7 @@ from contextlib import aclosing
 
 import pyarrow as pa
 
-from dsdb.sql.errors import NoActiveTransactionError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, NoActiveTransactionError, SqlError
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.cursors.locked_rows import locked_batches
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
@@ -24,6 +24,8 @@ class DeclarePlan:
     """DECLARE.  The query begins at once, but its rows are read when they are fetched."""
 
     def __init__(self, options: CursorOptions, query: Plan, text: str) -> None:
+        if query.is_writing:
+            raise FeatureNotSupportedError("DECLARE CURSOR must not contain data-modifying statements in WITH")
         self._text = text
         self._options = options
         self._query = query

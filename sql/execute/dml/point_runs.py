@@ -3,23 +3,22 @@
     keys of all runs ─▶ lock and read them with one request ─▶ slice by slice: evaluate run by run ▸ write ▸ check foreign keys
 
 The result is that of single runs, because a run depends only on the rows that it names, and finds them as the earlier runs have left them.
-This needs a plan that changes no unique key and removes no key that a foreign key may refer to.  The plan decides that.
+This needs a plan that changes no unique key and removes no key that a foreign key may refer to.
 
 Invariants:
 - A slice in which anything fails is undone, and no later one runs.  The caller finds the failing run by running them one by one.
 - In a table with foreign keys, only one run of a slice changes a row.  The check excuses a missing parent if the row has changed again.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Generic, TypeAlias, TypeVar
+from typing import TypeAlias
 
 import trio
 
-from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
-from dsdb.sql.execute.dml.row_finder import RowFinder
+from dsdb.sql.execute.dml.keyed_writes import KeyedChange
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
@@ -27,31 +26,17 @@ from dsdb.storage.datum import Datum
 SLICE_S = 0.001
 """Time for the evaluation of one slice.  It also limits the memory of the slice's rows.  Writing them takes about as long again."""
 
-New = TypeVar("New", Row, None)
-"""What becomes of a row: its new version, or None if it is deleted."""
 Run: TypeAlias = tuple[Sequence[Datum], Sequence[bytes]]
 """The parameters of a run, and the keys that it names."""
 
 
-class PointRuns(Generic[New]):
-    """An UPDATE or DELETE whose runs can run at once.
+class PointRuns:
+    """An UPDATE or DELETE whose runs can run at once."""
 
-    command: for the tag; change: computes the new version of a row for some parameters; write: writes pairs of old and new, in order.
-    """
-
-    def __init__(
-        self,
-        command: str,
-        target: Target,
-        finder: RowFinder,
-        change: Callable[[Row, Sequence[Datum]], New],
-        write: Callable[[Sequence[tuple[Row, New]], Execution], Awaitable[None]],
-    ) -> None:
-        self.command = command
-        self._target = target
-        self._finder = finder
-        self._change: Callable[[Row, Sequence[Datum]], New] = change
-        self._write: Callable[[Sequence[tuple[Row, New]], Execution], Awaitable[None]] = write
+    def __init__(self, change: KeyedChange) -> None:
+        assert change.is_independent, change.write.table.name
+        self._change = change
+        self._target = change.write.target
 
     async def run(self, part: Sequence[Sequence[Datum]], execution: Execution) -> tuple[int, int]:
         """Run for some lists of parameters.  Return how many of the first ones have run, and the number of rows that they have changed.
@@ -59,7 +44,7 @@ class PointRuns(Generic[New]):
         Raises PortErrors.
         """
         runs: list[Run] = []
-        keys_of = self._finder.keys
+        keys_of = self._change.keys
         with suppress(SqlError):
             for parameters in part:
                 runs.append((parameters, keys_of(parameters)))
@@ -71,7 +56,7 @@ class PointRuns(Generic[New]):
             mark, execution.unchecked_keys = txn.savepoint(), None
             try:
                 evaluated, changes, changed = self._evaluate(runs[done:], stored)
-                await self._write(changes, execution)
+                await self._change.store(changes, execution)
                 if execution.unchecked_keys:
                     await enforce_foreign_keys(execution)
             except SqlError:
@@ -86,12 +71,12 @@ class PointRuns(Generic[New]):
         execution.note_changed(self._target.table, count)
         return done, count
 
-    def _evaluate(self, runs: Sequence[Run], stored: Mapping[bytes, bytes | None]) -> tuple[int, list[tuple[Row, New]], list[bytes]]:
+    def _evaluate(self, runs: Sequence[Run], stored: Mapping[bytes, bytes | None]) -> tuple[int, list[tuple[Row, Row | None]], list[bytes]]:
         """Evaluate the first runs as one slice.  Return their number, their changes, and the keys of these.  Raises SqlErrors."""
-        decode, filters, change = self._target.rows.decode, self._finder.filters, self._change
+        decode, filters, change = self._target.rows.decode, self._change.filters, self._change.changed
         has_parents = bool(self._target.table.foreign_keys)
-        changes: list[tuple[Row, New]] = []
-        changed: dict[bytes, New] = {}
+        changes: list[tuple[Row, Row | None]] = []
+        changed: dict[bytes, Row | None] = {}
         now = trio.lowlevel.current_clock().current_time
         until, count = now() + SLICE_S, 0
         for parameters, keys in runs:

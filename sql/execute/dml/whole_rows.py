@@ -16,16 +16,16 @@ import pyarrow.compute as pc
 import trio
 
 from dsdb.sql.bind.scalars.session_formats import assignment_function, text_parser
-from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_generated, compile_default
+from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_generated, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DatatypeMismatchError, InvalidDataError, NotNullViolationError, SqlError, concerning
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.exact_casts import exact_cast
 from dsdb.sql.slices import SLICE_ROWS_MAX
+from dsdb.sql.table.writer import RowFunction
 from dsdb.sql.types.sql_type import BIGINT, UNKNOWN, SqlType, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding import row_arrow
@@ -131,7 +131,7 @@ class WholeRows:
         target: Target,
         positions: Sequence[int],
         given: Sequence[SqlType],
-        binder: StatementBinder,
+        binder: TableBinder,
         sequence_of: Callable[[int], SequenceDescriptor],
         *,
         is_exact: bool = False,
@@ -145,7 +145,7 @@ class WholeRows:
         columns = target.table.columns
         self._converters = [ColumnConverter(type_, columns[at], is_exact=is_exact) for at, type_ in zip(positions, given)]
         absent = [(at, column) for at, column in enumerate(columns) if at not in positions]
-        self._defaults: list[tuple[int, Compiled | None]] = [
+        self._defaults: list[tuple[int, RowFunction | None]] = [
             (at, compile_default(target, column, binder)) for at, column in absent if column.identity is None
         ]
         self._generated = [
@@ -203,7 +203,7 @@ class WholeRows:
         for (position, _), values in zip(self._generated, computed):
             arrays[position] = row_arrow.datums_to_arrow(self._layouts[position], values)
 
-    def _defaulted(self, position: int, default: Compiled | None, rows: int, execution: Execution) -> pa.Array:
+    def _defaulted(self, position: int, default: RowFunction | None, rows: int, execution: Execution) -> pa.Array:
         if default is None:
             return pa.nulls(rows, self._schema.field(position).type)
         values = [default((), execution.parameters) for _ in range(rows)]

@@ -8,6 +8,7 @@ Not here: tables (`dsdb.sql.execute.ddl.alter`).
 
 import msgspec
 
+from dsdb.sql.bind.writes.simple_views import check_options
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
@@ -78,6 +79,7 @@ def plan_alter_relation(statement: AlterStatement, binder: StatementBinder) -> D
                     assert isinstance(view, TableDescriptor), "an earlier action may have changed it"
                     given, old = action.parameters, view.parameters
                     parameters = without_parameters(old, given) if action.is_reset else with_parameters(old, given, OF_VIEWS)
+                    check_options(_replace(view, parameters=parameters), editor.catalog)
                     _change(editor, found, _replace(view, parameters=parameters))
                 case SetRowSecurity():
                     raise WrongObjectTypeError(f'"{found.name}" is not a table')

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.writes.simple_views import check_options
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -48,6 +49,7 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
 
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
         definition = read_view(statement, binder.for_catalog(editor.catalog))
+        check_options(_replace(definition.view(name[-1], 0, 0, 0), parameters=parameters), editor.catalog)
         parts, notices = name, list[Notice]()
         if not statement.is_temporary and any(_is_temporary(each.table_id, editor.catalog) for each in definition.references):
             parts = checked_parts(name, binder, is_temporary=True)

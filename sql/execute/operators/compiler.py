@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Any
 
+from dsdb.sql.execute.dml.mutate import compile_mutate
+from dsdb.sql.execute.dml.statement_writes import compile_snapshot
 from dsdb.sql.execute.operators import engine, groups, joins, locks, next_values, scans, sets, steps
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Producer
@@ -24,6 +26,8 @@ COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = 
     operators.With: sets.compile_with,
     operators.LockRows: locks.compile_lock_rows,
     operators.SkipLocked: locks.compile_skip_locked,
+    operators.Mutate: compile_mutate,
+    operators.Snapshot: compile_snapshot,
     operators.NestedLoop: joins.compile_nested_loop,
     operators.HashJoin: joins.compile_hash_join,
     operators.Append: sets.compile_append,

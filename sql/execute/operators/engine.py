@@ -29,7 +29,7 @@ class Trials:
 
     def __init__(self, adaptive: Adaptive, compile_: Compile) -> None:
         self._budget = adaptive.budget
-        self._by_rows = compile_(adaptive.by_rows)
+        self.by_rows = compile_(adaptive.by_rows)
         self._is_unlikely = adaptive.is_unlikely
         self.engine_runs = int(self._is_unlikely)
         """How many of the next runs go to the engine at once."""
@@ -44,7 +44,7 @@ class Trials:
         trial = run.fork()
         trial.meter = Meter(self._budget)
         try:
-            rows = await collect(self._by_rows, trial)
+            rows = await collect(self.by_rows, trial)
         except (OverBudgetError, NumericOutOfRangeError):
             # The engine also copes with a joined value that is too wide for the key that it is looked up in.
             self._failures += 1

@@ -41,7 +41,7 @@ def _check_count(rows: int) -> None:
         raise ProgramLimitError(f"a statement that locks more than {LOCKED_ROWS_MAX} rows", hint="Lock the rows in several statements.")
 
 
-def _search(run: Run) -> Run:
+def unrecorded_run(run: Run) -> Run:
     """Return a run whose cached results are forgotten with it, because its reads may never be recorded."""
     search = run.fork()
     search.shared = dict(run.shared)
@@ -65,7 +65,7 @@ def compile_lock_rows(lock: LockRows, compile_: Compile) -> Producer:
             return await give(rows, run, consume, wanted)
         while True:
             with txn.unrecorded() as reads:
-                rows = await collect(source, _search(run), LOCKED_ROWS_MAX + 1)
+                rows = await collect(source, unrecorded_run(run), LOCKED_ROWS_MAX + 1)
             read_ts = txn.read_ts
             await lock_all(rows, run)
             if txn.read_ts == read_ts:
@@ -93,7 +93,7 @@ def compile_skip_locked(skip: SkipLocked, compile_: Compile) -> Producer:
         while missing > 0:
             count = min(count, LOCKED_ROWS_MAX + 1)
             with run.execution.txn.unrecorded():
-                found = await collect(candidates, _search(run).with_arguments((count,), skip.after))
+                found = await collect(candidates, unrecorded_run(run).with_arguments((count,), skip.after))
             # A row of one table is a candidate once for each row that it joins with.
             waiting = [row for row in found if row not in tried]
             while waiting and missing > 0:

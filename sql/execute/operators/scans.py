@@ -57,6 +57,10 @@ class _CompiledScan:
             return wanted
         if self._scan.lock is None:
             stored = await run.reader.get(keys)
+        elif self._scan.is_for_write:
+            if run.execution.next_parameters:
+                await run.execution.lock_ahead(self._keys)
+            stored = await run.execution.get_for_update(keys)
         else:
             # SKIP LOCKED gives no value for rows that others have locked.
             stored = [value for _, value in await run.execution.lock(keys, self._scan.lock)]

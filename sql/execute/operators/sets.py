@@ -51,10 +51,13 @@ def compile_with(with_: With, compile_: Compile) -> Producer:
     """Compile WITH."""
     source, queries = compile_(with_.source), [(name, compile_(query)) for name, query in with_.queries]
 
-    def produce(run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         for name, query in queries:
             run = _with_rows(run, name, _once(query, run))
-        return source(run, consume, wanted)
+        wanted = await source(run, consume, wanted)
+        for name in reversed(with_.writes):
+            await run.ctes[name](run)
+        return wanted
 
     return produce
 

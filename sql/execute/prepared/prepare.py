@@ -16,15 +16,13 @@ from dsdb.sql.errors import (
     ProgramLimitError,
     UndefinedPreparedStatementError,
 )
-from dsdb.sql.execute.dml.early_queries import has_early_queries, without_early_queries
-from dsdb.sql.execute.dml.insert import insert_target
-from dsdb.sql.execute.dml.returning import Returning, bind_target
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.session_state import PreparedStatement
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import ParsedStatement, PrepareStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement
+from dsdb.sql.parse.writes.parts import WRITES, writes_in
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
 
@@ -85,16 +83,10 @@ def _parameters_in(statement: ParsedStatement) -> set[int]:
 def columns_of(statement: ParsedStatement, binder: StatementBinder) -> tuple[ResultColumn, ...] | None:
     """Return the columns of the result of a query or a change of rows; None if it returns no rows."""
     tree = statement.tree
-    if not isinstance(tree, exp.Query | exp.Values | exp.Insert | exp.Update | exp.Delete):
+    if not isinstance(tree, exp.Query | exp.Values) and not (isinstance(tree, WRITES) and tree.args.get("returning")):
         return None
     with binder.context.policy_values.gathered():
-        if isinstance(tree, exp.Query | exp.Values):
-            return binder.plan_query(tree).columns
-        if tree.args.get("returning") is None:
-            return None
-        rest = without_early_queries(tree, binder) if has_early_queries(tree) else tree
-        target = insert_target(rest, binder)[0] if isinstance(rest, exp.Insert) else bind_target(binder, rest.this)
-        return Returning(rest.args["returning"], target, binder).columns
+        return binder.bind_writing(statement).columns if writes_in(tree) else binder.plan_query(tree).columns
 
 
 class DeallocatePlan:

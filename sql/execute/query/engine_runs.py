@@ -1,22 +1,25 @@
 """Runs the engine's part of a statement, and converts its result."""
 
 from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
+from contextlib import ExitStack, aclosing
 
 import pyarrow as pa
 import trio
 
 from dsdb.sql.execute.changes.query_inputs import ChangeInputs
+from dsdb.sql.execute.engine.spool import SpoolPart
+from dsdb.sql.execute.operators.run import ALL, Producer, Run
 from dsdb.sql.execute.query.select import QueryRun
 from dsdb.sql.execute.result import Result, as_batches
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.show.system_rows import VirtualTables
+from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.index_choice import IndexedQuery, with_indexes
 from dsdb.sql.plan.operators import EngineQuery
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.strategy import Strategy
-from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.worker_thread import mark_if_long, run_in_thread_if_heavy
@@ -62,6 +65,28 @@ async def table_of(result: Result, execution: Execution) -> pa.Table:
         async with aclosing(as_batches(result)) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 await part.add(batch)
+        return part.table()
+
+
+async def gathered(produce: Producer, run: Run, columns: Sequence[ResultColumn]) -> list[Row] | pa.Table:
+    """Run operators to their end.  Many rows become a table, which may wait in a file."""
+    rows: HeldRows[Row] = HeldRows("the rows of the result need")
+    part: SpoolPart | None = None
+    with ExitStack() as stack:
+
+        async def take(batch: Sequence[Row]) -> int:
+            nonlocal rows, part
+            rows.take(batch)
+            if len(rows) > PART_ROWS_MAX:
+                part = part or stack.enter_context(run.execution.services.engine.spool().part(arrow_schema(columns)))
+                await part.add(batch_of_rows(rows, columns))
+                rows = HeldRows("the rows of the result need")
+            return ALL
+
+        await produce(run, take, ALL)
+        if part is None:
+            return rows
+        await part.add(batch_of_rows(rows, columns))
         return part.table()
 
 

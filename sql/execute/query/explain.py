@@ -11,9 +11,6 @@ from collections.abc import Iterator, Sequence
 
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.dml.early_queries import EarlyQueriesPlan
-from dsdb.sql.execute.dml.insert import InsertPlan
-from dsdb.sql.execute.dml.update import DeletePlan, UpdatePlan
 from dsdb.sql.execute.operators.counting import CountingCompiler
 from dsdb.sql.execute.operators.engine import give_result
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, begin_run
@@ -39,7 +36,6 @@ class ExplainPlan:
     is_reading = True  # the catalogue, under its lease
 
     def __init__(self, inner: Plan, options: ExplainOptions, text: str) -> None:
-        inner = inner.plan if isinstance(inner, EarlyQueriesPlan) else inner
         if options.analyze and not isinstance(inner, QueryPlan):
             raise FeatureNotSupportedError(
                 "EXPLAIN ANALYZE is supported of plain queries only", hint="EXPLAIN shows the plan without running it."
@@ -66,8 +62,6 @@ class ExplainPlan:
             describer = Describer(facts, has_costs=options.has_costs)
             node = describer.node(tree.root, execution.parameters[: -len(STATEMENT_VALUES)])
             stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
-        elif isinstance(inner, UpdatePlan | DeletePlan | InsertPlan):
-            return _result(list(inner.explain()))
         else:
             node = Node(title="Utility Statement")
         return _result([json_text(node, stages, options, seconds)] if options.is_json else text_of(node, options, seconds))

@@ -6,8 +6,8 @@ Invariants:
 - The tree is planned again when the statistics that it rests on have changed.
 """
 
-from collections.abc import AsyncGenerator, Sequence
-from contextlib import ExitStack, aclosing
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
 
 import pyarrow as pa
 
@@ -16,13 +16,12 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_effect
 from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.engine.spool import SpoolPart
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.engine import Trials
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
-from dsdb.sql.execute.operators.run import ALL, Producer, Run, begin_run
+from dsdb.sql.execute.operators.run import Producer, Run, begin_run
 from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
-from dsdb.sql.execute.query.engine_runs import PART_ROWS_MAX, row_parts, run_stages, table_of
+from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, table_of
 from dsdb.sql.execute.query.select import batches_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
@@ -33,7 +32,7 @@ from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.rows.client_tables import is_given
-from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows
+from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.worker_thread import mark_if_long, run_in_thread_if_heavy
 
@@ -125,25 +124,10 @@ class QueryPlan:
 
     async def _gathered(self, produce: Producer, run: Run) -> Result:
         """Run operators to their end.  Many rows become record batches, which may wait in a file."""
-        rows: HeldRows[Row] = HeldRows("the rows of the result need")
-        part: SpoolPart | None = None
-        with ExitStack() as stack:
-
-            async def take(batch: Sequence[Row]) -> int:
-                nonlocal rows, part
-                rows.take(batch)
-                if len(rows) > PART_ROWS_MAX:
-                    part = part or stack.enter_context(run.execution.services.engine.spool().part(arrow_schema(self.columns)))
-                    await part.add(batch_of_rows(rows, self.columns))
-                    rows = HeldRows("the rows of the result need")
-                return ALL
-
-            await produce(run, take, ALL)
-            if part is None:
-                return self._of_rows(rows)
-            await part.add(batch_of_rows(rows, self.columns))
-            table = part.table()
-        return Result("SELECT", columns=self.columns, batches=batches_of(table), row_count=table.num_rows)
+        found = await gathered(produce, run, self.columns)
+        if isinstance(found, list):
+            return self._of_rows(found)
+        return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
 
     async def table(self, execution: Execution) -> pa.Table:
         """Run it to its end, and return its rows as a table."""

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.showing import Display
+from dsdb.sql.bind.writes.simple_views import writable_columns
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -20,6 +21,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
+from dsdb.sql.catalog.options.storage_parameters import check_option_of
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.rights import EVERY_RIGHT, role_ids
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
@@ -109,20 +111,24 @@ def _tables(shown: ShownDatabase) -> Iterator[Row]:
             schema = shown.catalog.schema_by_id(table.schema_id) if table.schema_id else None
             is_temporary = schema is not None and schema.is_temporary
             kind = "VIEW" if table.query is not None else "LOCAL TEMPORARY" if is_temporary else "BASE TABLE"
-            yield (*shown.place(table), kind, None, None, None, None, None, _yes(table.query is None), "NO", None)
+            is_insertable = any(writable_columns(table, shown.catalog) or [table.query is None])
+            yield (*shown.place(table), kind, None, None, None, None, None, _yes(is_insertable), "NO", None)
 
 
 def _views(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         if table.query is not None and not table.is_materialized:
             definition = f"{shown.display.query(table)};" if shown.access.owns(table.owner_id) else None
-            yield (*shown.place(table), definition, "NONE", "NO", "NO", "NO", "NO", "NO")
+            option = (check_option_of(table.parameters) or "none").upper()
+            is_writable = _yes(any(writable_columns(table, shown.catalog) or ()))
+            yield (*shown.place(table), definition, option, is_writable, is_writable, "NO", "NO", "NO")
 
 
 def _columns(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         if table.is_materialized:
             continue
+        writable = writable_columns(table, shown.catalog)
         for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             shown_type, place, short = _type_names(shown, column.type)
             generated = None if column.generated is None else shown.display.expression(column.generated, table)
@@ -132,7 +138,7 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
                 *(None,) * 9,  # character sets, collations and domains
                 *(shown.name, place, short, None, None, None, None, str(position), "NO"),
                 *_identity(column, shown.catalog),
-                *("NEVER" if generated is None else "ALWAYS", generated, _yes(table.query is None)),
+                *("NEVER" if generated is None else "ALWAYS", generated, _yes(writable is not None and writable[position - 1])),
             )
 
 

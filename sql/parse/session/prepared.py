@@ -14,7 +14,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.word_reader import Words, keyword, syntax_error
 
 T = TypeVar("T")
-_PREPARED_VERBS = frozenset({"SELECT", "WITH", "VALUES", "TABLE", "(", "INSERT", "UPDATE", "DELETE"})
+_PREPARED_VERBS = frozenset({"SELECT", "WITH", "VALUES", "TABLE", "(", "INSERT", "UPDATE", "DELETE", "MERGE"})
 
 
 class ExecuteStatement(msgspec.Struct, frozen=True, kw_only=True):

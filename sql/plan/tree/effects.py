@@ -61,7 +61,7 @@ def plan_locking(select: exp.Expr, scope: Scope) -> Operator:
     unlocked = with_clauses(select, locks=None, expressions=[each.copy() for each in (*select.expressions, *outputs)])
     names = [(name, planning.column(name)) for name in planning.names_of(select)]
     source = scope.plan(unlocked)
-    locking = _locking_scan(source, wait)
+    locking = locking_scan(source, wait)
     if locking is not None:
         return projected(locking, names, scope)
     if wait is RowWait.SKIP:
@@ -87,13 +87,14 @@ def _tables(lock: exp.Expr, keys: list[list[exp.Expr]]) -> list[LockedTable]:
     return [LockedTable(key.meta["table"], tuple([output.alias for output in outputs])) for key, outputs in zip(lock.expressions, keys)]
 
 
-def _locking_scan(plan: Operator, wait: RowWait) -> Operator | None:
+def locking_scan(plan: Operator, wait: RowWait, *, is_for_write: bool = False) -> Operator | None:
     """Return a plan that locks rows with the request that reads them, if it reads only rows at whole primary keys."""
     if isinstance(plan, Scan):
-        return msgspec.structs.replace(plan, lock=wait) if plan.access.is_point and plan.index is None else None
+        is_keyed = plan.access.is_point and plan.index is None
+        return msgspec.structs.replace(plan, lock=wait, is_for_write=is_for_write) if is_keyed else None
     if not isinstance(plan, Project | Filter | Sort | Limit) or (isinstance(plan, Limit) and not plan.source.estimate.is_single):
         return None
-    source = _locking_scan(plan.source, wait)
+    source = locking_scan(plan.source, wait, is_for_write=is_for_write)
     return None if source is None else msgspec.structs.replace(plan, source=source)
 
 

@@ -20,6 +20,7 @@ from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, engine_
 from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, projected, with_scalars
 from dsdb.sql.plan.tree.scans import plan_scan
 from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
+from dsdb.sql.plan.tree.writes import plan_write, with_snapshot
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.statistics.table import TableStatistics
 
@@ -39,7 +40,7 @@ def plan_tree(query: WholeQuery, options: Options) -> Tree:
     planning = Planning([query.tree], query.sources, options, plan_query)
     planning.types.update({name: column.type for name, column in zip(planning.names_of(query.tree), query.columns)} | planning.types)
     root = plan_query(query.tree, planning.scope(), Request(), query.columns)
-    return Tree(root, tuple(planning.statistics.values()))
+    return Tree(with_snapshot(root, query) if planning.write_count else root, tuple(planning.statistics.values()))
 
 
 def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:
@@ -77,6 +78,10 @@ def _by_rows(node: exp.Expr, scope: Scope, request: Request) -> Operator:
         return plan_block(node, scope, request)
     if request.order:
         raise NoOrderError
+    if isinstance(node, exp.Merge):
+        # The evaluator computes the values of VALUES, because they are stored.
+        source = _by_rows(node.this, scope, Request()) if isinstance(node.this, exp.Values) else scope.plan(node.this)
+        return plan_write(node, source, scope)
     if isinstance(node, exp.SetOperation):
         return _plan_set_operation(node, scope, request)
     if not isinstance(node, exp.Values):
@@ -136,13 +141,14 @@ def _plan_with(node: exp.Expr, scope: Scope, request: Request) -> Operator:
     """Plan a query with WITH.  A query that is used once is planned where it is used, so that conditions reach its tables."""
     uses = Counter(table.name for table in node.find_all(exp.Table))
     queries: list[tuple[str, Operator]] = []
+    writes = tuple([cte.alias for cte in node.args["with_"].expressions if cte.this.find(exp.Merge)])
     for cte in node.args["with_"].expressions:
         name, query = cte.alias, cte.this
         is_recursive = any(table.name == name for table in query.find_all(exp.Table))
         has_effects = scope.has_effects(query)
         if uses[name] <= 1 and not (is_recursive or has_effects or cte.args.get("materialized") or any(map(is_volatile, query.walk()))):
             scope = scope.with_cte(name, WithQuery(query))
-        elif uses[name]:
+        elif uses[name] or name in writes:
             plan = _plan_recursive(name, query, scope) if is_recursive else scope.plan(query)
             queries.append((name, plan))
             scope = scope.with_cte(name, WithQuery(None, plan.estimate.rows, has_effects))
@@ -151,7 +157,7 @@ def _plan_with(node: exp.Expr, scope: Scope, request: Request) -> Operator:
         return source
     cost = sum(plan.estimate.cost for _, plan in queries)
     estimate = source.estimate._replace(cost=source.estimate.cost + cost, startup=source.estimate.startup + cost)
-    return With(columns=source.columns, estimate=estimate, source=source, queries=tuple(queries))
+    return With(columns=source.columns, estimate=estimate, source=source, queries=tuple(queries), writes=writes)
 
 
 def _plan_recursive(name: str, union: exp.Expr, scope: Scope) -> Operator:

@@ -103,6 +103,8 @@ class Planning:
         """The highest number of a parameter."""
         self.statistics: dict[int, tuple[TableDescriptor, TableStatistics | None]] = {}
         """Those that the plan rests on, by table id."""
+        self.write_count = 0
+        """The number of writes."""
         self.items_planned = 0
         """Counts the plans for items of FROM, of which most are discarded."""
         self.only_numbers = True
@@ -123,6 +125,8 @@ class Planning:
             self.parameter_count = max(self.parameter_count, node.meta.get("parameter", 0))
         elif isinstance(node, exp.Alias) and "type" in node.this.meta:
             self.types[node.alias] = type_of(node.this)
+        elif isinstance(node, exp.Merge):
+            self.write_count += 1
         elif isinstance(node, exp.Values):
             self.types.update(zip(node.alias_column_names, map(type_of, node.expressions[0].expressions)))
         elif reads_session(node) or (call_of(node) is not None and is_effect(node) and node.name != NEXT_VALUE):

@@ -132,7 +132,7 @@ DROP TABLE information_schema.tables;
 INSERT INTO information_schema.tables VALUES ('x');
 ---
 55000 cannot insert into view "tables"
-detail: Views can only be read.
+detail: This view can only be read.
 
 CREATE TABLE information_schema.mine (a INT);
 ---

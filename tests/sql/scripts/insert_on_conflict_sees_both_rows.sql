@@ -102,7 +102,13 @@ UPDATE 1
 EXPLAIN INSERT INTO counts VALUES (3, 10) RETURNING (SELECT count(*) FROM counts);
 ---
 QUERY PLAN
-Insert on counts: a key that is there is an error
+Snapshot  (cost=1211.00..1211.10 rows=1)
+  ->  Mutate  (cost=1211.00..1211.10 rows=1)
+        InitPlan 1
+          ->  Aggregate  (cost=1208.00..1208.00 rows=1)
+                Executor: rows on the gateway, or the engine beyond a cost of 2000
+                ->  Seq Scan on counts  (cost=8.00..1008.00 rows=1000)
+        ->  Result  (cost=0.00..0.10 rows=1)
 EXPLAIN
 
 DELETE FROM counts RETURNING (SELECT k FROM counts);
@@ -111,16 +117,16 @@ DELETE FROM counts RETURNING (SELECT k FROM counts);
 
 DELETE FROM counts RETURNING (SELECT max(x.v) FROM counts x WHERE x.k = counts.k);
 ---
-42P01 missing FROM-clause entry for table "counts"
-hint: Here a sub-query runs before the statement, so it cannot use the statement's rows.
+max
+3
+6
+11
+DELETE 3
 
 SELECT * FROM counts;
 ---
 k | v
-1 | 3
-2 | 6
-3 | 11
-SELECT 3
+SELECT 0
 
 CREATE TABLE excluded (a INT PRIMARY KEY, b INT); INSERT INTO excluded VALUES (1, 1) ON CONFLICT (a) DO UPDATE SET b = excluded.b;
 ---

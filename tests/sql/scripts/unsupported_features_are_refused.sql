@@ -137,4 +137,4 @@ SELECT 1
 DELETE FROM information_schema.tables;
 ---
 55000 cannot delete from view "tables"
-detail: Views can only be read.
+detail: This view can only be read.

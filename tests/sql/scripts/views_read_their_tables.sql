@@ -82,8 +82,8 @@ CREATE VIEW one AS SELECT $1;
 
 CREATE VIEW one AS SELECT 1 AS a WITH CHECK OPTION;
 ---
-0A000 WITH CHECK OPTION is not supported
-hint: No row can be written through a view.
+0A000 WITH CHECK OPTION is supported only on automatically updatable views
+hint: Views that do not select from a single table or view are not automatically updatable.
 
 # Its names keep the meaning that they had when it was created.
 
@@ -135,22 +135,7 @@ public | u
 other | t
 SHOW
 
-# Rows cannot be written through a view.
-
-INSERT INTO large VALUES (1);
----
-55000 cannot insert into view "large"
-detail: Views can only be read.
-
-UPDATE large SET id = 1;
----
-55000 cannot update view "large"
-detail: Views can only be read.
-
-DELETE FROM large;
----
-55000 cannot delete from view "large"
-detail: Views can only be read.
+# Views cannot be truncated or altered like tables.
 
 TRUNCATE large;
 ---

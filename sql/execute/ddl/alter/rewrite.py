@@ -16,6 +16,7 @@ from collections.abc import Mapping
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, hidden_name
 from dsdb.sql.bind.writes.target_table import Target, bind_writer
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
@@ -26,7 +27,7 @@ from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.services import BlockNeededError, Execution
-from dsdb.sql.execute.statement_binder import StatementBinder, with_hidden_named
+from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.types.sql_type import stored_type
 
 _replace = msgspec.structs.replace
@@ -57,12 +58,14 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     Columns without an expression in `alteration.values` keep their values, and new ones get their defaults.
     """
     old, new, values, editor = alteration.first, with_new_indexes(alteration.table), alteration.values, alteration.editor
-    known = {column.column_id: exp.to_identifier(with_hidden_named(column).name, quoted=True) for column in old.columns}
+    known = {column.column_id: exp.to_identifier(hidden_name(column), quoted=True) for column in old.columns}
     copied = [column for column in new.columns if column.column_id in known or column.column_id in values]
     schema = schema_name(execution.catalog, old)
     select = exp.Select(expressions=[_source(column, values, known) for column in copied])
-    select.set("from_", exp.From(this=exp.table_(exp.to_identifier(old.name, quoted=True), db=exp.to_identifier(schema, quoted=True))))
-    query = binder.for_catalog(execution.catalog).as_root().plan_query(select, unhide=old)
+    table_node = exp.table_(exp.to_identifier(old.name, quoted=True), db=exp.to_identifier(schema, quoted=True))
+    table_node.meta[SHOWS_HIDDEN] = True
+    select.set("from_", exp.From(this=table_node))
+    query = binder.for_catalog(execution.catalog).as_root().plan_query(select)
     types = [stored_type(column.type) for column in query.columns]
     found = await query.table(execution)
     execution.note_job_rows(found.num_rows)

@@ -5,17 +5,34 @@ SET a[1] = 5, a[2] = 6            ─▶  (position of a, WITH_ITEM(WITH_ITEM(a,
 SET doc['k'][0] = '1'             ─▶  (position of doc, WITH_MEMBER(doc, 'k', ARRAY['0'], '1'))
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.writes.target_table import Target, compile_default
+from dsdb.sql.bind.bound import is_literal, type_of
+from dsdb.sql.bind.queries.scope import RelationColumn
+from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, GeneratedAlwaysError, SqlSyntaxError
-from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
+from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import parse_type, position_of
-from dsdb.sql.types.sql_type import TypeName
+from dsdb.sql.types.sql_type import NUMERIC, TypeName
+
+
+def assigned(bound: exp.Expr, node: exp.Expr | None, column: ColumnDescriptor) -> exp.Expr:
+    """Cast a bound value to the type of the column that gets it.  node: the value as parsed.  Raises DatatypeMismatchError."""
+    if is_literal(bound) and node is not None and node.is_number and type_of(bound).name is NUMERIC.name and column.type.is_numeric:
+        bound = bound.meta["literal"].without_digits(bound)
+    try:
+        return coerce(bound, column.type, CastContext.ASSIGNMENT)
+    except DatatypeMismatchError:
+        raise _mismatch(column, type_of(bound).plain, node) from None
+
+
+def _mismatch(column: ColumnDescriptor | RelationColumn, given: object, node: exp.Expr | None) -> DatatypeMismatchError:
+    message = f'column "{column.name}" is of type {column.type.plain} but expression is of type {given}'
+    return DatatypeMismatchError(message, hint="You will need to rewrite or cast the expression.", position=position_of(node))
 
 
 def is_default(node: exp.Expr) -> bool:
@@ -36,10 +53,10 @@ def generated_always(column: ColumnDescriptor, what: str) -> GeneratedAlwaysErro
     return GeneratedAlwaysError(f'cannot {what} column "{column.name}"', detail=detail)
 
 
-def assignments(nodes: Sequence[exp.Expr], target: Target) -> list[tuple[int, exp.Expr]]:
+def assignments(nodes: Sequence[exp.Expr], target: WrittenRelation) -> list[tuple[int, exp.Expr]]:
     """Return (position, expression) for each column in SET.  Raises UndefinedColumnError; SqlSyntaxError for a column that is set twice."""
-    pairs: list[tuple[int, exp.Expr]] = []
-    changed: dict[int, exp.Expr] = {}
+    pairs: list[tuple[RelationColumn, exp.Expr]] = []
+    changed: dict[RelationColumn, exp.Expr] = {}
     """The new value of each array or document of which SET names parts."""
     for node in nodes:
         if not isinstance(node, exp.EQ):
@@ -48,9 +65,9 @@ def assignments(nodes: Sequence[exp.Expr], target: Target) -> list[tuple[int, ex
         values: list[exp.Expr] = [node.expression]
         if isinstance(node.this, exp.Bracket):
             named, subscripts = _subscripted(node.this)
-            position = target.position(named.name, node=named)
+            column = target.column(named)
             old = exp.column(exp.to_identifier(named.name, quoted=True), exp.to_identifier(target.relation.alias, quoted=True))
-            changed[position] = _with_part(changed.get(position, old), target.table.columns[position], subscripts, node.expression)
+            changed[column] = _with_part(changed.get(column, old), column, subscripts, node.expression)
             continue
         if isinstance(node.this, exp.Tuple | exp.Paren):
             names = list(node.this.expressions) or [node.this.this]
@@ -58,19 +75,12 @@ def assignments(nodes: Sequence[exp.Expr], target: Target) -> list[tuple[int, ex
             values = _values_of(row, len(names))
             if len(names) != len(values):
                 raise SqlSyntaxError("number of columns does not match number of values", position=position_of(node))
-        pairs += [(target.position(name.name, node=name), value) for name, value in zip(names, values)]
+        pairs += [(target.column(name), value) for name, value in zip(names, values)]
     pairs += changed.items()
-    positions = [position for position, _ in pairs]
-    for position in positions:
-        if positions.count(position) > 1:
-            raise SqlSyntaxError(f'multiple assignments to same column "{target.table.columns[position].name}"')
-    for position, value in pairs:
-        # In the list of a query that computes the new values, `v.*` would become several of them.
+    for column, value in pairs:
         if isinstance(value.unnest(), exp.Column | exp.Dot | exp.Star) and value.unnest().is_star:
-            column = target.table.columns[position]
-            message = f'column "{column.name}" is of type {column.type.plain} but expression is of type record'
-            raise DatatypeMismatchError(message, hint="You will need to rewrite or cast the expression.", position=position_of(value))
-    return pairs
+            raise _mismatch(column, "record", value)
+    return list(zip(target.positions([column for column, _ in pairs]), [value for _, value in pairs]))
 
 
 def _subscripted(node: exp.Expr) -> tuple[exp.Expr, list[exp.Expr]]:
@@ -84,7 +94,7 @@ def _subscripted(node: exp.Expr) -> tuple[exp.Expr, list[exp.Expr]]:
     return node, subscripts
 
 
-def _with_part(old: exp.Expr, column: ColumnDescriptor, subscripts: Sequence[exp.Expr], value: exp.Expr) -> exp.Expr:
+def _with_part(old: exp.Expr, column: RelationColumn, subscripts: Sequence[exp.Expr], value: exp.Expr) -> exp.Expr:
     """Return the call that replaces a part of an array or a document."""
     first, *rest = subscripts
     if column.type.name is TypeName.JSONB:
@@ -129,20 +139,3 @@ def _columns_of(row: exp.Expr, count: int) -> list[exp.Expr]:
         query = exp.Select(expressions=[exp.column(name, "row")], from_=exp.From(this=source))
         parts.append(exp.Subquery(this=query))
     return parts
-
-
-def assigned_value(
-    node: exp.Expr, position: int, target: Target, scope: QueryScope, columns: Mapping[str, int], binder: StatementBinder
-) -> Compiled:
-    """Compile the new value of a column in SET."""
-    column = target.table.columns[position]
-    is_always = column.generated is not None or (column.identity is not None and column.identity.always)
-    if is_always and not is_default(node):
-        raise generated_always(column, "update")
-    if is_default(node) and column.identity is not None:
-        raise FeatureNotSupportedError(
-            f'SET "{column.name}" = DEFAULT is not supported: the column takes its values from a sequence', position=position_of(node)
-        )
-    if is_default(node):
-        return compile_default(target, column, binder) or (lambda row, parameters: None)
-    return binder.compile(binder.bind_assignment(node, scope, column, "UPDATE"), columns)

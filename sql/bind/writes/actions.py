@@ -1,0 +1,155 @@
+"""Binds what all writes have: the values of their actions, the checks of rows, RETURNING, and the write node.
+
+Invariants:
+- Stored expressions are bound with the statement, so an invalid one fails before any row is written.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import Marks, as_output, constant
+from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, RelationColumn
+from dsdb.sql.bind.queries.select import bind_outputs
+from dsdb.sql.bind.queries.state import Clause, QueryState, refuse_clauses
+from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_always, is_default
+from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
+from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer, check_default
+from dsdb.sql.bind.writes.written_relation import WrittenRelation
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.catalog.policies import INSERT, SELECT, UPDATE
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
+
+_NO_COLUMNS = QueryScope((), ())
+
+
+class ViewCheckError(SqlError):
+    """A new row does not satisfy the condition of a view WITH CHECK OPTION."""
+
+    sqlstate = "44000"
+
+
+class WriteBinder:
+    """Binds the parts of one INSERT, UPDATE, DELETE or MERGE.  node: the statement; table: its target; verb: as of `WrittenRelation`."""
+
+    def __init__(self, state: QueryState, binder: TableBinder, node: exp.Expr, table: exp.Expr, verb: str) -> None:
+        self.state = state
+        self.binder = binder
+        self.relation = WrittenRelation(state, table, verb)
+        self.table = self.relation.table
+        self.target = Target(self.table, state.database, schema=schema_name(state.catalog, self.table))
+        self.writer = bind_writer(self.target, binder)
+        self.scalars: list[exp.Expr] = []
+        self.outputs: list[tuple[RelationColumn, exp.Expr]] = []
+        """Those of RETURNING."""
+        self._node = node
+
+    def add(self, scalar: exp.Expr) -> int:
+        """Add a bound scalar to the write, and return its number."""
+        self.scalars.append(scalar)
+        return len(self.scalars) - 1
+
+    def bind_returning(self, scope: QueryScope) -> None:
+        """Bind RETURNING, if the statement has it."""
+        returning = self._node.args.get("returning")
+        if returning is not None:
+            refuse_clauses(returning, "expressions")
+            self.outputs = bind_outputs(self.state, returning.expressions, scope, Clause.RETURNING)
+
+    def used_names(self) -> set[str]:
+        """Return the engine names of the columns that RETURNING and the scalars so far use."""
+        return column_names([*self.scalars, *(value for _, value in self.outputs)])
+
+    # ---- Values ----
+
+    def default(self, column: ColumnDescriptor) -> exp.Expr:
+        """Bind the DEFAULT of a column that has no sequence."""
+        if column.default is None:
+            return constant(None, column.type)
+        return self.binder.bind_stored(column.default, Use.DEFAULT, self.table, _NO_COLUMNS, column)
+
+    def numbered(self, position: int, rows: frozenset[int] | None = None) -> Numbered:
+        """Return the DEFAULT of a column that has a sequence.  Raises InsufficientPrivilegeError."""
+        column = self.table.columns[position]
+        sequence = None if column.identity is None else self.state.catalog.sequence_by_id(column.identity.sequence_id)
+        assert sequence is not None, column
+        check_default(self.binder, column)
+        return Numbered(position, sequence, rows)
+
+    def insertion(self, given: dict[int, exp.Expr], numbered: Sequence[Numbered] = ()) -> Action:
+        """Return the action that inserts rows with bound values at some positions, and defaults at the others."""
+        columns = self.table.columns
+        absent = [self.numbered(at) for at, column in enumerate(columns) if column.identity is not None and at not in given]
+        values = [given[at] if at in given else self.default(column) for at, column in enumerate(columns)]
+        return Action(
+            command=INSERT, positions=tuple(range(len(columns))), values=tuple(map(self.add, values)), numbered=(*numbered, *absent)
+        )
+
+    def update(self, nodes: Sequence[exp.Expr], scope: QueryScope) -> Action:
+        """Bind SET, and check the right to change its columns."""
+        pairs = assignments(nodes, self.relation)
+        values: dict[int, int] = {}
+        numbered: list[Numbered] = []
+        for position, node in pairs:
+            column = self.table.columns[position]
+            if not is_default(node):
+                if column.generated is not None or (column.identity is not None and column.identity.always):
+                    raise generated_always(column, "update")
+                values[position] = self.add(assigned(self.state.scalar(node, scope, Clause.UPDATE), node, column))
+            elif column.identity is not None:
+                numbered.append(self.numbered(position))
+            else:
+                values[position] = self.add(self.default(column))
+        self.relation.check(Right.UPDATE, [position for position, _ in pairs])
+        return Action(command=UPDATE, positions=tuple(values), values=tuple(values.values()), numbered=tuple(numbered))
+
+    # ---- Checks ----
+
+    def checked(self, action: Action, *, is_read: bool) -> Action:
+        """Add the checks of an action's new rows.  is_read: the statement reads the table, so the user must be able to see them."""
+        policies = self.relation.policies((action.command, SELECT) if is_read else (action.command,), of_new_rows=True)
+        refusal = partial(InsufficientPrivilegeError, f'new row violates row-level security policy for table "{self.table.name}"')
+        of_views = [
+            Check(self.add(condition), partial(ViewCheckError, f'new row violates check option for view "{view.name}"'))
+            for view, condition in self.relation.checked_views()
+        ]
+        of_policies = [Check(self.add(policy), refusal) for policy in policies]
+        return msgspec.structs.replace(action, new_checks=tuple(of_policies), view_checks=tuple(of_views))
+
+    def guarded(self, action: Action, commands: Sequence[str], row: str) -> Action:
+        """Make an action refuse the old rows that the policies for some commands hide.  row: what the error calls them."""
+        message = f'{row} row violates row-level security policy (USING expression) for table "{self.table.name}"'
+        policies = self.relation.policies(commands, of_new_rows=False)
+        checks = [Check(self.add(policy), partial(InsufficientPrivilegeError, message)) for policy in policies]
+        return msgspec.structs.replace(action, old_checks=tuple(checks))
+
+    # ---- The result ----
+
+    def query(self, command: str, source: exp.Expr, actions: Sequence[Action], others: Sequence[str] = (), **more: Any) -> BoundQuery:
+        """Return the query over the written rows.  others: the columns that follow the table's; more: further fields of `Write`."""
+        names = tuple(self.relation.source.positions)
+        write = Write(
+            command=command,
+            target=self.target,
+            writer=self.writer,
+            rules=RowRules(self.target, self.binder),
+            names=names,
+            actions=tuple(actions),
+            is_returning=bool(self._node.args.get("returning")),
+            is_statement=not isinstance(self._node.parent, exp.CTE),
+            **more,
+        )
+        alias = exp.TableAlias(columns=[exp.Identifier(this=name, quoted=False) for name in (*names, *others)])
+        node = exp.Merge(this=source, expressions=self.scalars, alias=alias)
+        node._meta = Marks(write=write)
+        outputs = [as_output(value, column.engine_name) for column, value in self.outputs]
+        tree = self.relation.expanded(exp.Select(expressions=outputs or [exp.Star()], from_=exp.From(this=node)))
+        assert isinstance(tree, exp.Query), tree
+        return BoundQuery(tree=tree, columns=tuple([column for column, _ in self.outputs]))

@@ -1,0 +1,130 @@
+"""A bound write: a query over the rows that it has written.
+
+    UPDATE t SET a = a + u.b FROM u WHERE t.id = u.id RETURNING a, u.b
+
+    SELECT a, b FROM ┬ write node     its meta has the `Write`; its rows: the new row of t, and b
+                     ├ source         SELECT all columns of t, b FROM t, u WHERE t.id = u.id
+                     └ scalars        0: a + b, cast to the type of a
+
+    command                  a row of the source                                  a row of the write node
+    INSERT                   the given values                                     the new row
+    UPDATE, DELETE, MERGE    the old row (NULLs if there is none), other columns  the new or deleted row, the same other columns
+
+A `Write` refers to scalars by their numbers, so that all of them lie in the tree, where planning and rewriting find them.  The old and the
+new row have the same engine names.
+
+Invariants:
+- Every scalar that is stored has the type of its column.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.rewriting import from_items, is_effect
+from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target
+from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.errors import SqlError
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.table.writer import IndexEntries, TableWriter
+
+MERGE = "merge"
+NOTHING = "do nothing"
+"""With INSERT, UPDATE and DELETE of `catalog.policies`, these are the commands of writes and their actions."""
+
+
+class Check(NamedTuple):
+    """A condition on a row of the table that must be true.  error: makes the error for other rows."""
+
+    scalar: int
+    error: Callable[[], SqlError]
+
+
+class Numbered(NamedTuple):
+    """A column that takes the next value of a sequence.  rows: the numbers of the rows of VALUES that do; None: all rows."""
+
+    position: int
+    sequence: SequenceDescriptor
+    rows: frozenset[int] | None = None
+
+
+class Action(msgspec.Struct, frozen=True, kw_only=True):
+    """What a write does with the rows of its source that satisfy a condition, and no earlier action's.
+
+    values: the scalar for the column at each of `positions`.  old_checks, new_checks: the policies for the old and the new row.
+    view_checks: those of WITH CHECK OPTION, which follow the table's constraints.
+    """
+
+    command: str
+    condition: int | None = None
+    positions: tuple[int, ...] = ()
+    values: tuple[int, ...] = ()
+    numbered: tuple[Numbered, ...] = ()
+    old_checks: tuple[Check, ...] = ()
+    new_checks: tuple[Check, ...] = ()
+    view_checks: tuple[Check, ...] = ()
+
+    @property
+    def assigned(self) -> tuple[int, ...]:
+        """The positions of all columns that it sets."""
+        return (*self.positions, *(each.position for each in self.numbered))
+
+
+class Conflict(NamedTuple):
+    """ON CONFLICT.  arbiters: the unique indexes that it names.  update: None for DO NOTHING; it sees the old row, then `excluded`."""
+
+    arbiters: tuple[IndexEntries, ...]
+    update: Action | None = None
+    excluded: tuple[str, ...] = ()
+
+
+class Write(msgspec.Struct, frozen=True, kw_only=True):
+    """What a statement does to a table."""
+
+    command: str
+    target: Target
+    writer: TableWriter
+    rules: RowRules
+    names: tuple[str, ...]
+    """The engine names of all columns of the table."""
+    actions: tuple[Action, ...]
+    is_returning: bool
+    is_statement: bool
+    """Whether it is the statement itself, and not a part of its WITH."""
+    may_repeat_rows: bool = False
+    """Whether a join may give a row of the table several times."""
+    conflict: Conflict | None = None
+    given: tuple[int, ...] = ()
+    """Of INSERT: the position in the table for each column of the source."""
+    literals: Sequence[Row] | None = None
+    """Of a bulk INSERT: the rows of its source, as the parser has read them."""
+    bulk_binder: TableBinder | None = None
+    """Of an INSERT of a query that has no step but those of `WholeRows`: binds these, when the rows turn out to be many."""
+
+    @property
+    def table(self) -> TableDescriptor:
+        """The table whose rows it changes, also through views."""
+        return self.target.table
+
+
+def write_of(node: exp.Expr) -> Write:
+    """Return what a write node does."""
+    write: Write = node.meta["write"]
+    return write
+
+
+def write_node_of(query: exp.Expr) -> exp.Expr | None:
+    """Return the write node of a bound INSERT, UPDATE, DELETE or MERGE; None for other queries."""
+    return next((item for item in from_items(query) if isinstance(item, exp.Merge)), None)
+
+
+def holder_of(query: exp.Expr, ctes: Sequence[exp.CTE]) -> exp.Expr:
+    """Return the part of a bound query that gets its WITH: of a write its source if possible, so that the engine can run both together."""
+    node = write_node_of(query)
+    if node is None or not isinstance(node.this, exp.Query) or node.this.args.get("with_"):
+        return query
+    names = {table.name for part in (*query.expressions, *node.expressions) for table in part.find_all(exp.Table)}
+    is_needed_above = any(cte.alias in names or any(map(is_effect, cte.walk())) for cte in ctes)
+    return query if is_needed_above else node.this

@@ -1,0 +1,210 @@
+"""Binds UPDATE, DELETE and MERGE, whose source finds rows of the table.
+
+    UPDATE t … FROM u WHERE c, DELETE FROM t USING u WHERE c      source: t, u WHERE c
+    MERGE INTO t USING u ON c WHEN …                              source: t JOIN u ON c, an outer join if a WHEN is about missing rows
+
+Invariants:
+- A statement that reads no column of the table needs no right to read it, and its SELECT policies do not hold.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, constant, mark, nullable_of, type_of
+from dsdb.sql.bind.queries.from_clause import bind_joins, push_down, scope_of
+from dsdb.sql.bind.queries.implied_conditions import derive_conditions
+from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope
+from dsdb.sql.bind.queries.select import set_source
+from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.rewriting import column_names, is_effect, rewritten
+from dsdb.sql.bind.writes.actions import WriteBinder
+from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
+from dsdb.sql.bind.writes.insert import ColumnList
+from dsdb.sql.bind.writes.target_table import TableBinder
+from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.errors import DuplicateAliasError, FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.sql_type import BOOL
+
+
+def bind_change(state: QueryState, binder: TableBinder, node: exp.Expr, outer: Environment) -> BoundQuery:
+    """Bind an UPDATE or DELETE.  Raises SqlErrors."""
+    command = UPDATE if isinstance(node, exp.Update) else DELETE
+    refuse_clauses(node, "this", "where", "returning", "with_", *(("expressions", "from_") if command == UPDATE else ("using",)))
+    write = WriteBinder(state, binder, node, node.this, "update" if command == UPDATE else "delete from")
+    others = [node.args["from_"].this] if node.args.get("from_") else node.args.get("using") or []
+    item = bind_joins(state, write.relation.item(), [join for other in others for join in _joins(other)], outer)
+    scope, where = scope_of(item, outer), node.args.get("where")
+    conditions = conjuncts_of(state.condition(where.this, scope, Clause.WHERE)) if where else []
+    write.bind_returning(scope)
+    if command == DELETE:
+        write.relation.check(Right.DELETE)
+    action = write.update(node.expressions, scope) if command == UPDATE else Action(command=DELETE)
+    is_read = write.relation.check_reads(write.used_names() | column_names([*conditions, *_conditions_of(write, item)]))
+    lifted = _lift_queries(write)
+    conditions = [*write.relation.restrict((command, SELECT) if is_read else (command,)), *map(write.relation.expanded, conditions)]
+    conditions += [more for condition in conditions for more in derive_conditions(condition, item.filterable)]
+    action = write.checked(action, is_read=is_read) if command == UPDATE else action
+    source, names = _source(write, item, push_down(conditions, item.filterable), lifted)
+    return write.query(command, source, [action], names, may_repeat_rows=bool(others))
+
+
+def _joins(first: exp.Expr) -> list[exp.Join]:
+    """Return an item of FROM or USING as if it followed a comma, and the joins that the parser has put into it."""
+    alone = first.copy()
+    joins: list[exp.Join] = alone.args.pop("joins", None) or []
+    return [exp.Join(this=alone), *joins]
+
+
+def _conditions_of(write: WriteBinder, item: FromItem) -> list[exp.Expr]:
+    """Return all bound parts of a FROM that may name columns of the written table."""
+    return [*([item.tree] if item.tree is not None else []), *item.joins, *write.relation.source.filters]
+
+
+def _lift_queries(write: WriteBinder) -> list[exp.Expr]:
+    """Turn the sub-queries in SET into outputs of the source, where the engine can compute them for many rows at once."""
+    outputs: list[exp.Expr] = []
+
+    def lifted(node: exp.Expr) -> exp.Expr | None:
+        if node.find(exp.Query) is None:
+            return node
+        # CASE and the like decide whether their sub-queries run.
+        is_lazy = isinstance(node, exp.Case | exp.Coalesce | exp.Connector)
+        is_test = isinstance(node, exp.Exists | exp.In | exp.Array) or isinstance(node.args.get("expression"), exp.Any | exp.All)
+        if not (is_lazy or is_test or isinstance(node, exp.Query)):
+            return None
+        if any(map(is_effect, node.walk())):
+            return node
+        outputs.append(as_output(node.copy(), write.state.engine_name()))
+        return column(outputs[-1].alias, type_of(node), nullable=nullable_of(node), ordinal=0)
+
+    write.scalars = [rewritten(scalar, lifted) for scalar in write.scalars]
+    return outputs
+
+
+def _source(write: WriteBinder, item: FromItem, conditions: Sequence[exp.Expr], more: Sequence[exp.Expr]) -> tuple[exp.Select, list[str]]:
+    """Return the query of the old rows with the other columns that the write uses and some more outputs, and the names after the row."""
+    own, used = write.relation.source, write.used_names() - write.relation.computed.keys()
+    known = {each.engine_name: each for each in (*item.visible, *(each for relation in item.relations for each in relation.columns))}
+    others = [each for name, each in known.items() if name in used and name not in own.positions]
+    columns = [column(each.engine_name, each.type, nullable=True, ordinal=each.ordinal) for each in (*own.columns, *others)]
+    select = exp.Select(expressions=[*(as_output(each, each.name) for each in columns), *more])
+    set_source(select, item, conditions)
+    return select, [output.alias for output in select.expressions[len(own.columns) :]]
+
+
+# ---- MERGE ----
+
+
+def bind_merge(state: QueryState, binder: TableBinder, node: exp.Expr, outer: Environment) -> BoundQuery:
+    """Bind a MERGE.  Raises SqlErrors."""
+    refuse_clauses(node, "this", "using", "on", "whens", "returning", "with_")
+    whens: list[exp.Expr] = node.args["whens"].expressions
+    _check_syntax(node, whens)
+    write = WriteBinder(state, binder, node, node.this, "merge into")
+    relation, item = write.relation, _merge_join(write, node, whens, outer)
+    scope, ours = scope_of(item, outer), relation.relation.columns
+    of_target = QueryScope(item.relations[:1], item.visible[: len(ours)], None, outer.ctes)
+    of_source = QueryScope(item.relations[1:], item.visible[len(ours) :], None, outer.ctes)
+    scopes = [of_target if when.args.get("source") else scope if when.args.get("matched") else of_source for when in whens]
+    conditions = [
+        None if not when.args.get("condition") else state.condition(when.args["condition"], own, Clause.WHEN)
+        for when, own in zip(whens, scopes)
+    ]
+    actions = [_merge_action(write, when.args["then"], own) for when, own in zip(whens, scopes)]
+    write.bind_returning(QueryScope(item.relations, (*of_source.visible, *of_target.visible), None, outer.ctes))
+    written = [condition for condition in conditions if condition is not None]
+    is_read = relation.check_reads(write.used_names() | column_names([*written, *_conditions_of(write, item)]))
+    if all(action.command == NOTHING for action in actions):
+        relation.check(Right.SELECT)
+    relation.restrict((SELECT,) if is_read else ())
+    marker = _mark_source(state, item) if any(when.args.get("source") for when in whens) else None
+    for at, (when, condition, action) in enumerate(zip(whens, conditions, actions)):
+        if action.command in (INSERT, UPDATE):
+            action = write.checked(action, is_read=is_read and (action.command == UPDATE or bool(write.outputs)))
+        if action.command in (UPDATE, DELETE):
+            action = write.guarded(action, (action.command,), "target")
+        whole = conjunction([*_match_tests(write, when, marker), *conjuncts_of(condition)])
+        actions[at] = msgspec.structs.replace(action, condition=None if whole is None else write.add(whole))
+    source, names = _source(write, item, (), [] if marker is None else [as_output(marker.copy(), marker.name)])
+    return write.query(MERGE, source, actions, names, may_repeat_rows=True)
+
+
+def _check_syntax(node: exp.Expr, whens: Sequence[exp.Expr]) -> None:
+    """Refuse what sqlglot's grammar allows beyond PostgreSQL's."""
+    if not whens or not node.args.get("on") or not node.args.get("using"):
+        raise SqlSyntaxError("MERGE takes USING, ON and at least one WHEN", position=position_of(node))
+    if node.args.get("with_") and node.args["with_"].args.get("recursive"):
+        raise SqlSyntaxError("WITH RECURSIVE is not supported for MERGE statement")
+    ended: set[tuple[bool, bool]] = set()
+    for when in whens:
+        then, kind = when.args.get("then"), (bool(when.args.get("matched")), bool(when.args.get("source")))
+        allowed = (INSERT, NOTHING) if kind == (False, False) else () if all(kind) else (UPDATE, DELETE, NOTHING)
+        if then is None or _command_of(then) not in allowed or then.args.get("where"):
+            raise SqlSyntaxError("syntax error in a WHEN clause of MERGE", position=position_of(when))
+        if kind in ended:
+            raise SqlSyntaxError("unreachable WHEN clause specified after unconditional WHEN clause")
+        if not when.args.get("condition"):
+            ended.add(kind)
+
+
+def _command_of(then: exp.Expr) -> str:
+    return then.key if isinstance(then, exp.DML) else then.name.lower()
+
+
+def _merge_join(write: WriteBinder, node: exp.Expr, whens: Sequence[exp.Expr], outer: Environment) -> FromItem:
+    """Join the table with MERGE's source.  A side keeps its rows without a match if a WHEN is about them."""
+    named, using = write.relation.named, node.args["using"]
+    if named.is_view:
+        detail = "This operation is not supported for views."
+        raise FeatureNotSupportedError(f'cannot execute MERGE on relation "{named.name}"', detail=detail)
+    if using.alias_or_name == write.relation.relation.alias and not using.args.get("joins"):
+        detail = "The name is used both as MERGE target table and data source."
+        raise DuplicateAliasError(f'name "{using.alias_or_name}" specified more than once', detail=detail)
+    unmatched = {bool(when.args.get("source")) for when in whens if not when.args.get("matched")}
+    side = None if not unmatched else "FULL" if len(unmatched) > 1 else "LEFT" if True in unmatched else "RIGHT"
+    return bind_joins(write.state, write.relation.item(), [exp.Join(this=using.copy(), side=side, on=node.args["on"].copy())], outer)
+
+
+def _merge_action(write: WriteBinder, then: exp.Expr, scope: QueryScope) -> Action:
+    command = _command_of(then)
+    if command == UPDATE:
+        if not then.expressions or isinstance(then.expressions, exp.Star):
+            raise SqlSyntaxError("SET takes column = expression", position=position_of(then))
+        return write.update(then.expressions, scope)
+    if command == INSERT:
+        names, row = then.this, then.expression
+        if not isinstance(row, exp.Tuple) or not isinstance(names, exp.Tuple | None):
+            raise SqlSyntaxError("INSERT in MERGE takes one row of VALUES, or DEFAULT VALUES", position=position_of(then))
+        positions, action = ColumnList(write, then, names.expressions if names else []).of_row(row.expressions, scope)
+        write.relation.check(Right.INSERT, positions)
+        return action
+    if command == DELETE:
+        write.relation.check(Right.DELETE)
+    return Action(command=command)
+
+
+def _mark_source(state: QueryState, item: FromItem) -> exp.Expr:
+    """Give the rows of MERGE's source a column that only the outer join makes NULL, and return it."""
+    if not item.joins:
+        raise FeatureNotSupportedError("WHEN NOT MATCHED BY SOURCE is not supported with a source that refers to the target")
+    join, name = item.joins[-1], state.engine_name()
+    rows = exp.Select(expressions=[exp.Star(), as_output(constant(True, BOOL), name)], from_=exp.From(this=join.this))
+    join.set("this", rows.subquery(state.query_name(), copy=False))
+    return column(name, BOOL, nullable=True, ordinal=0)
+
+
+def _match_tests(write: WriteBinder, when: exp.Expr, marker: exp.Expr | None) -> list[exp.Expr]:
+    """Return the conditions for the rows of the join that a WHEN is about."""
+
+    def test(value: exp.Expr, *, is_present: bool) -> exp.Expr:
+        is_null = mark(exp.Is(this=value.copy(), expression=exp.Null()), BOOL, nullable=False)
+        return mark(exp.Not(this=is_null), BOOL, nullable=False) if is_present else is_null
+
+    key = write.relation.source.columns[write.target.rows.key_positions[0]]
+    has_source, has_target = not when.args.get("source"), bool(when.args.get("matched") or when.args.get("source"))
+    tests = [test(column(key.engine_name, key.type, nullable=True, ordinal=0), is_present=has_target)]
+    return tests if marker is None else [*tests, test(marker, is_present=has_source)]

@@ -1,0 +1,96 @@
+"""Binds ON CONFLICT: the unique indexes that it names, and DO UPDATE over the existing row and `excluded`, the proposed one."""
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import column, conjuncts_of
+from dsdb.sql.bind.implication import follows
+from dsdb.sql.bind.queries.scope import QueryScope, Relation
+from dsdb.sql.bind.queries.state import Clause, Environment, refuse_clauses
+from dsdb.sql.bind.rewriting import column_names, with_columns
+from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
+from dsdb.sql.bind.writes.actions import WriteBinder
+from dsdb.sql.bind.writes.bound_write import Conflict
+from dsdb.sql.catalog.policies import SELECT, UPDATE
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.errors import InvalidColumnReferenceError, SqlSyntaxError, UndefinedObjectError
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.table.writer import IndexEntries
+
+EXCLUDED = "excluded"
+
+
+def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Conflict:
+    """Bind ON CONFLICT.  Raises SqlErrors."""
+    refuse_clauses(node, "expressions", "action", "conflict_keys", "constraint", "where", "index_predicate")
+    arbiters, relation = _arbiters(write, node), write.relation
+    if node.args["action"].name.upper() == "DO NOTHING":
+        return Conflict(arbiters)
+    if not node.args.get("conflict_keys") and not node.args.get("constraint"):
+        raise SqlSyntaxError(
+            "ON CONFLICT DO UPDATE requires inference specification or constraint name",
+            hint="For example, ON CONFLICT (column_name).",
+            position=position_of(node),
+        )
+    names = {name: write.state.engine_name() for name in (*relation.source.positions, *relation.computed)}
+    proposed = {each.engine_name: column(names[each.engine_name], each.type, nullable=True, ordinal=0) for each in relation.source.columns}
+    columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name]) for each in relation.relation.columns])
+    relations = (relation.relation, Relation(alias=EXCLUDED, columns=columns))
+    scope = QueryScope(relations, relation.relation.columns + columns, None, outer.ctes)
+    action, where = write.update(node.expressions, scope), node.args.get("where")
+    if where is not None:
+        action = msgspec.structs.replace(action, condition=write.add(write.state.condition(where.this, scope, Clause.WHERE)))
+    used = write.used_names()
+    relation.check_reads([name for name, other in names.items() if name in used or other in used])
+    relation.computed |= {names[name]: with_columns(value, proposed) for name, value in relation.computed.items()}
+    action = write.guarded(write.checked(action, is_read=True), (UPDATE, SELECT), "new")
+    return Conflict(arbiters, action, tuple([each.name for each in proposed.values()]))
+
+
+def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
+    """Return the unique indexes that a clause names.  Raises UndefinedObjectError, InvalidColumnReferenceError."""
+    table, constraint = write.table, node.args.get("constraint")
+    unique = [index for index in (write.writer.primary, *write.writer.secondary) if index.is_unique]
+    if constraint is not None:
+        named = [index for index in unique if index.index.name == constraint.name and (index.is_primary or index.index.is_constraint)]
+        if not named:
+            raise UndefinedObjectError(f'constraint "{constraint.name}" for table "{table.name}" does not exist')
+        ids = [part.column_id for part in named[0].index.columns]
+        write.relation.check(Right.SELECT, [at for at, each in enumerate(table.columns) if each.column_id in ids])
+        return tuple(named)
+    if not node.args.get("conflict_keys"):
+        return tuple(unique)
+    wanted, given = _inferred(write, node)
+    found = [index for index in unique if _matches(write, index, wanted, given)]
+    if not found:
+        raise InvalidColumnReferenceError("there is no unique or exclusion constraint matching the ON CONFLICT specification")
+    return tuple(found)
+
+
+def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | exp.Expr], list[exp.Expr]]:
+    """Bind the keys of a clause, as ids of columns or as expressions, and the conjuncts of their WHERE."""
+    state, relation, where = write.state, write.relation, node.args.get("index_predicate")
+    scope = QueryScope((relation.relation,), relation.relation.columns)
+    raw = [key.this if isinstance(key, exp.Ordered) else key for key in node.args["conflict_keys"]]
+    for key in raw:
+        if isinstance(key, exp.Column):
+            relation.column(key)
+    with in_formats(("UTC", DEFAULT_FORMATS[1])):  # as the expressions of indexes are
+        keys = [state.scalar(key.unnest(), scope, Clause.CONFLICT) for key in raw]
+        given = conjuncts_of(None if where is None else state.condition(where.this, scope, Clause.WHERE))
+    relation.check_reads(column_names([*keys, *given]))
+    ids = {name: write.table.columns[at].column_id for name, at in relation.source.positions.items()}
+    return {ids[key.name] if isinstance(key, exp.Column) else key for key in map(relation.expanded, keys)}, list(
+        map(relation.expanded, given)
+    )
+
+
+def _matches(write: WriteBinder, entries: IndexEntries, wanted: set[int | exp.Expr], given: list[exp.Expr]) -> bool:
+    """Tell whether an index has the wanted keys, and has all rows that satisfy some conditions."""
+    index, table, columns = entries.index, write.table, write.relation.source.columns
+    scope = QueryScope((Relation(alias=table.name, columns=columns),), columns)
+    computed = {each.column_id: write.binder.bind_stored(each.text, Use.INDEX_KEY, table, scope) for each in index.expressions}
+    needed = None if index.predicate is None else write.binder.bind_stored(index.predicate, Use.INDEX_PREDICATE, table, scope)
+    is_of_keys = {computed.get(part.column_id, part.column_id) for part in index.columns} == wanted
+    return is_of_keys and all(follows(part, given) for part in conjuncts_of(needed))

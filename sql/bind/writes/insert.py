@@ -1,0 +1,163 @@
+"""Binds INSERT.  Its source is VALUES, the rows of the bulk parser, or a query.
+
+The values of a single row are the scalars of the action itself, over a source of one empty row.
+
+Not here: ON CONFLICT (`conflicts`).
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import column, constant
+from dsdb.sql.bind.queries.query import cast_query
+from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
+from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.scalars.type_names import type_node
+from dsdb.sql.bind.writes.actions import WriteBinder
+from dsdb.sql.bind.writes.assignments import assigned, generated_always, is_default
+from dsdb.sql.bind.writes.bound_write import Action
+from dsdb.sql.bind.writes.conflicts import bind_conflict
+from dsdb.sql.bind.writes.target_table import TableBinder
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.writes.parts import IS_OVERRIDING
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import TEXT
+
+
+class _Source(NamedTuple):
+    """The rows of an INSERT.  positions: in the table, of the columns that it names."""
+
+    tree: exp.Expr
+    positions: Sequence[int]
+    action: Action
+
+
+def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, literals: Sequence[Row] | None, outer: Environment) -> BoundQuery:
+    """Bind an INSERT.  literals: its rows, if the bulk parser has read them.  Raises SqlErrors."""
+    refuse_clauses(node, "this", "expression", "conflict", "returning", "default", "with_")
+    table, names = (node.this.this, node.this.expressions) if isinstance(node.this, exp.Schema) else (node.this, [])
+    write = WriteBinder(state, binder, node, table, "insert into")
+    listed, values = ColumnList(write, node, names), node.expression
+    if node.args.get("default"):
+        source = _of_values(listed, [[]], outer)
+    elif literals is not None:
+        source = _of_literals(listed, literals)
+    elif isinstance(values, exp.Values) and not any(values.args.get(name) for name in ("with_", "order", "limit", "offset")):
+        source = _of_values(listed, [row.expressions if isinstance(row, exp.Tuple) else [row] for row in values.expressions], outer)
+    else:
+        source = _of_query(listed, values, outer)
+    relation, clause = write.relation, node.args.get("conflict")
+    relation.check(Right.INSERT, source.positions)
+    write.bind_returning(QueryScope((relation.relation,), relation.relation.columns, None, outer.ctes))
+    relation.check_reads(write.used_names())
+    conflict = None if clause is None else bind_conflict(write, clause, outer)
+    is_read = bool(clause or node.args.get("returning"))
+    action = write.checked(source.action, is_read=is_read)
+    is_plain = not (is_read or action.new_checks or relation.named.is_view) and isinstance(source.tree, exp.Query)
+    given, bulk_binder = tuple(source.positions), binder if is_plain else None
+    return write.query(INSERT, source.tree, [action], conflict=conflict, given=given, literals=literals, bulk_binder=bulk_binder)
+
+
+class ColumnList:
+    """The columns that get the values of an INSERT, also in MERGE.  names: its list of columns, which may be empty."""
+
+    def __init__(self, write: WriteBinder, node: exp.Expr, names: Sequence[exp.Expr]) -> None:
+        self.write = write
+        self.columns = write.relation.columns(names)
+        self._node = node
+        self._is_listed = bool(names)
+
+    def positions(self, width: int, values: Sequence[exp.Expr] = ()) -> list[int]:
+        """Return the positions in the table for a row of some values.  Raises SqlSyntaxError if they are too many or too few."""
+        count = len(self.columns)
+        if width > count:
+            raise SqlSyntaxError("INSERT has more expressions than target columns", position=position_of(values[count] if values else None))
+        if width < count and self._is_listed:
+            raise SqlSyntaxError("INSERT has more target columns than expressions", position=position_of(self._node.expression))
+        return self.write.relation.positions(self.columns[:width])
+
+    def given(self, position: int) -> ColumnDescriptor:
+        """Return a column that gets another value than DEFAULT.  Raises GeneratedAlwaysError."""
+        found = self.write.table.columns[position]
+        if found.generated is not None or (found.identity is not None and found.identity.always and not self._node.meta.get(IS_OVERRIDING)):
+            raise generated_always(found, "insert a non-DEFAULT value into")
+        return found
+
+    def value(self, node: exp.Expr, position: int, scope: QueryScope) -> exp.Expr:
+        """Bind a value other than DEFAULT."""
+        return assigned(self.write.state.scalar(node, scope, Clause.VALUES), node, self.given(position))
+
+    def of_row(self, row: Sequence[exp.Expr], scope: QueryScope) -> tuple[list[int], Action]:
+        """Bind a single row.  Return the positions of its columns, and the action that inserts it."""
+        positions = self.positions(len(row), row)
+        return positions, self.write.insertion(
+            {at: self.value(node, at, scope) for at, node in zip(positions, row) if not is_default(node)}
+        )
+
+
+def _rows(write: WriteBinder, rows: Sequence[Sequence[exp.Expr]], positions: Sequence[int]) -> tuple[exp.Expr, dict[int, exp.Expr]]:
+    """Return bound VALUES for the columns at some positions, and its column for each of these."""
+    columns = {at: column(write.state.engine_name(), write.table.columns[at].type, nullable=True, ordinal=0) for at in positions}
+    alias = exp.TableAlias(columns=[each.this.copy() for each in columns.values()])
+    return exp.Values(expressions=[exp.Tuple(expressions=list(row)) for row in rows], alias=alias), columns
+
+
+def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: Environment) -> _Source:
+    write, scope = listed.write, QueryScope((), (), None, outer.ctes)
+    if len(rows) == 1:
+        return _Source(_rows(write, [()], ())[0], *listed.of_row(rows[0], scope))
+    for row in rows:
+        if len(row) != len(rows[0]):
+            listed.positions(max(len(row), len(listed.columns)), row)
+            raise SqlSyntaxError("VALUES lists must all be the same length", position=position_of(row[0]))
+    positions, columns = listed.positions(len(rows[0]), rows[0]), write.table.columns
+    bound = [
+        [write.default(columns[at]) if is_default(node) else listed.value(node, at, scope) for at, node in zip(positions, row)]
+        for row in rows
+    ]
+    numbered = [
+        write.numbered(at, numbers)
+        for index, at in enumerate(positions)
+        if columns[at].identity is not None and (numbers := frozenset(number for number, row in enumerate(rows) if is_default(row[index])))
+    ]
+    tree, given = _rows(write, bound, positions)
+    return _Source(tree, positions, write.insertion(given, numbered))
+
+
+def _of_literals(listed: ColumnList, rows: Sequence[Row]) -> _Source:
+    positions = listed.positions(len(rows[0]))
+    if len(set(map(len, rows))) > 1:
+        raise SqlSyntaxError("VALUES lists must all be the same length")
+    tree, given = _rows(listed.write, [[constant(None, listed.given(at).type) for at in positions]], positions)
+    return _Source(tree, positions, listed.write.insertion(given))
+
+
+def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _Source:
+    state = listed.write.state
+    bound = state.bind_query(_typed(node, listed), outer)
+    bound = cast_query(state, bound, [found.type.shown for found in bound.columns])
+    positions = listed.positions(len(bound.columns))
+    values = [column(found.engine_name, found.type, nullable=found.nullable, ordinal=0) for found in bound.columns]
+    given = {at: assigned(value, None, listed.given(at)) for at, value in zip(positions, values)}
+    return _Source(bound.tree, positions, listed.write.insertion(given))
+
+
+def _typed(query: exp.Expr, listed: ColumnList) -> exp.Expr:
+    """Cast literals, NULLs and parameters of unknown type to the types of their columns, as PostgreSQL does in INSERT."""
+    query = query.copy()
+    rows = [row.expressions for row in query.expressions if isinstance(row, exp.Tuple)] if isinstance(query, exp.Values) else []
+    if isinstance(query, exp.Select) and not any(item.find(exp.Star) for item in query.expressions):
+        rows = [query.expressions]
+    for row in rows:
+        for item, found in zip(row, listed.columns):
+            value = item.this if isinstance(item, exp.Alias) else item
+            if isinstance(value, exp.Null | exp.Parameter) or (isinstance(value, exp.Literal) and value.is_string):
+                # Cast without length or precision.  The later assignment applies them.
+                value.replace(exp.Cast(this=value.copy(), to=type_node(TEXT if found.type.is_text else found.type.plain)))
+    return query

@@ -1,0 +1,81 @@
+"""Tells whether rows can be written through a view: each of its rows must be one row of a table."""
+
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.references import reference_of
+from dsdb.sql.bind.queries.table_functions import is_set_returning
+from dsdb.sql.bind.rewriting import own_nodes
+from dsdb.sql.bind.stored.expression_printer import is_keyword_value
+from dsdb.sql.bind.stored.reading import marked_tree
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.options.storage_parameters import check_option_of
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.ports import CatalogSnapshot
+
+_CLAUSES = {
+    "distinct": "DISTINCT",
+    "group": "GROUP BY",
+    "having": "HAVING",
+    "with_": "WITH",
+    "limit": "LIMIT or OFFSET",
+    "offset": "LIMIT or OFFSET",
+}
+
+
+def why_read_only(query: exp.Expr, catalog: CatalogSnapshot) -> str | None:
+    """Return the reason why a view with a stored query takes no writes; None if it passes them to the relation below it."""
+    reason = _reason(query, catalog)
+    return None if reason is None else f"Views {reason} are not automatically updatable."
+
+
+def check_options(view: TableDescriptor, catalog: CatalogSnapshot) -> None:
+    """Check that a view WITH CHECK OPTION takes writes.  Raises FeatureNotSupportedError."""
+    reason = check_option_of(view.parameters) and why_read_only(_query_of(view), catalog)
+    if reason:
+        raise FeatureNotSupportedError("WITH CHECK OPTION is supported only on automatically updatable views", hint=reason)
+
+
+def writable_columns(table: TableDescriptor, catalog: CatalogSnapshot) -> list[bool] | None:
+    """Tell for each column of a table or view whether it can be assigned to.  Return None if not even its rows can be deleted."""
+    if table.query is None:
+        return [True] * len(table.columns)
+    query = _query_of(table)
+    reference = None if table.is_materialized or why_read_only(query, catalog) else reference_of(query.args["from_"].this)
+    below = None if reference is None else catalog.table_by_id(reference.table_id)
+    found = None if below is None else writable_columns(below, catalog)
+    if reference is None or below is None or found is None:
+        return None
+    computed = {dict(reference.columns).get(column.column_id) for column, is_writable in zip(below.columns, found) if not is_writable}
+    values = [output.unalias().unnest() for output in query.expressions]
+    return [isinstance(value, exp.Column) and not is_keyword_value(value) and value.name not in computed for value in values]
+
+
+def _query_of(view: TableDescriptor) -> exp.Expr:
+    assert view.query is not None, view.name
+    return marked_tree(view.query, Use.QUERY, view.references).unnest()
+
+
+def _reason(query: exp.Expr, catalog: CatalogSnapshot) -> str | None:
+    if isinstance(query, exp.SetOperation):
+        return "containing UNION, INTERSECT, or EXCEPT"
+    for name, words in _CLAUSES.items():
+        if query.args.get(name):
+            return f"containing {words}"
+    computed = [*query.expressions, *([query.args["order"]] if query.args.get("order") else [])]
+    nodes = [node for part in computed for node in own_nodes(part)]
+    if any(isinstance(node, exp.Window) for node in nodes):
+        return "that return window functions"
+    called = {node.name.lower() for node in nodes if isinstance(node, exp.Anonymous)}
+    kinds = {each.kind for each in OVERLOADS.values() if each.name.lower() in called} if called else set()
+    if FunctionKind.AGGREGATE in kinds:
+        return "that return aggregate functions"
+    if any(map(is_set_returning, nodes)):
+        return "that return set-returning functions"
+    first = query.args.get("from_")
+    reference = None if first is None or query.args.get("joins") or first.this.args.get("joins") else reference_of(first.this)
+    below = None if reference is None else catalog.table_by_id(reference.table_id)
+    if first is None or below is None or below.is_materialized:
+        return "that do not select from a single table or view"
+    return "containing TABLESAMPLE" if first.this.args.get("sample") else None

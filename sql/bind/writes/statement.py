@@ -1,0 +1,34 @@
+"""Binds a statement that changes rows: INSERT, UPDATE, DELETE, MERGE, or any of these or a query with such statements in its WITH."""
+
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.query import bind_query, cast_query
+from dsdb.sql.bind.queries.reads import check_reads
+from dsdb.sql.bind.queries.scope import BoundQuery
+from dsdb.sql.bind.queries.state import Environment, QueryState
+from dsdb.sql.bind.queries.whole_query import WholeQuery, whole_query
+from dsdb.sql.bind.writes.changes import bind_change, bind_merge
+from dsdb.sql.bind.writes.insert import bind_insert
+from dsdb.sql.bind.writes.target_table import TableBinder
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.parse.parser import ParsedStatement, position_of
+from dsdb.sql.parse.writes.parts import writes_in
+
+
+def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBinder) -> WholeQuery:
+    """Bind a statement that changes rows, and check the rights that it needs.  Raises SqlErrors."""
+    assert isinstance(statement.tree, exp.Expr), statement
+    allowed = writes_in(statement.tree)
+
+    def bind_write(node: exp.Expr, outer: Environment) -> BoundQuery:
+        if not any(node is each for each in allowed):
+            message = "WITH clause containing a data-modifying statement must be at the top level"
+            raise FeatureNotSupportedError(message, position=position_of(node))
+        if isinstance(node, exp.Insert):
+            return bind_insert(state, binder, node, statement.rows, outer)
+        return (bind_merge if isinstance(node, exp.Merge) else bind_change)(state, binder, node, outer)
+
+    state.bind_write = bind_write
+    bound = bind_query(state, statement.tree, Environment())
+    check_reads(state, bound)
+    return whole_query(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))

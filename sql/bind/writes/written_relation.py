@@ -1,0 +1,208 @@
+"""The table or view that a statement writes: its columns for the statement's names, and the rights and policies that concern it.
+
+    UPDATE v SET x = 1 WHERE y > 0      v: SELECT a AS x, a + b AS y FROM t WHERE c      ─▶      UPDATE t SET a = 1 WHERE c AND a + b > 0
+
+A column of a view that is a column of its table has that column's engine name.  The others are replaced by their expressions.
+
+Invariants:
+- The user needs the rights on the relation that the statement names.  A view's owner needs them on the relation below it, and the owner's
+  policies hold, unless the view has security_invoker.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import conjunction, conjuncts_of, type_of
+from dsdb.sql.bind.queries.from_clause import base_source, rename_columns
+from dsdb.sql.bind.queries.references import reference_of
+from dsdb.sql.bind.queries.row_security import guarded
+from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.queries.select import bind_outputs
+from dsdb.sql.bind.queries.state import Clause, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.views import as_referenced, enter_view
+from dsdb.sql.bind.rewriting import column_names, with_columns
+from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.stored.reading import view_query
+from dsdb.sql.bind.writes.simple_views import why_read_only
+from dsdb.sql.bind.writes.target_table import find_relation
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.options.storage_parameters import SECURITY_BARRIER, check_option_of, is_on
+from dsdb.sql.catalog.policies import SELECT
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.errors import (
+    DatatypeMismatchError,
+    DuplicateColumnError,
+    FeatureNotSupportedError,
+    ObjectNotInStateError,
+    SqlSyntaxError,
+    UndefinedColumnError,
+)
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.sql_type import TEXT, UNKNOWN
+
+
+class _Layer(NamedTuple):
+    """The table, or a view above it.  access: of whoever names it.  condition: a view's WHERE."""
+
+    table: TableDescriptor
+    access: Access | None
+    columns: tuple[RelationColumn, ...]
+    condition: exp.Expr | None = None
+
+
+class WrittenRelation:
+    """The relation that a statement writes.  verb: for errors about views, as in `insert into`."""
+
+    source: BaseSource
+    """The table, under the rights that it is written with."""
+
+    def __init__(self, state: QueryState, node: exp.Expr, verb: str) -> None:
+        """Raises UndefinedTableError, FeatureNotSupportedError, WrongObjectTypeError, ObjectNotInStateError."""
+        if type(node) is not exp.Table or isinstance(node.this, exp.Func | exp.Parameter):
+            raise FeatureNotSupportedError("only a table can be written to", position=position_of(node))
+        refuse_clauses(node, "this", "db", "catalog", "alias", "only")
+        self._state, self._verb, self._position = state, verb, position_of(node)
+        self._layers: list[_Layer] = []
+        """From the table upwards."""
+        self.computed: dict[str, exp.Expr] = {}
+        """The expressions of the views' other columns, by engine name."""
+        self.named = find_relation([part.name for part in node.parts], state.names, verb, position=self._position)
+        columns, alias = self._open(self.named), node.alias
+        qualifier = () if alias else (state.database, schema_name(state.catalog, self.named))
+        self.relation = Relation(alias=alias or self.named.name, columns=columns, qualifier=qualifier)
+        self.table = self.source.table
+
+    def _open(self, table: TableDescriptor) -> tuple[RelationColumn, ...]:
+        """Add the layers of a table or view, and return its columns."""
+        condition = None
+        if table.is_view:
+            columns, condition = self._open_view(table)
+        else:
+            self.source = base_source(self._state, table)
+            columns = self.source.columns
+        columns = tuple([each if each.hidden else msgspec.structs.replace(each, row_name=each.name) for each in columns])
+        self._layers.append(_Layer(table, self._state.row_access, columns, condition))
+        return columns
+
+    def _open_view(self, view: TableDescriptor) -> tuple[tuple[RelationColumn, ...], exp.Expr | None]:
+        state, query = self._state, view_query(view, self._state.names).unnest()
+        reason = why_read_only(query, state.catalog)
+        if reason is not None:
+            raise ObjectNotInStateError(f'cannot {self._verb} view "{view.name}"', detail=reason, position=self._position)
+        node = query.args["from_"].this
+        reference = reference_of(node)
+        assert reference is not None, "the view is simple"
+        below = state.catalog.table_by_id(reference.table_id)
+        assert below is not None, "the view is simple"
+        with enter_view(state, view):
+            columns = rename_columns(as_referenced(self._open(below), below, reference), node.args.get("alias"), node.name)
+            qualifier = () if node.alias else (state.database, reference.schema)
+            scope = QueryScope((Relation(alias=node.alias or node.name, columns=columns, qualifier=qualifier),), columns)
+            where = query.args.get("where")
+            condition = None if where is None else self.expanded(state.condition(where.this, scope, Clause.WHERE))
+            outputs = bind_outputs(state, query.expressions, scope, Clause.SELECT)
+        own = []
+        for (found, value), declared in zip(outputs, view.columns, strict=True):
+            value = self.expanded(coerce(value, TEXT) if type_of(value) == UNKNOWN else value)
+            name = value.name if isinstance(value, exp.Column) else found.engine_name
+            if name not in self.source.positions:
+                self.computed[name] = value
+            own.append(msgspec.structs.replace(found, name=declared.name, engine_name=name, type=type_of(value)))
+        return tuple(own), condition
+
+    def expanded(self, tree: exp.Expr) -> exp.Expr:
+        """Return a bound tree with expressions in place of the views' computed columns."""
+        return with_columns(tree, self.computed) if self.computed else tree
+
+    def item(self) -> FromItem:
+        """Return the relation as the first item of a FROM, and note that the statement reads its table."""
+        self._state.sources.append(self.source)
+        tree = exp.Table(this=exp.to_identifier(self.source.input_name))
+        return FromItem(tree=tree, joins=[], relations=(self.relation,), visible=self.relation.columns, filterable=(self.source,))
+
+    # ---- Columns ----
+
+    def column(self, node: exp.Expr) -> RelationColumn:
+        """Return the column that SET or a column list names.  Raises UndefinedColumnError, DatatypeMismatchError (a field of one)."""
+        name = node.parts[0].name if isinstance(node, exp.Column) else node.name
+        found = next((each for each in self.relation.columns if each.name == name and not each.hidden), None)
+        if found is None:
+            raise UndefinedColumnError(f'column "{name}" of relation "{self.named.name}" does not exist', position=position_of(node))
+        if isinstance(node, exp.Column) and len(node.parts) > 1:
+            message = f'cannot assign to field "{node.name}" of column "{name}" because its type is not a composite type'
+            raise DatatypeMismatchError(message, position=position_of(node))
+        return found
+
+    def columns(self, nodes: Sequence[exp.Expr]) -> list[RelationColumn]:
+        """Return the columns of INSERT's list; without a list, all.  Raises UndefinedColumnError, DuplicateColumnError."""
+        found: dict[str, RelationColumn] = {}
+        for node in nodes:
+            if node.name in found:
+                raise DuplicateColumnError(f'column "{node.name}" specified more than once', position=position_of(node))
+            found[node.name] = self.column(node)
+        return list(found.values()) or [each for each in self.relation.columns if not each.hidden]
+
+    def positions(self, columns: Iterable[RelationColumn]) -> list[int]:
+        """Return the positions in the table of columns that get values.  Raises FeatureNotSupportedError, SqlSyntaxError."""
+        found: dict[int, None] = {}
+        for each in columns:
+            position = self.source.positions.get(each.engine_name)
+            if position is None:
+                detail = "View columns that are not columns of their base relation are not updatable."
+                raise FeatureNotSupportedError(f'cannot {self._verb} column "{each.name}" of view "{self.named.name}"', detail=detail)
+            if position in found:
+                raise SqlSyntaxError(f'multiple assignments to same column "{self.table.columns[position].name}"')
+            found[position] = None
+        return list(found)
+
+    # ---- Rights and policies ----
+
+    def check(self, right: Right, positions: Collection[int] = ()) -> None:
+        """Check a right on the relation, or on the columns at some positions of its table.  Raises InsufficientPrivilegeError."""
+        self._check(right, {self.source.columns[position].engine_name for position in positions})
+
+    def check_reads(self, names: Collection[str]) -> bool:
+        """Check the right to read the relation's columns among some engine names.  Return whether there are any."""
+        own = {name for name in names if name in self.source.positions or name in self.computed}
+        if own:
+            self._check(Right.SELECT, own)
+        return bool(own)
+
+    def _check(self, right: Right, names: set[str]) -> None:
+        for table, access, columns, _ in reversed(self._layers):
+            if access is not None and not access.may(table, right):
+                ids = [column.column_id for column, found in zip(table.columns, columns) if found.engine_name in names]
+                (access.check if table is self.named else access.check_reached)(table, right, ids)
+            names = names | column_names(
+                [self.computed[each.engine_name] for each in columns if each.engine_name in names & {*self.computed}]
+            )
+
+    def restrict(self, commands: Sequence[str]) -> list[exp.Expr]:
+        """Hide the rows that the policies for some commands, or security barriers, hide.  Return the conditions of the other views."""
+        policy, conditions = self._state.row_policy(self.source, commands), list[exp.Expr]()
+        for layer in self._layers:
+            conditions += [part.copy() for part in conjuncts_of(layer.condition)]
+            if layer.table.is_view and is_on(layer.table.parameters, SECURITY_BARRIER):
+                policy, conditions = conjunction(guarded(policy, conditions)), []
+        self.source.policy = policy
+        return conditions
+
+    def policies(self, commands: Sequence[str], *, of_new_rows: bool) -> list[exp.Expr]:
+        """Bind the policies for some commands, as conditions on a row of the table."""
+        found = [self._state.row_policy(self.source, (each,), of_new_rows=of_new_rows and each != SELECT) for each in commands]
+        return [policy for policy in found if policy is not None]
+
+    def checked_views(self) -> list[tuple[TableDescriptor, exp.Expr]]:
+        """Return the views whose conditions new rows must satisfy, from the table upwards, each with its condition."""
+        found, is_cascaded = [], False
+        for view, _, _, condition in reversed(self._layers[1:]):
+            option = check_option_of(view.parameters)
+            is_cascaded = is_cascaded or option == "cascaded"
+            if condition is not None and (is_cascaded or option is not None):
+                found.append((view, condition.copy()))
+        return found[::-1]

@@ -1,0 +1,132 @@
+"""Reads all rows of a write's source, and locks those of the table if they are few.
+
+    search, unrecorded ─▶ lock the rows ─┬─ the read timestamp is unchanged    record the reads
+                                         └─ the wait for locks has moved it    search again, at the new timestamp
+
+So statements that change the same rows wait for each other.  With recorded reads, a statement that has waited for a lock would find that
+the row it read has changed, and would have to start again.
+
+Invariants:
+- The returned rows were read, and recorded, at the transaction's read timestamp.
+- Locks only save retries.  Rows that only the second search finds are not locked, and neither are many rows.
+- Many rows stay in Arrow form, in a file if they exceed the memory limit.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any, TypeAlias
+
+import pyarrow as pa
+
+from dsdb.sql.bind.bound import datum_type
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.execute.dml.whole_rows import assignment
+from dsdb.sql.execute.operators.engine import Trials
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.locks import unrecorded_run
+from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
+from dsdb.sql.execute.operators.run import Run, collect
+from dsdb.sql.execute.query.engine_runs import gathered, run_stages, table_of
+from dsdb.sql.execute.result import Result
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate, Values
+from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.slices import pause, slices
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Datum
+
+FOUND_ROWS_LOCKED_MAX = 64
+"""A statement that finds more rows locks none."""
+
+Found: TypeAlias = Sequence[Row] | pa.Table
+
+
+class SourceRows:
+    """The compiled source of a write."""
+
+    def __init__(self, mutate: Mutate, compile_: Compile) -> None:
+        source = without_numbers(mutate.source)
+        self._adds_numbers = source is not mutate.source
+        self._mutate = mutate
+        self.columns = tuple(map(ResultColumn, mutate.source.columns, mutate.source_types))
+        self._trials = Trials(source, compile_) if isinstance(source, Adaptive) else None
+        self._in_engine = source.in_engine if isinstance(source, Adaptive) else source if isinstance(source, EngineQuery) else None
+        self._by_rows = self._trials.by_rows if self._trials else None if self._in_engine else compile_(source)
+
+    async def read(self, run: Run) -> Found:
+        """Return all rows.  Raises SqlErrors, PortError."""
+        write, locking, txn = self._mutate.write, self._mutate.locking, run.execution.txn
+        if write.literals is not None:
+            return await _converted(write.literals, [write.table.columns[position] for position in write.given])
+        if locking is not Locking.BEFORE_RECORDING:
+            found = await self._search(run)
+            if locking is Locking.AFTER_EFFECTS:
+                await self._lock(found, run)
+            return found
+        with txn.unrecorded() as reads:
+            found = await self._search(unrecorded_run(run))
+        if await self._lock(found, run):
+            return await self._search(run)
+        reads.keep()
+        return found
+
+    async def _search(self, run: Run) -> Found:
+        if self._in_engine is None:
+            assert self._by_rows is not None, "one of the executors runs it"
+            is_listed = isinstance(self._mutate.source, Values)
+            return await (collect(self._by_rows, run) if is_listed else gathered(self._by_rows, run, self.columns))
+        rows = None if self._trials is None else await self._trials.rows(run)
+        if rows is not None and not self._adds_numbers:
+            return rows
+        try:
+            execution = run.execution.with_parameters(run.values)
+            result = (
+                await run_stages(self._in_engine, execution) if rows is None else Result("", columns=self._in_engine.results, rows=rows)
+            )
+            found = await with_numbers(self._mutate.source, await table_of(result, execution), run)
+        except NumericOutOfRangeError:
+            if self._by_rows is None or self._mutate.write.command == INSERT:
+                raise
+            # A number has more digits than the engine supports.  The evaluator supports them all.
+            return await gathered(self._by_rows, run, self.columns)
+        if len(found) > FOUND_ROWS_LOCKED_MAX:
+            return found
+        return [row for batch in found.to_batches() for row in rows_of_batch(batch, self.columns)]
+
+    async def _lock(self, found: Found, run: Run) -> bool:
+        """Lock the table's rows among few found ones.  Return whether the read timestamp has moved."""
+        if len(found) > FOUND_ROWS_LOCKED_MAX:
+            return False
+        rows, execution = self._mutate.write.target.rows, run.execution
+        keys = list(dict.fromkeys([rows.key(row) for row in found if row[rows.key_positions[0]] is not None]))
+        if not keys:
+            return False
+        read_ts = await execution.txn.read_timestamp()
+        await execution.lock(keys)
+        return await execution.txn.read_timestamp() != read_ts
+
+
+async def _converted(literals: Sequence[Row], columns: Sequence[ColumnDescriptor]) -> list[Row]:
+    """Convert literals to the types of their columns, one column of a slice at a time."""
+    rows: list[Row] = []
+    for part in slices(literals, len(columns)):
+        rows += zip(*[_of_column(column, values) for column, values in zip(columns, zip(*part))])
+        await pause(part)
+    return rows
+
+
+def _of_column(column: ColumnDescriptor, values: Sequence[Datum]) -> list[Datum]:
+    converters: dict[type, Callable[[Any], Datum]] = {type(None): lambda value: None}
+    converted: list[Datum] = []
+    for value in values:
+        convert = converters.get(type(value))
+        if convert is None:
+            convert = converters[type(value)] = assignment(_literal_type(value), column)
+        converted.append(convert(value))
+    return converted
+
+
+def _literal_type(value: Datum) -> SqlType:
+    # Use the widest type for a Python type; the cast checks the range of each value.
+    return datum_type(2**40) if type(value) is int and abs(value) < 2**62 else datum_type(value)

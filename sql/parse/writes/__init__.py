@@ -1,0 +1,1 @@
+"""The syntax of INSERT, UPDATE, DELETE and MERGE."""

@@ -1,0 +1,54 @@
+"""Plans a write over the plan of its source, and chooses how it locks the rows that it finds."""
+
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.writes.bound_write import write_of
+from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.plan.operators import Adaptive, Locking, Mutate, Operator, Snapshot
+from dsdb.sql.plan.tree.effects import locking_scan
+from dsdb.sql.plan.tree.scalars import plan_scalar, with_scalars
+from dsdb.sql.plan.tree.scope import Scope
+from dsdb.sql.ports import RowWait
+from dsdb.sql.types.sql_type import BOOL
+
+
+def plan_write(node: exp.Expr, source: Operator, scope: Scope) -> Operator:
+    """Plan a write node.  Raises EngineOnlyError."""
+    write, locking = write_of(node), Locking.NONE
+    if write.command != INSERT:
+        # A sub-query in the engine's place may cost much.  Any other plan of whole keys is best run by rows.
+        by_rows = source.by_rows if isinstance(source, Adaptive) and node.this.find(exp.Subquery, exp.Exists) is None else source
+        keyed = None if write.may_repeat_rows else locking_scan(by_rows, RowWait.WAIT, is_for_write=True)
+        if keyed is None:
+            locking = Locking.AFTER_EFFECTS if scope.has_effects(node.this) else Locking.BEFORE_RECORDING
+        source = keyed or source
+    known = {*write.names, *source.columns, *(write.conflict.excluded if write.conflict else ())}
+    scalars = tuple([plan_scalar(scalar, known, scope) for scalar in node.expressions])
+    return Mutate(
+        columns=tuple(node.alias_column_names),
+        estimate=with_scalars(source.estimate, scalars),
+        source=source,
+        source_types=tuple([scope.planning.types.get(name, BOOL) for name in source.columns]),
+        write=write,
+        scalars=scalars,
+        locking=locking,
+        has_siblings=scope.planning.write_count > 1,
+    )
+
+
+def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
+    """Put the plan of a statement under a `Snapshot` if it may read a table after it has written to it."""
+    ids = {source.input_name: source.table.table_id for source in query.sources}
+
+    def reads(tree: exp.Expr, table_id: int) -> int:
+        return sum(ids.get(table.name) == table_id for table in tree.find_all(exp.Table))
+
+    def is_safe(node: exp.Expr) -> bool:
+        # All rows of VALUES are computed before the first is written.
+        before, table_id = node if isinstance(node.this, exp.Values) else node.this, write_of(node).table.table_id
+        return reads(query.tree, table_id) == reads(before, table_id)
+
+    if all(map(is_safe, query.tree.find_all(exp.Merge))):
+        return root
+    return Snapshot(columns=root.columns, estimate=root.estimate, source=root)
