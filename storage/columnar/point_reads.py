@@ -29,7 +29,7 @@ from dsdb.storage.versions import (
     version_suffix,
 )
 
-FEW_KEYS = 4
+FEW_KEYS = 16
 """Up to this number of keys, searching each is faster than one search for all."""
 
 
@@ -43,7 +43,7 @@ def block_version(blocks: Blocks, key: bytes, ts: Timestamp) -> Version | None:
         if row is not None:
             version_ts = Timestamp(int(blocks.versions(entry)[row]))
             if version_ts <= ts:
-                return Version(version_ts, blocks.row_value(entry, row))
+                return Version(version_ts, blocks.row_values(entry, [row])[0])
     older = _older(blocks, entry, key, ts)
     return None if older is None else decode_version(*older)
 
@@ -93,19 +93,28 @@ def get_many(blocks: Blocks, keys: Sequence[bytes], view: View) -> list[bytes | 
 
 
 def _values(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes], ts: Timestamp) -> list[bytes | None]:
-    """Return the values of keys at `ts` in the only block that can have them."""
-    if len(keys) <= FEW_KEYS or not entry.rows:
-        versions = [block_version(blocks, key, ts) for key in keys]
-        return [None if version is None else version.value for version in versions]
-    places, is_current = blocks.keys(entry).find(keys)
-    is_visible = is_current.copy()
-    is_visible[is_current] = blocks.versions(entry)[places[is_current]] <= np.uint64(ts)
-    found = iter(blocks.row_values(entry, places[is_visible]))
+    """Return the values of ascending keys at `ts` in the only block that can have them."""
+    rows = _rows_of(blocks, entry, keys)
+    if ts < entry.max_ts and entry.rows:
+        versions = blocks.versions(entry).data
+        rows = [None if row is None or versions[row] > ts else row for row in rows]
+    found = iter(blocks.row_values(entry, [row for row in rows if row is not None]))
     values: list[bytes | None] = []
-    for key, is_there in zip(keys, is_visible.tolist()):
-        older = None if is_there else _older(blocks, entry, key, ts)
-        values.append(next(found) if is_there else None if older is None else decode_version(*older).value)
+    for key, row in zip(keys, rows):
+        older = _older(blocks, entry, key, ts) if row is None else None
+        values.append(next(found) if row is not None else None if older is None else decode_version(*older).value)
     return values
+
+
+def _rows_of(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[int | None]:
+    """Return the position of each key among the current rows of a block; None if it has none."""
+    if not entry.rows or not keys or keys[-1] < entry.first_key:
+        return [None] * len(keys)
+    run = blocks.keys(entry)
+    if len(keys) <= FEW_KEYS:
+        return list(map(run.row_of, keys))
+    places, is_current = run.find(keys)
+    return [row if is_there else None for row, is_there in zip(places.tolist(), is_current.tolist())]
 
 
 def newest_and_intent(blocks: Blocks, key: bytes) -> tuple[Version | None, Intent | None]:
@@ -145,12 +154,7 @@ def _heads(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tup
     heads = [(MIN_TIMESTAMP, False)] * len(keys)
     missing: Sequence[int] = range(len(keys))
     if entry.rows and keys:
-        run, versions = blocks.keys(entry), blocks.versions(entry)
-        if len(keys) <= FEW_KEYS:
-            rows = [run.row_of(key) for key in keys]
-        else:
-            places, is_current = run.find(keys)
-            rows = [row if is_there else None for row, is_there in zip(places.tolist(), is_current.tolist())]
+        rows, versions = _rows_of(blocks, entry, keys), blocks.versions(entry)
         for place, row in enumerate(rows):
             if row is not None:
                 heads[place] = Timestamp(int(versions[row])), True

@@ -132,9 +132,18 @@ class _MemoryReader:
         return self._scan_chunks(family, start, end, reverse, chunk_rows)
 
     def _scan_chunks(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
-        keys = self._visible_keys(family, start, end)
-        if reverse:
-            keys.reverse()
+        # A reader may stop early, so list the keys of a long span in growing parts.
+        count = chunk_rows
+        while start < end:
+            self._require()
+            keys = self._families[family].ordered_keys()
+            at = bisect_left(keys, end) - count if reverse else bisect_left(keys, start) + count
+            cut = min(max(keys[at], start), end) if 0 <= at < len(keys) else start if reverse else end
+            part = self._visible_keys(family, cut, end)[::-1] if reverse else self._visible_keys(family, start, cut)
+            yield from self._chunks_of(family, part, chunk_rows)
+            start, end, count = (start, cut, 8 * count) if reverse else (cut, end, 8 * count)
+
+    def _chunks_of(self, family: Family, keys: list[bytes], chunk_rows: int) -> Iterator[KeysAndValues]:
         position = 0
         while position < len(keys):
             self._require()

@@ -21,8 +21,11 @@ from rocksdict import Rdict, ReadOptions
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, KeysAndValues
 from dsdb.storage.errors import CorruptionError
 
-SINGLE_ROWS = 16
-"""Number of rows that a scan reads one by one.  For more rows the fast iterator is cheaper, with the check at its end."""
+SINGLE_ROWS = 32
+"""Number of rows that a scan reads one by one.  For more rows the fast iterator is cheaper, with the check at its end.
+
+A reader that asks for chunks of at most so many rows will probably stop early, so its scan has no fast iterator.
+"""
 SLICE_ROWS = 512
 """Rows that are read at once, before their size is checked."""
 
@@ -119,7 +122,7 @@ class LiveScan:
     """
 
     def __init__(self, source: Rdict, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> None:
-        self._start, self._reverse, self._chunk_rows = start, reverse, chunk_rows
+        self._start, self._end, self._reverse, self._chunk_rows = start, end, reverse, chunk_rows
         options = total_order()
         options.set_iterate_upper_bound(end)
         self._checker = source.iter(options)
@@ -130,18 +133,22 @@ class LiveScan:
         self._next_key: bytes | None = None if is_over else self._checker.key()
         """The first key of the fast iterator; None if the span has ended."""
         self._rows: Iterator[tuple[bytes, bytes]] = iter(())
-        if not is_over:
+        if not is_over and chunk_rows > SINGLE_ROWS:
             self._rows = cast(Iterator[tuple[bytes, bytes]], source.items(backwards=reverse, from_key=self._next_key, read_opt=options))
 
     def chunks(self) -> Iterator[KeysAndValues]:
         """Yield the rows.  Raises CorruptionError, and the exceptions of rocksdict."""
         keys, values = self._keys, self._values
-        if self._next_key is None or len(keys) == self._chunk_rows:
+        if self._next_key is None or self._chunk_rows <= SINGLE_ROWS:
             if keys:
                 yield keys, values
             keys, values = [], []
         last_key = self._next_key
         is_over = last_key is None
+        while not is_over and self._chunk_rows <= SINGLE_ROWS:
+            keys, values, is_over = read_singly(self._checker, self._start, self._end, self._reverse, self._chunk_rows)
+            if keys:
+                yield keys, values
         while not is_over:
             chunk, is_over = self._take(self._chunk_rows - len(keys))
             if chunk:

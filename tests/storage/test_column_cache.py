@@ -343,6 +343,6 @@ def test_chunks_shared_by_row_reads_count_once(world: World) -> None:
     Blocks(world.engine, whole).chunks(entry, [zone.slot for zone in entry.zones])
     by_rows = ColumnCache()
     blocks = Blocks(world.engine, by_rows)
-    blocks.row_value(entry, 0)
-    blocks.row_value(entry, 1)
+    blocks.row_values(entry, [0])
+    blocks.row_values(entry, [1])
     assert by_rows.size_bytes <= whole.size_bytes + 512, "the plan itself takes some bytes"

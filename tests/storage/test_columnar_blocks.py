@@ -15,7 +15,7 @@ from hypothesis import HealthCheck, given, settings
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
-from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
+from dsdb.storage.columnar.blocks.block import BLOCK, FEW_ROWS, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import BLOCK_ROWS_MAX
 from dsdb.storage.columnar.blocks.chunk import Chunk, Encoding, Patch, encode_chunk
 from dsdb.storage.columnar.blocks.directory_entry import FIRST_COLUMN_SLOT, BlockEntry, Bounds, chunk_key, decode_entry, may_match, zone_of
@@ -62,7 +62,7 @@ def test_a_chunk_returns_its_values_whole_patched_and_one_by_one(drawn: tuple[La
     assert got.type == array.type
     assert same_rows(array_to_datums(column, got), array_to_datums(column, array))
     assert chunk.null_count == values.count(None)
-    assert [chunk.stored_value(row) is None for row in range(len(values))] == [value is None for value in values]
+    assert [value is None for value in chunk.stored_values(range(len(values)))] == [value is None for value in values]
     patched = list(values)
     for place, other in zip(places, others):
         patched[place] = other
@@ -181,8 +181,8 @@ def test_folding_preserves_the_bytes_of_rows_of_any_type_and_layout(drawn: tuple
     assert maintenance.verify(blocks, SPAN) == 1
     assert point_reads.get_many(blocks, list(rows), View(Timestamp(9))) == list(rows.values())
     [entry] = blocks.entries(SPAN)
-    many = np.arange(len(rows)).repeat(70)
-    assert blocks.row_values(entry, many)[::70] == list(rows.values())
+    many = np.arange(len(rows)).repeat(FEW_ROWS + 1)
+    assert blocks.row_values(entry, many)[:: FEW_ROWS + 1] == list(rows.values())
     plain = MemoryEngine()
     batch = plain.new_batch()
     for key, value in rows.items():

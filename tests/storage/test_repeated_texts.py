@@ -28,7 +28,7 @@ def test_texts_round_trip_with_and_without_patches(words: tuple[str, ...], rows:
     plain = found.array()
     plain.validate(full=True)
     assert plain.equals(array)
-    assert found.stored_value(rows - 1) == (None if array[-1].as_py() is None else array[-1].as_py().encode())
+    assert found.stored_values([rows - 1])[0] == (None if array[-1].as_py() is None else array[-1].as_py().encode())
     # Patches with the column's own texts, with NULLs, and with a new text.
     for fresh in ([words[0]] * 3, [None, words[-1], None], [words[-1], "something else", None]):
         wanted = array.to_pylist()

@@ -204,16 +204,16 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
 def _first_rows(
     replica: Replica, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int
 ) -> tuple[list[bytes], list[bytes], int, bool]:
-    """Return keys and values up to the limits, but at least one row; the bytes of the values; and whether the span has no more rows."""
+    """Return keys and values up to the limits, but at least one row; the bytes of the values; and whether it has reached the end."""
     keys: list[bytes] = []
     values: list[bytes] = []
     size = 0
-    # One more row shows whether any are left.
+    # A scan backwards knows the newest version of a row only when it has met the next one.
     for chunk_keys, chunk_values in replica.rows.scan(span, view, reverse=reverse, chunk_rows=min(rows_max + 1, SCAN_CHUNK_ROWS)):
         keys += chunk_keys
         values += chunk_values
         size += sum(map(len, chunk_values))
-        if len(keys) > rows_max or (size > bytes_max and len(keys) > 1):
+        if len(keys) >= rows_max or (size > bytes_max and len(keys) > 1):
             while len(keys) > rows_max or (size > bytes_max and len(keys) > 1):
                 keys.pop()
                 size -= len(values.pop())

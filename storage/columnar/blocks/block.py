@@ -30,11 +30,11 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     decode_entry,
 )
 from dsdb.storage.columnar.blocks.key_run import KeyRun
+from dsdb.storage.columnar.blocks.row_builder import RowBuilder
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, as_narrow_type, batch_of, cast_array, field_name, repeated
 from dsdb.storage.encoding.row_codec import codec_for
-from dsdb.storage.encoding.row_head import HeadShape
 from dsdb.storage.engine.port import EngineSnapshot, Family, Reader
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, Span
@@ -42,7 +42,7 @@ from dsdb.storage.keys import KEY_MAX, Span
 INDEX, BLOCK = Family.INDEX, Family.BLOCK
 _HISTORY_ROW_BYTES = 100
 """Memory of a version in a decoded history, besides its bytes."""
-_ROWS_ONE_BY_ONE_MAX = 64
+FEW_ROWS = 512
 """Up to this number of rows, reading each value is cheaper than decoding whole columns."""
 _SCANNED_SHARE = 2
 """If at least one in this many chunks is needed, one scan of all chunks is cheaper than reading each."""
@@ -80,14 +80,20 @@ class Blocks:
         """Yield the blocks that may hold keys of a span, in ascending or descending order."""
         if span.is_empty:
             return
-        straddling = self.entry_at(span.end)
-        last_block = [straddling] if straddling is not None and straddling.first_key < span.end else []
-        if reverse:
-            yield from last_block
-        for keys, stored in self.reader.scan(INDEX, span.start, span.end, reverse=reverse, chunk_rows=64):
+        # Most spans are short, or their readers stop early, so the block at the near end is found by one seek.
+        start, end = span
+        near = self.entry_at(end if reverse else start)
+        if near is not None and near.first_key < end:
+            yield near
+            if near.first_key <= start if reverse else near.last_key >= end:
+                return
+            start = start if reverse else near.last_key + b"\x00"
+        elif not reverse:
+            return
+        for keys, stored in self.reader.scan(INDEX, start, end, reverse=reverse, chunk_rows=64):
             yield from map(self._decoded, keys, stored)
-        if not reverse:
-            yield from last_block
+        if not reverse and (straddling := self.entry_at(end)) is not None and straddling.first_key < end:
+            yield straddling
 
     def _decoded(self, key: bytes, stored: bytes) -> BlockEntry:
         return decode_entry(key, stored) if self._cache is None else self._cache.entry(key, stored)
@@ -201,28 +207,36 @@ class Blocks:
                 arrays.append(array if values is None else replaced(array, values))
         return arrays
 
-    def row_value(self, entry: BlockEntry, row: int) -> bytes:
-        """Return the stored value of one current row."""
-        place = int(self.layout_places(entry)[row]) if len(entry.layouts) > 1 else 0
-        shape, chunks = self._row_plan(entry, place)
-        return _joined_row(shape, [chunk.stored_value(row) for chunk in chunks])
-
-    def _row_plan(self, entry: BlockEntry, place: int) -> tuple[HeadShape, list[Chunk]]:
-        """Return the head shape and the chunks of one of a block's layouts, from which `_joined_row` builds row values."""
+    def _row_builder(self, entry: BlockEntry, place: int) -> RowBuilder:
+        """Return the builder of the rows that have one of a block's layouts."""
         identity = (entry.last_key, entry.generation, entry.rows_crc, "row", place)
-        plan: tuple[HeadShape, list[Chunk]] | None = None if self._cache is None else self._cache.row_reader(identity)
-        if plan is None:
+        builder: RowBuilder | None = None if self._cache is None else self._cache.row_reader(identity)
+        if builder is None:
             slots = entry.layout_slots[place]
             chunks = self.chunks(entry, slots)
-            plan = codec_for(entry.layouts[place]).shape, [chunks[slot] for slot in slots]
+            builder = RowBuilder(codec_for(entry.layouts[place]).shape, [chunks[slot] for slot in slots])
             if self._cache is not None:
-                self._cache.keep_row_reader(identity, plan, entry, slots, sum(chunk.size_bytes for chunk in plan[1]) + 512)
-        return plan
+                self._cache.keep_row_reader(identity, builder, entry, slots, sum(chunks[slot].size_bytes for slot in slots) + 512)
+        return builder
 
-    def row_values(self, entry: BlockEntry, rows: npt.NDArray[np.int64]) -> list[bytes]:
+    def row_values(self, entry: BlockEntry, rows: Sequence[int] | npt.NDArray[np.int64]) -> list[bytes]:
         """Return the stored values of current rows."""
-        if len(rows) <= _ROWS_ONE_BY_ONE_MAX:
-            return [self.row_value(entry, row) for row in rows.tolist()]
+        if len(rows) > FEW_ROWS:
+            return self._encoded_rows(entry, np.asarray(rows, np.int64))
+        few: Sequence[int] = rows.tolist() if isinstance(rows, np.ndarray) else rows
+        if not few:
+            return []
+        if len(entry.layouts) == 1:
+            return self._row_builder(entry, 0).values(few)
+        places = self.layout_places(entry).data
+        built: dict[int, bytes] = {}
+        for place in sorted({places[row] for row in few}):
+            own = [row for row in few if places[row] == place]
+            built.update(zip(own, self._row_builder(entry, place).values(own)))
+        return [built[row] for row in few]
+
+    def _encoded_rows(self, entry: BlockEntry, rows: npt.NDArray[np.int64]) -> list[bytes]:
+        """Return the stored values of many rows, by way of Arrow."""
         chunks = self.chunks(entry, [zone.slot for zone in entry.zones])
         layouts = self.layout_places(entry)[rows]
         values = np.empty(len(rows), object)
@@ -243,37 +257,6 @@ class SnapshotBlocks(Blocks):
         self, snapshot: EngineSnapshot, cache: ColumnCache | None = None, *, checks_sums: bool = False, number: int | None = None
     ) -> None:
         super().__init__(snapshot, cache, checks_sums=checks_sums, number=number)
-
-
-_interval = struct.Struct("<iiq")
-_NUMBER_OF_BYTES = {"f": struct.Struct("<f"), "d": struct.Struct("<d")}
-
-
-def _joined_row(shape: HeadShape, stored: Sequence[int | bytes | None]) -> bytes:
-    """Build a row value from the stored values of its columns.  The result is the same as that of `RowCodec.encode`."""
-    bits = end = 0
-    items: list[Any] = []
-    ends: list[int] = []
-    tails: list[bytes] = []
-    for position, (letters, value) in enumerate(zip(shape.letters, stored)):
-        if value is None:
-            bits |= 1 << position
-        if not letters:
-            tail = b"" if value is None else value
-            assert isinstance(tail, bytes)
-            tails.append(tail)
-            end += len(tail)
-            ends.append(end)
-        elif letters == "iiq":
-            items += (0, 0, 0) if value is None else _interval.unpack(value)  # type: ignore[arg-type]
-        elif letters == "16s":
-            items.append(value.to_bytes(16, "little", signed=True) if isinstance(value, int) else value or b"")
-        elif isinstance(value, bytes):
-            items += _NUMBER_OF_BYTES[letters].unpack(value)
-        else:
-            items.append(value or 0)
-    nulls = bits.to_bytes(shape.bitmap_bytes, "little")
-    return b"".join((shape.struct.pack(shape.layout_id, nulls, *items, *ends), *tails))
 
 
 def _require_rows(entry: BlockEntry, rows: int) -> None:

@@ -23,6 +23,7 @@ Not here: checksums, and which chunk is which column (`directory_entry`).
 
 import enum
 import struct
+from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any, NamedTuple
 
@@ -62,6 +63,9 @@ class Encoding(enum.IntEnum):
     RAW = 2
     TEXT = 3
     DICTIONARY = 4
+
+
+_INTEGERS, _RAW, _DICTIONARY = Encoding.INTEGERS, Encoding.RAW, Encoding.DICTIONARY
 
 
 class Patch:
@@ -257,6 +261,10 @@ class Chunk:
         if self._width and self.encoding is not Encoding.RAW:
             self._require(self._width in _UNSIGNED and len(self._parts[1]) == self.rows * self._width)
             self._numbers = np.frombuffer(self._parts[1], _UNSIGNED[self._width])
+        self._number_view = None if self._numbers is None else self._parts[1].cast("B").cast(self._numbers.dtype.char)
+        """The same numbers.  Python reads a single one from here several times as fast."""
+        self._least = self._base - (self._base >> 63 << 64)
+        """The base as a signed number."""
         self._offsets: npt.NDArray[np.int32] | None = None
         self._dictionary: Any = None
         self._values: list[bytes] | None = None
@@ -458,20 +466,26 @@ class Chunk:
         places[patch.places] = at.to_numpy()[coded.indices.fill_null(0).to_numpy()]
         return dictionary, places
 
-    def stored_value(self, row: int) -> int | bytes | None:
-        """Return one value without decoding the others: an integer (a decimal unscaled), otherwise its bytes; None for NULL."""
-        if self._valid is not None and not self._valid[row]:
-            return None
-        if self.encoding is Encoding.INTEGERS:
-            number: int = (self._base + (0 if self._numbers is None else int(self._numbers[row]))) & _MASK64
-            return number - ((number >> 63) << 64)
-        if self.encoding is Encoding.DICTIONARY:
-            return self._dictionary_values()[0 if self._numbers is None else int(self._numbers[row])]
-        if self.encoding is Encoding.RAW:
-            width = _fixed_width(self.type)
-            return bytes(self._parts[2][row * width : (row + 1) * width])
-        offsets = self._text_offsets()
-        return bytes(self._parts[2][int(offsets[row]) : int(offsets[row + 1])])
+    def stored_values(self, rows: Sequence[int]) -> list[Any]:
+        """Return some values without decoding the others: integers (decimals unscaled), otherwise bytes; None for NULL."""
+        numbers, data = self._number_view, self._parts[2]
+        values: list[Any]
+        if self.encoding is _INTEGERS:
+            least = self._least
+            values = [least] * len(rows) if numbers is None else [least + numbers[row] for row in rows]
+        elif self.encoding is _DICTIONARY:
+            texts = self._dictionary_values()
+            values = texts[:1] * len(rows) if numbers is None else [texts[numbers[row]] for row in rows]
+        elif self.encoding is _RAW:
+            width = len(data) // self.rows
+            values = [data[row * width : (row + 1) * width].tobytes() for row in rows]
+        else:
+            offsets = self._text_offsets().data
+            values = [data[offsets[row] : offsets[row + 1]].tobytes() for row in rows]
+        if self._valid is None:
+            return values
+        valid = self._valid.data
+        return [value if valid[row] else None for row, value in zip(rows, values)]
 
 
 def _list_patch(patch: Patch) -> Patch:

@@ -15,8 +15,9 @@ Invariants:
 - `find` is exact for any key and for any bound of a span.
 """
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Any
 
 import msgspec
@@ -27,7 +28,7 @@ from dsdb.storage.columnar.blocks.chunk import decode_numbers, encode_numbers
 from dsdb.storage.errors import CorruptionError
 
 WORD_BYTES = 8
-_FEW_KEYS = 8
+_FEW_KEYS = 32
 """Up to this number of keys are decoded one by one, which is then faster than as a matrix."""
 
 Words = npt.NDArray[np.uint64]
@@ -97,6 +98,8 @@ class KeyRun:
             raise CorruptionError(f"the keys of a block cannot be read: {error}") from None
         self.words = decode_numbers(decoded.words)
         self.rows = len(self.words)
+        self._word_view = self.words.data
+        """The same words.  Python reads and searches single ones here several times as fast."""
         self._shared = decoded.shared
         self._rests = decoded.rests
         self._differing_places = decoded.differing or ()
@@ -113,9 +116,12 @@ class KeyRun:
             is_same[self._differing] = False
             self._same = np.flatnonzero(is_same)
             self._template = np.frombuffer(self._shared, np.uint8)
+            self._format = b"".join([bytes([byte]).replace(b"%", b"%%") if same else b"%c" for byte, same in zip(self._shared, is_same)])
+            """The template for `%`, which fills in the differing bytes."""
             width = len(self._differing)
             self.is_exact = width <= WORD_BYTES
             fits = len(self._rests) == (0 if self.is_exact else self.rows * width)
+            fits = fits and (not self.is_exact or self.rows == 0 or int(self.words.max()) >> 8 * width == 0)
         if self.rows == 0 or not fits:
             raise CorruptionError("the keys of a block do not fit together")
 
@@ -127,25 +133,19 @@ class KeyRun:
     def key(self, row: int) -> bytes:
         """Return the key of a row."""
         if self._ends is not None:
-            return self._shared + self._rests[int(self._ends[row]) : int(self._ends[row + 1])]
-        assert self._differing is not None
-        width = len(self._differing)
-        if self.is_exact:
-            rest = int(self.words[row]).to_bytes(WORD_BYTES, "big")[WORD_BYTES - width :]
-        else:
-            rest = self._rests[row * width : (row + 1) * width]
-        out = bytearray(self._shared)
-        for place, byte in zip(self._differing_places, rest):
-            out[place] = byte
-        return bytes(out)
+            ends = self._ends.data
+            return self._shared + self._rests[ends[row] : ends[row + 1]]
+        width = len(self._differing_places)
+        rest = self._word_view[row].to_bytes(width, "big") if self.is_exact else self._rests[row * width : (row + 1) * width]
+        return self._format % tuple(rest)
 
-    def keys(self, rows: Places | None = None) -> list[bytes]:
+    def keys(self, rows: Sequence[int] | Places | None = None) -> list[bytes]:
         """Return the keys of some rows, or of all."""
-        if rows is not None and len(rows) <= _FEW_KEYS:
-            return [self.key(row) for row in rows.tolist()]
+        if rows is not None and (len(rows) <= _FEW_KEYS or self._ends is not None):
+            return list(map(self.key, rows.tolist() if isinstance(rows, np.ndarray) else rows))
         if self._ends is not None:
-            ends, shared, rests = self._ends.tolist(), self._shared, self._rests
-            return [shared + rests[ends[row] : ends[row + 1]] for row in (range(self.rows) if rows is None else rows.tolist())]
+            return [self._shared + self._rests[start:end] for start, end in pairwise(self._ends.tolist())]
+        rows = None if rows is None else np.asarray(rows, np.int64)
         assert self._differing is not None
         width, length = len(self._differing), len(self._shared)
         words = self.words if rows is None else self.words[rows]
@@ -167,33 +167,30 @@ class KeyRun:
             word = _word_of(bound[len(shared) :])
         else:
             word = self._word_of_bound(bound)
-        words = self.words
-        low, high = int(words.searchsorted(np.uint64(word))), int(words.searchsorted(np.uint64(word), "right"))
-        return low if low == high else low + bisect_left(range(low, high), bound, key=self.key)
+        low = bisect_left(self._word_view, word)
+        return bisect_left(range(self.rows), bound, low, bisect_right(self._word_view, word, low), key=self.key)
 
     def _word_of_bound(self, bound: bytes) -> int:
         """Return a word for a bound: keys with a lower word are below the bound, and keys with a higher word are not."""
-        padded = bound[: len(self._shared)].ljust(len(self._shared), b"\x00")
-        key = bytearray(self._shared)
-        for place in self._differing_places:
-            key[place] = padded[place]
-        # At the first common byte in which the bound differs from all keys, the comparison is decided.  Ignore the rest of the bound.
-        parted = next((place for place, (own, asked) in enumerate(zip(key, padded)) if own != asked), None)
-        if parted is not None:
-            key[parted:] = (b"\xff" if key[parted] < padded[parted] else b"\x00") * (len(key) - parted)
-        return int.from_bytes(bytes([key[place] for place in self._differing_places[:WORD_BYTES]]), "big")
+        length = len(self._shared)
+        padded = bound[:length].ljust(length, b"\x00")
+        rest = tuple(map(padded.__getitem__, self._differing_places))
+        key = self._format % rest
+        if key != padded:
+            # At the first common byte in which the bound differs from all keys, the comparison is decided.  Ignore the rest of the bound.
+            parted = length - ((int.from_bytes(key, "big") ^ int.from_bytes(padded, "big")).bit_length() + 7) // 8
+            kept = bisect_left(self._differing_places, parted)
+            rest = rest[:kept] + (255 if key < padded else 0,) * (len(rest) - kept)
+        return int.from_bytes(rest[:WORD_BYTES], "big")
 
     def row_of(self, key: bytes) -> int | None:
         """Return the row of a key; None if the block does not have it."""
-        if self._differing is None:
-            word = _word_of(key[len(self._shared) :])
-        elif len(key) != len(self._shared):
-            return None
-        else:
-            word = int.from_bytes(bytes([key[place] for place in self._differing_places[:WORD_BYTES]]), "big")
-        row = int(self.words.searchsorted(np.uint64(word)))
         if not self.is_exact:
-            row += bisect_left(range(row, int(np.searchsorted(self.words, np.uint64(word), "right"))), key, key=self.key)
+            row = self.lower(key)
+        elif len(key) == len(self._shared):
+            row = bisect_left(self._word_view, int.from_bytes(map(key.__getitem__, self._differing_places), "big"))
+        else:
+            return None
         return row if row < self.rows and self.key(row) == key else None
 
     def find(self, keys: Sequence[bytes]) -> tuple[Places, npt.NDArray[np.bool_]]:

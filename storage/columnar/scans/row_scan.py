@@ -10,9 +10,8 @@ Invariants:
 `merge.scan` reads whole spans and few columns some ten times as fast, and returns Arrow batches.
 """
 
-from collections.abc import Iterator
-
-import numpy as np
+from collections.abc import Iterator, Sequence
+from typing import cast
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
@@ -41,11 +40,12 @@ def scan_rows(blocks: Blocks, span: Span, view: View, *, reverse: bool = False, 
     merged = _merged_backwards if reverse else _merged
     for part, over in pieces(blocks.reader, span, view, chunk_rows):
         for keys, values in merged(blocks, part, over, view, min(chunk_rows, ROWS_AT_ONCE)):
-            # Leave out deleted rows.
-            rows = [(key, value) for key, value in zip(keys, values) if value is not None] if None in values else zip(keys, values)
-            chunk = list(rows)[::-1] if reverse else list(rows)
-            if chunk:
-                yield [key for key, _ in chunk], [value for _, value in chunk]  # type: ignore[misc]  # None was taken out
+            if None in values:
+                # Leave out deleted rows.
+                keys = [key for key, value in zip(keys, values) if value is not None]
+                values = [value for value in values if value is not None]
+            if keys:
+                yield cast("_Chunk", (keys[::-1], values[::-1]) if reverse else (keys, values))
 
 
 # ---- The delta ----
@@ -141,7 +141,8 @@ def _seen(blocks: Blocks, entry: BlockEntry, part: Span, view: View) -> tuple[in
     low, high = 0, entry.rows
     if entry.rows and not (part.start <= entry.first_key and entry.last_key < part.end):
         run = blocks.keys(entry)
-        low, high = run.lower(part.start), run.lower(part.end)
+        low = low if part.start <= entry.first_key else run.lower(part.start)
+        high = high if entry.last_key < part.end else run.lower(part.end)
     if view.ts >= entry.max_ts or not entry.history_rows:
         return low, high, ([], [])
     return low, high, VersionPicker(View(view.ts)).take(*blocks.history(entry))
@@ -149,13 +150,14 @@ def _seen(blocks: Blocks, entry: BlockEntry, part: Span, view: View) -> tuple[in
 
 def _piece(blocks: Blocks, entry: BlockEntry, bounds: tuple[int, int], view: View, history: Layer, over: Layer, span: Span) -> Layer:
     """Merge the visible rows of a block's history, of its current rows, and of the delta."""
-    rows = np.arange(*bounds)
-    if len(rows) and view.ts < entry.max_ts:
-        rows = rows[blocks.versions(entry)[rows] <= np.uint64(view.ts)]
-    keys = blocks.keys(entry).keys(rows) if len(rows) else []
+    rows: Sequence[int] = range(*bounds)
+    if rows and view.ts < entry.max_ts:
+        versions = blocks.versions(entry).data
+        rows = [row for row in rows if versions[row] <= view.ts]
+    keys = blocks.keys(entry).keys(rows) if rows else []
     if over[0] and keys:
         hidden = set(over[0])
-        kept = [place for place, key in enumerate(keys) if key not in hidden]
-        keys, rows = [keys[place] for place in kept], rows[kept]
-    values: list[bytes | None] = [*blocks.row_values(entry, rows)] if keys else []
+        rows = [row for row, key in zip(rows, keys) if key not in hidden]
+        keys = [key for key in keys if key not in hidden]
+    values: list[bytes | None] = [*blocks.row_values(entry, rows)]
     return merge_layers(merge_layers(cut_layer(history, *span), (keys, values)), over)
