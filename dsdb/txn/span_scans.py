@@ -12,7 +12,7 @@ Invariants:
 - A range may answer only the first scans of a request.  Older nodes answer one.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TypeAlias
 
@@ -130,7 +130,8 @@ class SpanScans:
     async def _send(self, groups: Sequence[_Group]) -> Sequence[Reply | KvError]:
         """Send one request for each group, all at once."""
         sender = self._sender
-        asks, are_begun = [], True
+        asks: list[Callable[[], Awaitable[Reply]]] = []
+        are_begun = True
         for entry, cursors in groups:
             request = self._request(entry, cursors)
             first = sender.router.begin_at(entry, request, sender.patience_s)

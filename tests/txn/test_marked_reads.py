@@ -11,6 +11,7 @@ from dsdb.kv.requests import ScanRequest, SplitRequest
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.ports import LeafStage, SpanScan, TableScan, TransactionRetryError
 from dsdb.storage.keys import TABLE_PREFIX, Span
+from dsdb.storage.versions import own_write
 from tests.flow.test_listed_keys import LAYOUT, encode
 from tests.txn.test_large_transactions import Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
@@ -83,8 +84,7 @@ async def random_transaction(cluster: Cluster, chance: random.Random, rows: Rows
     return rows
 
 
-@pytest.mark.parametrize("transactions", [6, pytest.param(200, marks=pytest.mark.long)])
-def test_each_reader_sees_the_writes_before_its_mark(transactions: int) -> None:
+def random_transactions(transactions: int) -> None:
     async def body(cluster: Cluster) -> None:
         chance, rows = random.Random(1), dict(zip(KEYS[::2], range(6)))
         await store(cluster, rows)
@@ -96,6 +96,28 @@ def test_each_reader_sees_the_writes_before_its_mark(transactions: int) -> None:
         assert await cluster.begin().scan(SPAN) == [(key, encode([number])) for key, number in sorted(rows.items())]
 
     on_nodes(body)
+
+
+@pytest.mark.parametrize("transactions", [6, pytest.param(200, marks=pytest.mark.long)])
+def test_each_reader_sees_the_writes_before_its_mark(transactions: int) -> None:
+    random_transactions(transactions)
+
+
+MUTANTS = {
+    "dsdb.storage.mvcc.own_write": lambda intent, _: own_write(intent, None),
+    "dsdb.storage.visible_rows.own_write": lambda intent, _: own_write(intent, None),
+    "dsdb.store.requests.snapshot_scan.SnapshotScan.hide_writes_above": lambda *_: None,
+    "dsdb.txn.buffer.WriteBuffer.get": lambda buffer, key, mark=None: buffer._writes.get(key),
+}
+"""Gets, scans, stages and the buffer that ignore the mark."""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", MUTANTS)
+def test_a_read_that_ignores_its_mark_is_noticed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(name, MUTANTS[name])
+    with pytest.RaisesGroup(AssertionError, flatten_subgroups=True):
+        random_transactions(40)
 
 
 def test_a_write_between_a_rollback_and_a_savepoint_replaces_the_flushed_one() -> None:
