@@ -18,7 +18,7 @@ from dsdb.sql.execute.roles.memory_limits import check_within
 from dsdb.sql.execute.setting_kinds import DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
 from dsdb.sql.execute.setting_values import RoleIds, Settings
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
-from dsdb.sql.functions.catalog_functions import Caller
+from dsdb.sql.functions.sessions.catalog_functions import Caller
 from dsdb.sql.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import Transaction

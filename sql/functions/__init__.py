@@ -7,9 +7,7 @@ from dsdb.sql.functions import (
     aggregates,
     arrays,
     bit_strings,
-    catalog_functions,
     conditional,
-    effects,
     enums,
     formatting,
     from_char,
@@ -17,6 +15,7 @@ from dsdb.sql.functions import (
     math,
     number_format,
     operators,
+    sets,
     strings,
     time_zones,
     times,
@@ -24,6 +23,7 @@ from dsdb.sql.functions import (
 )
 from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
 from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
+from dsdb.sql.functions.sessions import catalog_functions, effects
 
 TABLES = (
     enums,
@@ -43,6 +43,7 @@ TABLES = (
     json,
     arrays,
     effects,
+    sets,
 )
 """Importing these modules registers their overloads."""
 

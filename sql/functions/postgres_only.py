@@ -1,4 +1,4 @@
-"""Names of functions that dsdb lacks, or has only in FROM and SELECT lists.  Their error says "not supported", not "does not exist"."""
+"""Names of functions that dsdb lacks.  Their error says "not supported", not "does not exist"."""
 
 _NAMES = """
     array_fill array_sample array_shuffle
@@ -11,9 +11,6 @@ _NAMES = """
     pg_advisory_lock pg_advisory_lock_shared pg_advisory_unlock pg_advisory_unlock_shared pg_advisory_xact_lock
     pg_advisory_xact_lock_shared pg_try_advisory_lock pg_try_advisory_lock_shared pg_try_advisory_xact_lock
     pg_try_advisory_xact_lock_shared
-    generate_series generate_subscripts regexp_matches regexp_split_to_table string_to_table jsonb_path_query
-    json_array_elements jsonb_array_elements json_array_elements_text jsonb_array_elements_text json_object_keys jsonb_object_keys
-    json_each jsonb_each json_each_text jsonb_each_text
     normalize is_normalized unistr netmask masklen network scale min_scale trim_scale
 """
 POSTGRES_FUNCTIONS = frozenset(_NAMES.split())

@@ -18,7 +18,7 @@ Not here: the overloads (the other modules of this folder), CASE, COALESCE, IN a
 
 import enum
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache, partial
 from typing import Any
 
@@ -71,11 +71,12 @@ _ANY_TYPES = frozenset({"any", "each", "anyarray"})
 
 
 class FunctionKind(enum.Enum):
-    """The kind of a function: aggregates and window functions are allowed only in some clauses."""
+    """The kind of a function: all but scalar ones are allowed only in some clauses."""
 
     SCALAR = "scalar"
     AGGREGATE = "aggregate"
     WINDOW = "window"
+    SET = "set-returning"
 
 
 class Volatility(enum.Enum):
@@ -121,6 +122,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     result_rule: ResultRule | None = None
     fold: FoldMaker | None = None
     """Makes the Python function of an aggregate (`aggregates.folds`)."""
+    elements: Callable[..., Iterable[Any]] | None = None
+    """The Python function of a set-returning function (`sets`)."""
     has_effect: bool = False
     """Whether the row executor must await it (`execute.operators.effects`).  Then it has neither `engine` nor `evaluate`."""
     reads_catalog: bool = False

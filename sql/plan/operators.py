@@ -170,6 +170,16 @@ class Project(Unary, frozen=True, kw_only=True, eq=False):
     keeps_source: bool = False
 
 
+class ProjectSet(Unary, frozen=True, kw_only=True, eq=False):
+    """Repeats each row for the values of set-returning functions, which follow its columns.  The shorter sets end with NULLs.
+
+    Over one empty row it scans a function in FROM.  is_outer: a row without values stays, with NULLs.
+    """
+
+    calls: tuple[exp.Expr, ...]
+    is_outer: bool
+
+
 class NextValues(Unary, frozen=True, kw_only=True, eq=False):
     """Adds a column for each call of nextval(), and takes the values for many rows at once.  sequences: the arguments, without columns."""
 

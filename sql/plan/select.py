@@ -39,6 +39,7 @@ from dsdb.sql.plan.key_direction import key_direction
 from dsdb.sql.plan.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.repartition import repartition_blocks
 from dsdb.sql.plan.spans import KeyAccess, key_access
+from dsdb.sql.plan.unnesting import write_expansions
 from dsdb.sql.plan.virtual_inputs import VirtualInput, virtual_input
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -181,6 +182,7 @@ class BroadcastPlans:
 def plan_select(query: WholeQuery) -> SelectPlan:
     """Plan the stages of a bound query.  This changes its tree and its sources."""
     tree, columns, sources = query.tree, query.columns, query.sources
+    write_expansions(tree)
     for source in sources:
         source.filters, source.policy = source.conditions(), None
     at_leaves = [source for source in sources if source.is_stored]

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from dsdb.sql.bind.queries import table_functions
+from dsdb.sql.bind.scalars import set_functions
 from dsdb.sql.execute.ddl import indexes
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.types import json_text
@@ -43,7 +43,7 @@ def test_a_view_of_a_series_of_dates_keeps_its_type(kind: str, monkeypatch: pyte
         database, session = LocalDatabase(), SessionState()
         await database.found()
         with monkeypatch.context() as released:
-            released.setattr(table_functions, "TIMESTAMPTZ", TIMESTAMP)
+            released.setattr(set_functions, "TIMESTAMPTZ", TIMESTAMP)
             await database.run(session, f"CREATE {kind} v AS SELECT d FROM generate_series(date '2020-03-29', '2020-03-29', '1 day') d")
         await database.run(session, "SET TIME ZONE 'Asia/Tokyo'")
         if kind != "VIEW":

@@ -18,14 +18,13 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import as_output, conjunction, conjuncts_of, constant, constant_of, is_constant
-from dsdb.sql.bind.queries.array_rows import as_table
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
 from dsdb.sql.bind.queries.reads import check_catalog_table
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, UserName, refuse_clauses
-from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
+from dsdb.sql.bind.queries.table_functions import as_table, bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
 from dsdb.sql.bind.rewriting import is_effect
 from dsdb.sql.bind.scalars.calls import catalog_calls
@@ -114,12 +113,12 @@ def _repeated(state: QueryState, left: FromItem, right: FromItem, conditions: Se
     It keeps the order of the function's rows.  The engine runs LATERAL joins as hash joins, which lose it.
     """
     conditions = [condition for condition in conditions if not (is_constant(condition) and constant_of(condition))]
-    if right.call is None or right.repetition is None or (is_outer and conditions):
+    if right.tree is None or right.repetition is None or (is_outer and conditions):
         return None
     names = {column.engine_name for relation in left.relations for column in relation.columns}
-    if not any(column.name in names for column in right.call.find_all(exp.Column)):
+    if not any(column.name in names for column in right.tree.find_all(exp.Column)):
         return None
-    rows = right.repetition(exp.Select(expressions=[exp.Star()], from_=exp.From(this=left.tree), joins=left.joins), is_outer)
+    rows = right.repetition(left, is_outer)
     if conditions:
         source = exp.From(this=rows.subquery(state.query_name(), copy=False))
         rows = exp.Select(expressions=[exp.Star()], from_=source, where=exp.Where(this=conjunction(conditions)))

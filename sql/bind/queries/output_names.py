@@ -49,6 +49,7 @@ _CAST_NAMES = {
 
 _NODE_NAMES: tuple[tuple[type[exp.Expr], str], ...] = (
     (exp.Coalesce, "coalesce"),
+    (exp.Explode, "unnest"),
     (exp.Nullif, "nullif"),
     (exp.Exists, "exists"),
     (exp.Tuple, "row"),
@@ -90,7 +91,7 @@ def _name(node: exp.Expr, type_name: TypeName | None) -> str | None:
         case exp.Alias():
             return str(node.alias)
         case exp.Column() | exp.Dot():
-            return str(node.meta.get("function") or node.name)
+            return "unnest" if isinstance(node.args.get("expression"), exp.Explode) else str(node.name)
         case exp.Paren() | exp.Collate() | exp.Bracket():
             return _name(node.this, type_name)
         case exp.Cast():

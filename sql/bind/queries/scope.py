@@ -163,16 +163,12 @@ class BoundQuery(msgspec.Struct, kw_only=True):
     filterable: tuple[BaseSource, ...] = ()
 
 
-Repetition = Callable[[exp.Select, bool], exp.Select]
-"""Takes a SELECT of `*` and returns it with each row repeated for each row that a function returns for it, whose columns it adds.
-With True, a row for which the function returns none stays, and these columns are NULL."""
-
-
 class FromItem(msgspec.Struct, kw_only=True):
     """A bound part of FROM.
 
     visible: the columns of `*`.  filterable: the tables to which conditions can be pushed down, because the joins do not NULL-extend them.
-    call: of a function alone, its call; repetition: how to join it to the rows that its arguments refer to.
+    repetition: of a set-returning function alone.  It returns a SELECT that repeats each row of another item for the function's rows.
+    With True, a row for which there are none stays, with NULLs.
     """
 
     tree: exp.Expr | None
@@ -180,8 +176,7 @@ class FromItem(msgspec.Struct, kw_only=True):
     relations: tuple[Relation, ...]
     visible: tuple[RelationColumn, ...]
     filterable: tuple[BaseSource, ...]
-    call: exp.Expr | None = None
-    repetition: Repetition | None = None
+    repetition: "Callable[[FromItem, bool], exp.Select] | None" = None
 
 
 class QueryScope:

@@ -1,6 +1,6 @@
 """Binds one SELECT: its clauses in the order in which they take effect.
 
-    FROM ▸ WHERE ▸ GROUP BY ▸ HAVING ▸ SELECT list ▸ DISTINCT ▸ ORDER BY ▸ LIMIT
+    FROM ▸ WHERE ▸ GROUP BY ▸ HAVING ▸ SELECT list ▸ DISTINCT ▸ ORDER BY ▸ set-returning functions (`expansion`) ▸ LIMIT
 
 Invariants:
 - Each output column has a new engine name, by which DISTINCT ON and ORDER BY refer to it.
@@ -15,16 +15,16 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, constant, is_constant, nullable_of, type_of
+from dsdb.sql.bind.queries.expansion import Expansions, has_set_calls, with_expansions
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
 from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column, is_same
 from dsdb.sql.bind.queries.implied_conditions import derive_conditions
 from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
 from dsdb.sql.bind.queries.outer_aggregates import lift_above_groups
 from dsdb.sql.bind.queries.output_names import output_name
-from dsdb.sql.bind.queries.row_locks import bind_locks
+from dsdb.sql.bind.queries.row_locks import bind_locks, lock_words
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, FromItem, PassedSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.queries.table_functions import Series, extract_series, repeat_rows
 from dsdb.sql.bind.queries.windows import inline_windows
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import refuse_equality
@@ -67,26 +67,20 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     conditions = conjuncts_of(state.condition(where.this, scope, Clause.WHERE)) if where else []
     conditions += [more for condition in conditions for more in derive_conditions(condition, item.filterable)]
     conditions = push_down(conditions, item.filterable)
-    select, scope, series = extract_series(state, select, scope)
     items = _items(state, select.expressions, scope, Clause.SELECT)
     orders = _orders(state, select, scope, items)
     distinct_on = _distinct_on(state, select, scope, items, orders)
     having = select.args.get("having")
     having_bound = state.condition(having.this, scope, Clause.HAVING) if having else None
     body = exp.Select()
-    if series:
-        item, conditions = _with_series(state, item, conditions, series), []
     set_source(body, item, conditions)
     expressions = [found.bound for found in items] + [order.this for order in orders] + distinct_on
     expressions += [having_bound] if having_bound is not None else []
-    if select.args.get("group") or having_bound is not None or scope.aggregates or any(map(contains_aggregate, expressions)):
-        if series:
-            raise FeatureNotSupportedError("a set-returning function together with GROUP BY or aggregates is not supported")
+    is_grouped = select.args.get("group") or having_bound is not None or scope.aggregates or any(map(contains_aggregate, expressions))
+    if is_grouped:
         grouping = _grouping(state, select, scope, items)
         if grouping.computed:
-            inner = exp.Select(expressions=[exp.Star(), *grouping.computed])
-            set_source(inner, item, conditions)
-            body = exp.Select(from_=exp.From(this=inner.subquery(state.query_name(), copy=False)))
+            body = exp.Select(from_=exp.From(this=_with_keys(state, grouping, item, conditions)))
         grouper = Grouper(grouping, scope, [source for source in state.sources if source.positions.keys() <= scope.engine_names])
         for found in items:
             found.bound = grouper.rewrite(found.bound)
@@ -99,12 +93,17 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
         if grouping.elements:
             body.set("group", exp.Group(expressions=grouping.elements))
     _set_outputs(state, body, select, items, orders, distinct_on)
-    if scope.aggregates:
+    has_sets = has_set_calls([*body.expressions, *orders, *distinct_on])
+    if scope.aggregates or (is_grouped and has_sets):
         body = lift_above_groups(body, scope, state.engine_name, state.query_name())
+    if has_sets:
+        for lock in select.args.get("locks") or ():
+            raise FeatureNotSupportedError(f"{lock_words(lock)} is not allowed with set-returning functions in the target list")
+        body = with_expansions(state, body, scope.engine_names)
     set_limits(state, body, select, environment)
     if select.args.get("locks"):
         bind_locks(state, select, body, scope)
-    passes = not series and not scope.aggregates
+    passes = not has_sets and not scope.aggregates
     passes = passes and not any(body.args.get(name) for name in ("group", "having", "distinct", "limit", "offset"))
     passes = passes and not any(found.bound.find(exp.Window) or contains_aggregate(found.bound) for found in items)
     filterable = [_passed(source, items) for source in item.filterable] if passes else []
@@ -128,11 +127,19 @@ def _passed(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
     )
 
 
-def _with_series(state: QueryState, item: FromItem, conditions: Sequence[exp.Expr], series: Sequence[Series]) -> FromItem:
-    """Return a FROM item with one row for each element of the SELECT list's series."""
-    rows = exp.Select(expressions=[exp.Star()] if item.tree is not None else [])
+def _with_keys(state: QueryState, grouping: Grouping, item: FromItem, conditions: Sequence[exp.Expr]) -> exp.Expr:
+    """Return the rows of FROM with the computed keys of GROUP BY.  Set-returning functions in these repeat the rows first."""
+    expansions = Expansions(state)
+    rows = exp.Select(expressions=[exp.Star()] * (item.tree is not None))
     set_source(rows, item, conditions)
-    return msgspec.structs.replace(item, tree=repeat_rows(state, rows, series).subquery(state.query_name(), copy=False), joins=[])
+    computed = list(map(expansions.without_calls, grouping.computed))
+    if expansions.levels:
+        for at, key in enumerate(grouping.keys):
+            if key.representative is not None:
+                grouping.keys[at] = key._replace(representative=expansions.without_calls(key.representative))
+        rows.set("expressions", rows.expressions or [filler(state.engine_name())])
+        rows = exp.Select(expressions=[exp.Star()], from_=exp.From(this=expansions.over(rows.subquery(state.query_name(), copy=False))))
+    return rows.select(*computed, copy=False).subquery(state.query_name(), copy=False)
 
 
 def set_source(body: exp.Select, item: FromItem, conditions: Sequence[exp.Expr]) -> None:

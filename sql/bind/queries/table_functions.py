@@ -1,36 +1,33 @@
-"""Binds functions in FROM, and generate_series in the SELECT list.
+"""Binds functions in FROM.
 
-    FROM generate_series(1, a.n) WITH ORDINALITY  ─▶  (SELECT value AS c1, row_number() OVER () AS c2 FROM generate_series(…)) AS q3
-    SELECT a.n, generate_series(1, a.n) FROM a           ─▶  SELECT *, … AS c4 FROM (each row of a, repeated)
+    FROM generate_series(1, 5) WITH ORDINALITY     ─▶  (SELECT c1 AS c3, c2 AS c4 FROM (SELECT SERIES(1, 5, 1) AS c1, ORDINALITY() AS c2))
+    FROM t, unnest(t.tags)                         ─▶  (SELECT *, c5 AS c6 FROM (SELECT *, UNNEST(tags) AS c5 FROM t))
+    FROM jsonb_to_recordset($1) AS r(a int)        ─▶  (SELECT CAST(c1 ->> 'a' AS int) AS c2 FROM (SELECT UNPACK(ELEMENTS($1)) AS c1))
 
-Invariants:
-- The engine never holds a whole series in memory.  In FROM its table function returns the series in batches; in a SELECT list CHUNK
-  elements are generated at a time.  The exception is a series of timestamps in a SELECT list that has a FROM or several series.
-- A step of zero is an error.  A NULL argument results in no rows.
+Not here: the columns of each function (`dsdb.sql.bind.scalars.set_functions`), and the SELECTs with their calls (`expansion`).
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
 
-from sqlglot import exp, parse_one
+from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, constant, constant_of, engine_text, is_constant
-from dsdb.sql.bind.engine_casts import engine_type
-from dsdb.sql.bind.queries.array_rows import ARRAY_ROWS, PAIRS, RECORDS, as_call, as_records
-from dsdb.sql.bind.queries.json_rows import JSON_RECORDS, JSON_ROWS, bind_json_rows, rows_call
+from dsdb.sql.bind.bound import as_output, column, constant, type_of
+from dsdb.sql.bind.queries.expansion import Expansions
 from dsdb.sql.bind.queries.scope import FromItem, QueryScope, Relation, RelationColumn, function_relation
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
-from dsdb.sql.bind.scalars.coerce import coerce
-from dsdb.sql.bind.scalars.session_formats import session_zone, to_local, to_moment
+from dsdb.sql.bind.scalars.coerce import cast, coerce
+from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.set_functions import PAIRS, SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
+from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.pg_catalog import CALLABLE_TABLES, PG_CATALOG
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, InvalidParameterError, UndefinedFunctionError
-from dsdb.sql.functions import is_aggregate_name, is_window_name
-from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BIGINT, INT, INTERVAL, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, TypeName
-from dsdb.sql.types.time_zone import TimeZone
-from dsdb.storage.datum import INT64_MAX
+from dsdb.sql.types.sql_type import BIGINT, JSON, JSONB, TEXT, UNKNOWN, SqlType
+
+_RECORDS = frozenset(
+    {f"{code}_{name}" for code in ("json", "jsonb") for name in ("to_record", "to_recordset", "populate_record", "populate_recordset")}
+)
+"""The functions whose columns are named by their alias, with their types, or by a table: jsonb_populate_record(NULL::t, …)."""
 
 
 def named_table(node: exp.Expr) -> exp.Table | None:
@@ -41,266 +38,107 @@ def named_table(node: exp.Expr) -> exp.Table | None:
     return exp.Table(this=exp.to_identifier(call.name), db=exp.to_identifier(PG_CATALOG), alias=node.args.get("alias"))
 
 
+def as_table(node: exp.Unnest, lateral: exp.Expr | None = None) -> exp.Table:
+    """Return the node for unnest() in FROM as that of any other function.  lateral: the LATERAL around it, which has the alias."""
+    alias, offset = (lateral or node).args.get("alias"), node.args.get("offset")
+    if alias is not None and isinstance(offset, exp.Identifier) and alias.columns:
+        alias = alias.copy()
+        alias.append("columns", offset.copy())
+    call = exp.Anonymous(this=UNNEST, expressions=node.expressions)
+    return exp.Table(this=call, alias=alias, ordinality=bool(offset))
+
+
 def bind_table_function(state: QueryState, node: exp.Expr, environment: Environment) -> FromItem:
-    """Bind a function in FROM.  Raises UndefinedFunctionError, FeatureNotSupportedError."""
+    """Bind a function in FROM.  One that returns no set is a relation with one row.  Raises SqlErrors."""
     refuse_clauses(node, "this", "alias", "joins", "ordinality", "view", "outer", "cross_apply", "db")
-    function = node.this
+    function, alias, position = node.this, node.args.get("alias"), position_of(node)
     name = function.name if isinstance(function, exp.Anonymous) else str(function.key)
     schema = "information_schema" if name == PAIRS else PG_CATALOG
     if node.args.get("joins") or (node.args.get("db") and node.args["db"].name != schema):
-        raise FeatureNotSupportedError("this form of a function in FROM is not supported", position=position_of(node))
-    scope = environment.parent or QueryScope((), ())
-    if name in JSON_ROWS or name in JSON_RECORDS or name in ARRAY_ROWS:
-        return bind_json_rows(state, node, scope)
-    if not _is_series(function):
-        return _bind_value(state, node, state.scalar(function, scope, Clause.FUNCTION), name)
-    values, element_type, zone = _series(state, [state.scalar(part, scope, Clause.FUNCTION) for part in function.expressions], node)
-    alias = node.args.get("alias")
-    relation_name = alias.name if alias is not None else name
-    names = [column.name for column in alias.columns] if alias is not None else []
-    columns = [
-        RelationColumn(name=names[0] if names else relation_name, engine_name=state.engine_name(), type=element_type, nullable=False)
-    ]
-    projections = [_output(exp.column("value"), columns[0], zone)]
-    if node.args.get("ordinality"):
-        columns.append(_ordinality(state, names))
-        projections.append(as_output(exp.Window(this=exp.RowNumber()), columns[1].engine_name))
-    _check_names(names, len(columns), relation_name, node)
-    tree = exp.Select(expressions=projections, from_=exp.From(this=_rows_of(values))).subquery(state.query_name(), copy=False)
-    relation = function_relation(relation_name, columns)
-    item = FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=())
-    if not node.args.get("ordinality"):
-        item.call = values
-        item.repetition = lambda rows, is_outer: repeat_rows(state, rows, [Series(values.copy(), columns[0], zone)], is_outer=is_outer)
-    return item
-
-
-def _ordinality(state: QueryState, names: Sequence[str]) -> RelationColumn:
-    """Return the column for WITH ORDINALITY, which numbers the rows.  names: those of the alias."""
-    name = names[1] if len(names) > 1 else "ordinality"
-    return RelationColumn(name=name, engine_name=state.engine_name(), type=BIGINT, nullable=False, ordinal=1)
-
-
-def _check_names(names: Sequence[str], columns: int, relation: str, node: exp.Expr) -> None:
-    if len(names) > columns:
-        message = f'table "{relation}" has {columns} columns available but {len(names)} columns specified'
-        raise InvalidColumnReferenceError(message, position=position_of(node))
-
-
-def _bind_value(state: QueryState, node: exp.Expr, value: exp.Expr, name: str) -> FromItem:
-    """Bind a scalar function in FROM, which is a relation with one row."""
-    if state.type_of(value) == UNKNOWN:
-        raise FeatureNotSupportedError(f"this use of function {name} in FROM is not supported", position=position_of(node))
-    alias = node.args.get("alias")
-    relation_name = alias.name if alias is not None else name
-    names = [column.name for column in alias.columns] if alias is not None else []
-    found = [RelationColumn(name=names[0] if names else relation_name, engine_name=state.engine_name(), type=state.type_of(value))]
-    outputs = [as_output(value, found[0].engine_name)]
-    if node.args.get("ordinality"):
-        found.append(_ordinality(state, names))
-        outputs.append(as_output(constant(1, BIGINT), found[1].engine_name))
-    _check_names(names, len(found), relation_name, node)
-    tree = exp.Select(expressions=outputs).subquery(state.query_name(), copy=False)
-    relation = function_relation(relation_name, found)
-    return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=())
-
-
-SERIES = "series of the query"
-"""Name of the relation for the series in a SELECT list.  Because of its blanks, no user's name refers to it."""
-
-
-CHUNK = 1_024
-"""Number of elements of a series that the engine generates at a time, for each row of a batch."""
-
-
-class Series(NamedTuple):
-    """A series in a SELECT list: the engine's function call, the column of its elements, and the time zone that the elements are in."""
-
-    call: exp.Expr
-    column: RelationColumn
-    zone: TimeZone | None
-
-
-def extract_series(state: QueryState, select: exp.Select, scope: QueryScope) -> tuple[exp.Select, QueryScope, list[Series]]:
-    """Replace the series in a SELECT list by columns.  Return the changed SELECT, the scope with these columns, and the series."""
-    if not any(is_set_returning(as_call(node)) for raw in select.expressions for node in _own_nodes(raw)):
-        return select, scope, []
-    select = select.copy()
-    for unnested in [node for raw in select.expressions for node in _own_nodes(raw) if isinstance(node, exp.Explode)]:
-        unnested.replace(as_call(unnested))
-    columns: list[RelationColumn] = []
-    series: list[Series] = []
-    for raw in list(select.expressions):
-        for node in [node for node in _own_nodes(raw) if is_set_returning(node)]:
-            _check_place(node)
-            values, element_type, zone = _expanded(state, scope, node)
-            found = RelationColumn(name=str(len(columns) + 1), engine_name=state.engine_name(), type=element_type)
-            columns.append(found)
-            series.append(Series(values, found, zone))
-            reference = exp.column(exp.to_identifier(found.name, quoted=True), table=exp.to_identifier(SERIES, quoted=True))
-            reference.meta["function"] = node.name  # which names the result's column
-            schema = node.parent if isinstance(node.parent, exp.Dot) and node.arg_key == "expression" else None
-            (schema or node).replace(reference)
-    relation = Relation(alias=SERIES, columns=tuple(columns))
-    return select, QueryScope((*scope.relations, relation), scope.visible, scope.parent, scope.ctes), series
-
-
-def _check_place(node: exp.Expr) -> None:
-    """Check that a set-returning function is computed for each row, and before any aggregate.  Raises FeatureNotSupportedError."""
-    for part in [part for argument in node.expressions for part in _own_nodes(argument)]:
-        if isinstance(part, exp.Anonymous) and (is_aggregate_name(part.name) or is_window_name(part.name)):
-            raise FeatureNotSupportedError(f"{part.name} in the arguments of {node.name} is not supported", hint=_LATERAL)
-    around = node.parent
-    while around is not None and not isinstance(around, exp.Query):
-        name = around.name if isinstance(around, exp.Anonymous) else "case" if isinstance(around, exp.Case) else ""
-        if name in ("case", "coalesce") or is_aggregate_name(name) or is_window_name(name):
-            message = f"set-returning functions are not allowed in {name.upper()}"
-            raise FeatureNotSupportedError(message, hint=_LATERAL, position=position_of(node))
-        around = around.parent
-
-
-_LATERAL = "Move the set-returning function into FROM."
-
-
-def _expanded(state: QueryState, scope: QueryScope, node: exp.Expr) -> tuple[exp.Expr, SqlType, TimeZone | None]:
-    """Return the engine's call for a function in a SELECT list, the type of its elements, and the time zone that they are in."""
-    if node.name not in JSON_ROWS and node.name not in ARRAY_ROWS:
-        return _series(state, [state.scalar(part, scope, Clause.FUNCTION) for part in node.expressions], node)
-    call, columns = rows_call(state, node, scope)
-    if node.name in RECORDS:
-        return *as_records(node.name, call, columns[0][1], position_of(node)), None
-    if len(columns) > 1:
-        raise FeatureNotSupportedError(f"{node.name} returns several columns", hint="Use it in FROM.", position=position_of(node))
-    return call, columns[0][1], None
-
-
-def repeat_rows(state: QueryState, rows: exp.Select, series: Sequence[Series], *, is_outer: bool = False) -> exp.Select:
-    """Repeat each row of a SELECT once per element of its series.  The series advance together; the shorter ones end with NULLs.
-
-    rows: a SELECT of `*`, or with an empty list if it has no FROM.  is_outer: keep a row without elements, with NULLs.
-    """
-    is_table = all(each.call.name == "generate_series" for each in series)
-    if len(series) == 1 and rows.args.get("from_") is None and is_table:
-        ((call, column, zone),) = series
-        found = exp.Select(expressions=[_output(exp.column("value"), column, zone)], from_=exp.From(this=_rows_of(call)))
-        found.set("where", rows.args.get("where"))
-        return found
-    if not is_table or any(column.type not in (INT, BIGINT) for _, column, _ in series):
-        names = [state.engine_name() for _ in series]
-        elements = [exp.Anonymous(this="unnest", expressions=[_filled(each.call) if is_outer else each.call]) for each in series]
-        rows.select(*[as_output(element, name) for element, name in zip(elements, names)], copy=False)
-        outputs = [_output(exp.column(name), each.column, each.zone) for name, each in zip(names, series)]
-        return exp.Select(expressions=[exp.Star(), *outputs], from_=exp.From(this=rows.subquery(state.query_name(), copy=False)))
-    return _repeated(state, rows, series, copies_min=int(is_outer))
-
-
-def _filled(elements: exp.Expr) -> exp.Expr:
-    """Return a list, or [NULL] instead of an empty one."""
-    has_some = exp.GT(this=exp.Anonymous(this="len", expressions=[elements.copy()]), expression=exp.Literal.number(0))
-    return exp.Case(ifs=[exp.If(this=has_some, true=elements)], default=parse_one("[NULL]", dialect="duckdb"))
-
-
-def _repeated(state: QueryState, rows: exp.Select, series: Sequence[Series], copies_min: int) -> exp.Select:
-    """Repeat rows for series of integers: number the copies of each row, and compute the elements from these numbers.
-
-    copies_min: number of copies of a row whose series are empty.
-    """
-    chunk, number, longest = state.engine_name(), state.engine_name(), state.engine_name()
-    counts, elements = [], []
-    for call, column, _ in series:
-        start, stop, step, count = (state.engine_name() for _ in range(4))
-        arguments = [*call.expressions, exp.Literal.number(1)][:3]
-        rows.select(*[as_output(part, name) for part, name in zip(arguments, (start, stop, step))], copy=False)
-        counts.append(
-            f"CASE WHEN {step} = 0 THEN CAST(error('[22023] step size cannot equal zero') AS HUGEINT) "
-            f"WHEN {step} > 0 AND {start} <= {stop} OR {step} < 0 AND {start} >= {stop} "
-            f"THEN (CAST({stop} AS HUGEINT) - {start}) // {step} + 1 ELSE 0 END AS {count}"
-        )
-        value = f"CAST({start} AS HUGEINT) + CAST({number} AS HUGEINT) * {step}"
-        elements.append(f"CASE WHEN {number} < {count} THEN CAST({value} AS {engine_type(column.type)}) END AS {column.engine_name}")
-    lengths = ", ".join(count.rpartition(" ")[2] for count in counts)
-    steps = (
-        counts,
-        [f"CAST(least(greatest({lengths}, {copies_min}), {INT64_MAX}) AS BIGINT) AS {longest}"],
-        [f"unnest(generate_series(0, ({longest} - 1) // {CHUNK})) AS {chunk}"],
-        [f"unnest(generate_series({chunk} * {CHUNK}, least({longest} - 1, {chunk} * {CHUNK} + {CHUNK - 1}))) AS {number}"],
-        elements,
-    )
-    for added in steps:
-        source = exp.From(this=rows.subquery(state.query_name(), copy=False))
-        rows = exp.Select(expressions=[exp.Star(), *[parse_one(text, dialect="duckdb") for text in added]], from_=source)
-    return rows
-
-
-def _rows_of(call: exp.Expr) -> exp.Table:
-    """Return the table function for a series, with one column, `value`."""
-    return exp.Table(this=call, alias=exp.TableAlias(this=exp.to_identifier("series"), columns=[exp.to_identifier("value")]))
-
-
-_PARTITIONS = "pg_partition_ancestors"
-"""Lists the tables that a partition belongs to.  There are no partitions, so it is an empty series."""
-
-
-def _is_series(node: exp.Expr) -> bool:
-    return isinstance(node, exp.Anonymous) and node.name in ("generate_series", _PARTITIONS)
-
-
-def is_set_returning(node: exp.Expr) -> bool:
-    """Tell whether a parsed node calls a set-returning function."""
-    return _is_series(node) or (isinstance(node, exp.Anonymous) and (node.name in JSON_ROWS or node.name in ARRAY_ROWS))
-
-
-def _own_nodes(raw: exp.Expr) -> list[exp.Expr]:
-    return list(raw.walk(prune=lambda node: isinstance(node, exp.Query) or is_set_returning(node)))
-
-
-def _output(element: exp.Expr, found: RelationColumn, zone: TimeZone | None) -> exp.Expr:
-    if zone is not None:
-        element = to_moment(engine_text(element.name, TIMESTAMP), zone)
-    cast = exp.Cast(this=element, to=exp.DataType.build(engine_type(found.type), "duckdb"))
-    return as_output(cast, found.engine_name)
-
-
-def _series(state: QueryState, arguments: list[exp.Expr], node: exp.Expr) -> tuple[exp.Anonymous, SqlType, TimeZone | None]:
-    """Return the engine's function call for a series, with all arguments cast, the type of its elements, and their time zone or None."""
-    call = node.this if isinstance(node.this, exp.Anonymous) else node
-    if call.name == _PARTITIONS:
-        arguments = [constant(1, INT), constant(0, INT)]
-    zone: TimeZone | None = None
-    types = [state.type_of(argument) for argument in arguments]
-    if len(arguments) in (2, 3) and all(type_.is_integer or type_.name.name == "UNKNOWN" for type_ in types):
-        element = BIGINT if BIGINT in types else INT
-        cast = [coerce(argument, BIGINT) for argument in arguments]
-    elif len(arguments) in (2, 3) and all(type_.is_integer or (type_.name.name == "DECIMAL" and type_.scale == 0) for type_ in types):
-        element = decimal_of(19, 0)
-        cast = [coerce(argument, BIGINT, CastContext.ASSIGNMENT) for argument in arguments]
-    elif len(arguments) == 3 and {type_.name.name for type_ in types[:2]} <= {"DATE", "TIMESTAMP", "TIMESTAMPTZ", "UNKNOWN"}:
-        # Dates become TIMESTAMPTZ, PostgreSQL's preferred type of times.
-        names = {type_.name for type_ in types[:2]}
-        element = TIMESTAMP if TypeName.TIMESTAMP in names and TypeName.TIMESTAMPTZ not in names else TIMESTAMPTZ
-        cast = [coerce(argument, wanted) for argument, wanted in zip(arguments, (element, element, INTERVAL))]
-        if element == TIMESTAMPTZ and (zone := _series_zone(cast[2], node, is_local=TypeName.TIMESTAMPTZ not in names)) is not None:
-            cast[:2] = [to_local(moment, zone) for moment in cast[:2]]
+        raise FeatureNotSupportedError("this form of a function in FROM is not supported", position=position)
+    scope, source = environment.parent or QueryScope((), ()), None
+    if name in _RECORDS:
+        values, source = _records(state, node, scope)
+    elif name in SET_FUNCTIONS:
+        values = set_columns(name, function.expressions, lambda part: state.scalar(part, scope, Clause.FUNCTION), position_of(function))
     else:
-        spelled = ", ".join(str(type_) for type_ in types)
-        raise UndefinedFunctionError(f"function generate_series({spelled}) does not exist", position=position_of(node))
-    if len(cast) == 3 and is_constant(cast[2]) and constant_of(cast[2]) in (0, (0, 0, 0)):
-        raise InvalidParameterError("step size cannot equal zero")
-    return exp.Anonymous(this="generate_series", expressions=cast), element, zone
+        values = [("", state.scalar(function, scope, Clause.FUNCTION))]
+        if type_of(values[0][1]) == UNKNOWN:
+            raise FeatureNotSupportedError(f"this use of function {name} in FROM is not supported", position=position)
+    if node.args.get("ordinality"):
+        values.append(("ordinality", ordinality() if name in SET_FUNCTIONS else constant(1, BIGINT)))
+    relation_name = alias.name if alias is not None and alias.name else name
+    columns = _columns(state, values, [each.name for each in alias.columns] if alias is not None else [], relation_name, position)
+    relation = Relation(alias=relation_name, columns=columns) if name in _RECORDS else function_relation(relation_name, columns)
+    return _item(state, relation, [value for _, value in values], source)
 
 
-def _series_zone(step: exp.Expr, node: exp.Expr, *, is_local: bool) -> TimeZone | None:
-    """Return the session's time zone if the step counts months and days, which are not equally long there; else None.
+def _columns(state: QueryState, values: Columns, names: Sequence[str], relation: str, position: int | None) -> tuple[RelationColumn, ...]:
+    """Name the columns of a function: by its alias, else by their own names, else as the relation."""
+    if len(names) > len(values):
+        message = f'table "{relation}" has {len(values)} columns available but {len(names)} columns specified'
+        raise InvalidColumnReferenceError(message, position=position)
+    names = [*names, *(own or relation for own, _ in values[len(names) :])]
+    types = [type_of(value) for _, value in values]
+    return tuple([RelationColumn(name=name, engine_name=state.engine_name(), type=type_) for name, type_ in zip(names, types)])
 
-    is_local: the bounds are dates or texts, so a step that may also have hours is counted on the zone's clocks instead of refused.
-    """
-    zone = session_zone()
-    span = constant_of(step) if is_constant(step) else (1, 1, 1)
-    if zone is None or not isinstance(span, tuple) or not any(span[:2]):
-        return None
-    if span[2] and not is_local:
-        raise FeatureNotSupportedError(
-            f"in time zone {zone.name}, the step of a series is a literal of either months and days, or hours and less",
-            position=position_of(node),
-        )
-    return zone
+
+def _item(state: QueryState, relation: Relation, values: Sequence[exp.Expr], source: exp.Expr | None) -> FromItem:
+    """Return the item of a function.  source: the item that the values are computed from, if they call no set-returning function."""
+    expansions = Expansions(state)
+    outputs = [as_output(expansions.without_calls(value), found.engine_name) for value, found in zip(values, relation.columns)]
+
+    def repeat(left: FromItem, is_outer: bool) -> exp.Select:
+        rows = expansions.over(left.tree, left.joins, is_outer=is_outer)
+        return exp.Select(expressions=[exp.Star(), *[output.copy() for output in outputs]], from_=exp.From(this=rows))
+
+    source = expansions.over(None) if expansions.levels else source
+    tree = exp.Select(expressions=outputs, from_=None if source is None else exp.From(this=source)).subquery(state.query_name(), copy=False)
+    repetition = repeat if expansions.levels else None
+    return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=(), repetition=repetition)
+
+
+def _records(state: QueryState, node: exp.Expr, scope: QueryScope) -> tuple[Columns, exp.Expr | None]:
+    """Bind one of _RECORDS.  Return its columns, and the item that gives its only record."""
+    function, arguments = str(node.this.this), list(node.this.expressions)
+    given = node.args["alias"].columns if node.args.get("alias") else []
+    if "_populate_" in function and arguments:
+        fields = _fields_of_table(state, arguments.pop(0), function)
+    elif given and all(isinstance(each, exp.ColumnDef) for each in given):
+        fields = [(each.name, type_from(each.args["kind"], state.context.find_type)) for each in given]
+    else:
+        raise SqlSyntaxError('a column definition list is required for functions returning "record"', position=position_of(node))
+    if node.args.get("ordinality") or len(arguments) != 1 or len(given) > len(fields):
+        raise FeatureNotSupportedError(f"this form of {function} is not supported", position=position_of(node))
+    code = function.partition("_")[0]
+    value, source = coerce(state.scalar(arguments[0], scope, Clause.FUNCTION), JSONB if code == "jsonb" else JSON), None
+    if function.endswith("set"):
+        [(_, record)] = SET_FUNCTIONS[name := f"{code}_array_elements"](name, [value], position_of(node))
+    else:
+        record = column(state.engine_name(), type_of(value), nullable=True, ordinal=0)
+        source = exp.Select(expressions=[as_output(value, record.name)]).subquery(state.query_name(), copy=False)
+    return [(name, _member(record.copy(), name, type_)) for name, type_ in fields], source
+
+
+def _member(record: exp.Expr, name: str, type_: SqlType) -> exp.Expr:
+    """Bind the member of a JSON object as a value of a type."""
+    operands = [make_call("AS_RECORD", [record], None), constant(name, TEXT)]
+    member = make_call("->" if type_.is_json or type_.is_array else "->>", operands, None)
+    if type_.is_json:
+        member = make_call("AS_JSON", [make_call("nullif", [cast(member, TEXT, explicit=True), constant("null", TEXT)], None)], None)
+    if type_.element is not None:
+        member = make_call("ARRAY_TEXT" if type_.element.is_json else "FLAT_ARRAY_TEXT", [member], None)
+    return member if type_of(member) == type_ else cast(member, type_, explicit=False)
+
+
+def _fields_of_table(state: QueryState, row: exp.Expr, function: str) -> list[tuple[str, SqlType]]:
+    """Return the columns of the table that NULL::table names, with their types."""
+    kind = row.args["to"].args.get("kind") if isinstance(row, exp.Cast) and isinstance(row.this, exp.Null) else None
+    if not isinstance(kind, exp.Identifier | exp.Dot):
+        message = f"{function} takes NULL as the type of a table first, as in {function}(NULL::t, …)"
+        raise FeatureNotSupportedError(message, position=position_of(row))
+    if kind.name == "record":
+        raise FeatureNotSupportedError(f"{function} of the type record is not supported", hint="Use json_to_record or json_to_recordset.")
+    name, schema = (kind.expression, kind.this) if isinstance(kind, exp.Dot) else (kind, None)
+    table = state.table(exp.Table(this=name.copy(), db=None if schema is None else schema.copy()))
+    return [(column.name, column.type) for column in table.columns if not column.hidden]

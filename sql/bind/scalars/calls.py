@@ -27,6 +27,7 @@ from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, agg
 from dsdb.sql.bind.scalars.operators import negated, row_of
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
+from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
 from dsdb.sql.bind.scalars.type_names import SECOND_DIGITS_MAX, type_of_function
 from dsdb.sql.bind.scalars.variadic import listed_arguments
@@ -216,6 +217,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **dict.fromkeys(_CLOCKS, _bind_rounded_now),
     **dict.fromkeys(_SETTINGS, _bind_setting),
     **JSON_CALLS,
+    **dict.fromkeys(SET_FUNCTIONS, bind_set_call),
 }
 
 
@@ -352,7 +354,7 @@ def _bind_window(node: exp.Expr, binder: Binder) -> exp.Expr:
     call = binder.bind(node.this)
     core = call.this if isinstance(call, exp.Filter) else call
     key = call_of(core)
-    if key is None or OVERLOADS[key].kind is FunctionKind.SCALAR:
+    if key is None or OVERLOADS[key].kind in (FunctionKind.SCALAR, FunctionKind.SET):
         raise WrongObjectTypeError("OVER specified, but the function is neither a window function nor an aggregate", position=position)
     if core.args.get("order") is not None:
         raise FeatureNotSupportedError("aggregate ORDER BY is not implemented for window functions", position=position)

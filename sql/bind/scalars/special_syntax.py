@@ -259,7 +259,8 @@ def record_fields(node: exp.Expr) -> Mapping[str, SqlType | None]:
 @rule(exp.Dot)
 def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
     schema, call = node.this, node.args["expression"]
-    if isinstance(schema, exp.Identifier) and schema.name == "pg_catalog" and isinstance(call, exp.Anonymous):
+    home = "information_schema" if call.name == "_pg_expandarray" else "pg_catalog"
+    if isinstance(schema, exp.Identifier) and schema.name in (home, "pg_catalog") and isinstance(call, exp.Anonymous | exp.Explode):
         return binder.bind(call)
     if isinstance(schema, exp.Identifier) and isinstance(call, exp.Anonymous):
         if not binder.context.has_schema(schema.name):

@@ -24,8 +24,8 @@ from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, Tabl
 from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, StoredText, Use, texts_of
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, UndefinedParameterError
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.functions.effects import NEXT_VALUE
 from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, Volatility
+from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from dsdb.sql.execute.dml.mutate import compile_mutate
 from dsdb.sql.execute.dml.statement_writes import compile_snapshot
-from dsdb.sql.execute.operators import engine, groups, joins, locks, next_values, scans, sets, steps
+from dsdb.sql.execute.operators import engine, groups, joins, locks, next_values, project_set, scans, sets, steps
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Producer
 from dsdb.sql.plan import operators
@@ -18,6 +18,7 @@ COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = 
     operators.CteScan: sets.compile_cte_scan,
     operators.Filter: steps.compile_filter,
     operators.Project: steps.compile_project,
+    operators.ProjectSet: project_set.compile_project_set,
     operators.NextValues: next_values.compile_next_values,
     operators.Aggregate: groups.compile_aggregate,
     operators.Sort: groups.compile_sort,

@@ -1,4 +1,4 @@
-"""The functions with effects (`dsdb.sql.functions.effects`), which the row executor awaits for each row."""
+"""The functions with effects (`dsdb.sql.functions.sessions.effects`), which the row executor awaits for each row."""
 
 from collections.abc import Awaitable, Callable
 from functools import partial

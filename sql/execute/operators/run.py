@@ -56,6 +56,11 @@ class Meter:
         self.is_heavy = is_statement_heavy()
         """Whether values are so large that expressions must be evaluated in a thread."""
 
+    def expect(self, cost: int) -> None:
+        """Raise OverBudgetError at once if some work that is about to begin would."""
+        if cost > self.left:
+            raise OverBudgetError
+
     def spend(self, cost: int) -> bool:
         """Count work.  Return whether the run must `pause`.  Raises OverBudgetError."""
         self.left -= cost

@@ -1,4 +1,4 @@
-"""Answers the functions that read the catalogue (`dsdb.sql.functions.catalog_functions`) for one statement.
+"""Answers the functions that read the catalogue (`dsdb.sql.functions.sessions.catalog_functions`) for one statement.
 
 Invariants:
 - An oid without an object gives NULL, as in PostgreSQL, because objects may be gone since a client has read their oids.
@@ -22,7 +22,7 @@ from dsdb.sql.execute.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
 from dsdb.sql.execute.sequences.functions import current_value, last_value
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.functions.catalog_functions import PRIVILEGES, VISIBLE
+from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.type_ids import type_text
 

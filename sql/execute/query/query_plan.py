@@ -26,7 +26,7 @@ from dsdb.sql.execute.query.select import batches_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.functions.effects import SLEEP
+from dsdb.sql.functions.sessions.effects import SLEEP
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree

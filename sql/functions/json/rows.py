@@ -1,6 +1,6 @@
 """Takes JSON values apart into rows: elements, members, keys.
 
-The engine calls these functions, which return a JSON array of rows, and unnests it (`dsdb.sql.bind.queries.json_rows`).
+These functions return a JSON array of rows, which a set-returning function unpacks (`dsdb.sql.bind.scalars.set_functions`).
 
     ELEMENTS('[1, {"a": 2}]')     ["1", "{\\"a\\": 2}"]
     MEMBERS('{"a": "x"}')         [["a", "\\"x\\""]]

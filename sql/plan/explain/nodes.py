@@ -203,6 +203,17 @@ class Describer:
         self._define(project.columns, project.values, self._printer(node, parameters))
         return node
 
+    def _project_set(self, project: ops.ProjectSet, parameters: Parameters) -> Node:
+        node = self._above("ProjectSet", [project.source], parameters)
+        self._define(project.columns, project.calls, self._printer(node, parameters))
+        return node
+
+    def _next_values(self, numbered: ops.NextValues, parameters: Parameters) -> Node:
+        node = self.node(numbered.source, parameters)
+        names = numbered.columns[len(numbered.source.columns) :]
+        self._columns |= {name: f"nextval({self._printer(node, parameters).text(each)})" for name, each in zip(names, numbered.sequences)}
+        return node
+
     def _aggregate(self, aggregate: ops.Aggregate, parameters: Parameters) -> Node:
         facts = {"Node Type": "Aggregate", "Strategy": "Hashed" if aggregate.keys else "Plain"}
         node = self._above("HashAggregate" if aggregate.keys else "Aggregate", [aggregate.source], parameters, facts)
@@ -290,6 +301,8 @@ _DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], N
     ops.CteScan: Describer._cte_scan,
     ops.Filter: Describer._filter,
     ops.Project: Describer._project,
+    ops.ProjectSet: Describer._project_set,
+    ops.NextValues: Describer._next_values,
     ops.Aggregate: Describer._aggregate,
     ops.Sort: Describer._sort,
     ops.Distinct: Describer._distinct,

@@ -15,7 +15,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.select import filler
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import clause_of, from_items, rewritten
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, Estimate, Operator, RecursiveUnion, Scan, walk
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, Estimate, Operator, ProjectSet, RecursiveUnion, Scan, walk
 from dsdb.sql.plan.select import SelectPlan, plan_select
 from dsdb.sql.plan.tree.scope import Executor, Request, Scope, parameter
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -83,7 +83,7 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
     scans = [each for each in operators if isinstance(each, Scan)]
     are_listed = all(scan.access.is_point and not scan.access.has_array for scan in scans)
     is_cheap = by_rows.estimate.cost <= ENGINE_COST or len(scans) == 1
-    if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion) for each in operators):
+    if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion | ProjectSet) for each in operators):
         return by_rows
     known = [scope.planning.statistics_of(scan.table) for scan in scans]
     budget = ENGINE_COST * (1 + len(scans)) + sum(statistics.rows for statistics in known if statistics is not None) // ENGINE_ROWS

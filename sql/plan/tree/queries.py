@@ -10,6 +10,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_volatile, with_clauses, with_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -17,6 +18,7 @@ from dsdb.sql.plan.operators import Append, CteScan, Estimate, Operator, Project
 from dsdb.sql.plan.tree.blocks import distinct, plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
 from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, engine_query
+from dsdb.sql.plan.tree.expansions import plan_expansion
 from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, projected, with_scalars
 from dsdb.sql.plan.tree.scans import plan_scan
 from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
@@ -70,6 +72,8 @@ def _by_rows(node: exp.Expr, scope: Scope, request: Request) -> Operator:
         return plan_scan(scope.planning.sources[node.name], scope, request)
     if isinstance(node, exp.Table) and node.name in scope.ctes:
         return _plan_reference(node, scope, request)
+    if isinstance(node, exp.Select) and calls_of(node):
+        return plan_expansion(node, scope, request)
     if isinstance(node, exp.Select) and not scope.is_trial and (plan := _plan_effects(node, scope, request)) is not None:
         return plan
     if node.args.get("with_"):
@@ -84,8 +88,7 @@ def _by_rows(node: exp.Expr, scope: Scope, request: Request) -> Operator:
         return plan_write(node, source, scope)
     if isinstance(node, exp.SetOperation):
         return _plan_set_operation(node, scope, request)
-    if not isinstance(node, exp.Values):
-        raise EngineOnlyError("a set-returning function")
+    assert isinstance(node, exp.Values), node
     rows = tuple([tuple([plan_scalar(value, (), scope) for value in row.expressions]) for row in node.expressions])
     estimate = with_scalars(Estimate(1.0, len(rows) / 10), [value for row in rows for value in row])._replace(rows=len(rows))
     return filtered(Values(columns=tuple(node.alias_column_names), estimate=estimate, rows=rows), request.conditions, scope)

@@ -19,7 +19,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, from_items, is_effect, reads_session
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.functions.effects import NEXT_VALUE
+from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.plan.estimate import StatisticsOf
 from dsdb.sql.plan.operators import Arguments, Operator
 from dsdb.sql.statistics.table import TableStatistics

@@ -54,6 +54,18 @@ def join(draw: Draw) -> str:
 
 
 @kind(2)
+def repeat_rows(draw: Draw) -> str:
+    """Call set-returning functions for the rows or groups of a relation."""
+    relation = draw.relation("rvm")
+    column, rows = draw.pick(keyable(relation.columns)), draw.name(relation)
+    return draw.one(
+        f"SELECT {column}, generate_series(1, count(*)) FROM {rows}{draw.where(relation.columns)} GROUP BY 1",
+        f"SELECT DISTINCT ON (1) {column}, count(*) OVER (), unnest(ARRAY[2, 1]), generate_series(1, 3) FROM {rows} ORDER BY 1",
+        f"SELECT part, place FROM {rows} AS p, unnest(ARRAY[p.{column} IS NULL, true]) WITH ORDINALITY AS parts (part, place)",
+    )
+
+
+@kind(2)
 def copy_to(draw: Draw) -> str:
     table = draw.relation()
     source = draw.one(draw.name(table), f"(SELECT * FROM {draw.name(table)}{draw.where(table.columns)})")

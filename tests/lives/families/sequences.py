@@ -23,6 +23,14 @@ def use_sequence(draw: Draw) -> str:
 
 
 @kind()
+def number_rows(draw: Draw) -> str:
+    """Call nextval within an expression, for all rows or for some."""
+    next_value = f"nextval({literal(draw.name(draw.relation('S')))})"
+    value = draw.one(f"'no. ' || {next_value}", f"CASE WHEN n > 1 THEN {next_value} END", f"{next_value}, lastval()")
+    return f"SELECT n, {value} FROM generate_series(1, 3) AS n"
+
+
+@kind()
 def alter_sequence(draw: Draw) -> Iterator[str]:
     name = draw.name(draw.pick(draw.schema.of_kind("S") if draw.life.in_transaction is None else ()))
     change = draw.one("RESTART", "RESTART WITH 22", "INCREMENT 2", "OWNED BY NONE")

@@ -31,7 +31,8 @@ def set_search_path(draw: Draw) -> str:
 @kind(2)
 def set_own_setting(draw: Draw) -> str:
     value = draw.one(1, 2, 3)
-    return draw.one(f"{_set(draw)} app.shop = '{value}'", f"SELECT set_config('app.shop', '{value}', false)")
+    call = f"set_config('app.shop', '{value}', false)"
+    return draw.one(f"{_set(draw)} app.shop = '{value}'", f"SELECT {call}", f"SELECT CASE WHEN {value} > 1 THEN {call} END AS shop")
 
 
 @kind()

@@ -188,7 +188,9 @@ SELECT 1
 SELECT * FROM json_to_record('{"a": [[1], 2]}') AS x(a int[]);
 ---
 22P02 malformed JSON array
+detail: Multidimensional arrays must have sub-arrays with matching dimensions.
 
 SELECT * FROM json_to_record('{"a": [[1], [2, 3]]}') AS x(a int[]);
 ---
 22P02 malformed JSON array
+detail: Multidimensional arrays must have sub-arrays with matching dimensions.

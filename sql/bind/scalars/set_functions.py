@@ -1,0 +1,277 @@
+"""Binds set-returning functions as expressions over the few that the executors know (`dsdb.sql.functions.sets`).
+
+    generate_subscripts(a, 1)  ─▶  SERIES(1, array_length(a, 1), 1)
+    jsonb_each(d)              ─▶  UNPACK_ARRAYS(MEMBERS(d))[1], UNPACK_ARRAYS(MEMBERS(d))[2]
+    aclexplode(a)              ─▶  CAST(split_part(UNNEST(ACCESS_RIGHTS(a)), ',', 1) AS oid), …
+
+Not here: how the calls become rows of a query (`dsdb.sql.bind.queries.expansion`), and functions in FROM (`table_functions` there).
+"""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call, constant, constant_of, is_constant, mark, type_of
+from dsdb.sql.bind.scalars.binder import Binder, rule
+from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, is_unknown
+from dsdb.sql.bind.scalars.operators import negated
+from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.session_formats import session_zone, to_local, to_moment
+from dsdb.sql.bind.scalars.special_syntax import record_of
+from dsdb.sql.errors import (
+    AmbiguousFunctionError,
+    DatatypeMismatchError,
+    FeatureNotSupportedError,
+    IndeterminateTypeError,
+    SqlError,
+    SqlSyntaxError,
+    UndefinedFunctionError,
+)
+from dsdb.sql.functions import BY_NAME
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.decimals import decimal_of
+from dsdb.sql.functions.sets import ORDINALITY, SERIES
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.sql_type import (
+    BIGINT,
+    BOOL,
+    INT,
+    INTERVAL,
+    JSON,
+    JSONB,
+    OID,
+    TEXT,
+    TIMESTAMP,
+    TIMESTAMPTZ,
+    VECTORS,
+    SqlType,
+    TypeName,
+    array_of,
+)
+from dsdb.sql.types.time_zone import TimeZone
+
+UNNEST, PAIRS, _RIGHTS = "unnest", "_pg_expandarray", "aclexplode"
+_CLAUSES = ("SELECT", "ORDER BY", "GROUP BY")
+"""The clauses whose expressions may return sets."""
+_HINT = "Move the set-returning function into FROM."
+
+Columns: TypeAlias = list[tuple[str, exp.Expr]]
+"""The columns of a function, each with its name.  An only column may have none."""
+
+
+def is_set_returning(node: exp.Expr) -> bool:
+    """Tell whether a parsed node calls a set-returning function."""
+    return isinstance(node, exp.Explode) or (isinstance(node, exp.Anonymous) and node.name in SET_FUNCTIONS)
+
+
+def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr], position: int | None) -> Columns:
+    """Bind a call of one of SET_FUNCTIONS.  bind: binds an argument.  Raises SqlErrors about the arguments."""
+    if any(isinstance(node, exp.Array) and not node.expressions for node in nodes):
+        hint = "Explicitly cast to the desired type, for example ARRAY[]::integer[]."
+        raise IndeterminateTypeError("cannot determine type of empty array", hint=hint, position=position)
+    return SET_FUNCTIONS[name](name, list(map(bind, nodes)), position)
+
+
+def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind such a call in an expression.  Raises FeatureNotSupportedError."""
+    name, position = node.name if isinstance(node, exp.Anonymous) else UNNEST, position_of(node)
+    around = node.parent
+    while around is not None and not isinstance(around, exp.Query | exp.Case) and not _is_coalesce(around):
+        around = around.parent
+    place = "CASE" if isinstance(around, exp.Case) else "COALESCE" if _is_coalesce(around) else binder.context.clause
+    if place not in _CLAUSES:
+        raise FeatureNotSupportedError(f"set-returning functions are not allowed in {place}", hint=_HINT, position=position)
+    first, *others = [value for _, value in set_columns(name, arguments, binder.bind, position)]
+    if not others:
+        return first
+    if name == _RIGHTS:
+        return mark(make_call("string_to_array", [first.this.expressions[0], constant(",", TEXT)], position), record_of(TEXT, 4))
+    element = type_of(first)
+    if name == PAIRS and (element.is_integer or element.is_text):
+        number = cast(others[0], TEXT if element.is_text else element, explicit=True)
+        return call(exp.Anonymous(this="ARRAY", expressions=[first, number]), "ARRAY(any...)", record_of(element, 2), nullable=False)
+    raise FeatureNotSupportedError(f"{name} returns several columns", hint="Use it in FROM.", position=position)
+
+
+def _is_coalesce(node: exp.Expr | None) -> bool:
+    return isinstance(node, exp.Anonymous) and node.name == "coalesce"
+
+
+@rule(exp.Explode)
+def _bind_unnest(node: exp.Expr, binder: Binder) -> exp.Expr:
+    return bind_set_call(node, [node.this, *node.expressions], binder)
+
+
+def _set_call(name: str, arguments: list[exp.Expr], type_: SqlType) -> exp.Expr:
+    """Make a call of one of the executors' functions.  type_: of its values, which are stored as those of the overload are."""
+    overloads = [each for each in BY_NAME[name] if name != SERIES or each.result == type_of(arguments[0]).name.name.lower()]
+    return call(exp.Anonymous(this=name, expressions=arguments), (overloads or BY_NAME[name])[0].key, type_, nullable=True)
+
+
+def ordinality() -> exp.Expr:
+    """Make the call that numbers the rows of the functions beside it."""
+    return _set_call(ORDINALITY, [], BIGINT)
+
+
+def _no_such_function(name: str, arguments: Sequence[exp.Expr], position: int | None, hint: str | None = None) -> SqlError:
+    types = ", ".join(str(type_of(argument)) for argument in arguments)
+    return UndefinedFunctionError(f"function {name}({types}) does not exist", hint=hint, position=position)
+
+
+# ---- Series ----
+
+
+def _series(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    types = list(map(type_of, arguments))
+    if len(arguments) in (2, 3) and all(type_.is_integer or type_.name is TypeName.UNKNOWN for type_ in types):
+        return [("", _integers(arguments, BIGINT if BIGINT in types else INT))]
+    if len(arguments) in (2, 3) and all(type_.is_integer or (type_.name is TypeName.DECIMAL and type_.scale == 0) for type_ in types):
+        return [("", cast(_integers(arguments, BIGINT), decimal_of(19, 0), explicit=False))]
+    names = {type_.name for type_ in types[:2]}
+    if len(arguments) != 3 or not names <= {TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.UNKNOWN}:
+        raise _no_such_function(name, arguments, position)
+    # Dates become TIMESTAMPTZ, PostgreSQL's preferred type of times.
+    element = TIMESTAMP if TypeName.TIMESTAMP in names and TypeName.TIMESTAMPTZ not in names else TIMESTAMPTZ
+    start, stop, step = map(coerce, arguments, (element, element, INTERVAL))
+    zone = None if element == TIMESTAMP else _series_zone(step, position, is_local=TypeName.TIMESTAMPTZ not in names)
+    if zone is None:
+        return [("", _set_call(SERIES, [start, stop, step], element))]
+    return [("", to_moment(_set_call(SERIES, [to_local(start, zone), to_local(stop, zone), step], TIMESTAMP), zone))]
+
+
+def _integers(arguments: Sequence[exp.Expr], type_: SqlType) -> exp.Expr:
+    """Make a series of integers from its start, its stop and perhaps its step."""
+    bounds = [coerce(argument, BIGINT, CastContext.ASSIGNMENT) for argument in arguments]
+    return _set_call(SERIES, [*bounds, constant(1, BIGINT)][:3], type_)
+
+
+def _series_zone(step: exp.Expr, position: int | None, *, is_local: bool) -> TimeZone | None:
+    """Return the session's time zone if the step counts months and days, which are not equally long there; else None.
+
+    is_local: the bounds are dates or texts, so a step that may also have hours is counted on the zone's clocks instead of refused.
+    """
+    zone = session_zone()
+    span = constant_of(step) if zone is not None and is_constant(step) else (1, 1, 1)
+    if zone is None or not isinstance(span, tuple) or not any(span[:2]):
+        return None
+    if span[2] and not is_local:
+        message = f"in time zone {zone.name}, the step of a series is a literal of either months and days, or hours and less"
+        raise FeatureNotSupportedError(message, position=position)
+    return zone
+
+
+def _partition_ancestors(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    """Bind the list of the tables that a partition belongs to.  There are no partitions, so it is empty."""
+    return [("", _integers([constant(1, INT), constant(0, INT)], INT))]
+
+
+# ---- Arrays ----
+
+
+def _items(array: exp.Expr) -> exp.Expr:
+    element = type_of(array).element
+    assert element is not None, array
+    return _set_call("UNNEST", [array], element)
+
+
+def _check_array(name: str, arguments: Sequence[exp.Expr], position: int | None) -> None:
+    """Check that the first argument is an array."""
+    if arguments and type_of(arguments[0]).element is not None:
+        return
+    if not arguments or not is_unknown(arguments[0]):
+        raise _no_such_function(name, arguments, position, "It takes an array.")
+    if name != UNNEST:
+        raise DatatypeMismatchError("could not determine polymorphic type because input has type unknown", position=position)
+    types = ", ".join(str(type_of(argument)) for argument in arguments)
+    raise AmbiguousFunctionError(f"function unnest({types}) is not unique", hint="Cast the argument to an array.", position=position)
+
+
+def _unnest(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    _check_array(name, arguments, position)
+    if any(type_of(argument).element is None for argument in arguments):
+        raise UndefinedFunctionError("unnest takes arrays only", hint="Cast the arguments to arrays.", position=position)
+    return [(name if len(arguments) > 1 else "", _items(argument)) for argument in arguments]
+
+
+def _subscripts(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    _check_array(name, arguments, position)
+    if len(arguments) not in (2, 3):
+        raise FeatureNotSupportedError(f"{name} takes an array and its dimension", position=position)
+    first, last = constant(1, INT), make_call("array_length", arguments[:2], position)
+    if type_of(arguments[0]).name in VECTORS:
+        first, last = constant(0, INT), make_call("-", [last, first], position)
+    if len(arguments) == 2:
+        return [("", _integers([first, last], INT))]
+    is_reversed = coerce_condition(arguments[2], name)
+
+    def either(forwards: exp.Expr, backwards: exp.Expr) -> exp.Expr:
+        branches = [exp.If(this=is_reversed.copy(), true=backwards.copy()), exp.If(this=negated(is_reversed.copy()), true=forwards.copy())]
+        return mark(exp.Case(ifs=branches, default=constant(None, INT)), INT)
+
+    return [("", _integers([either(first, last), either(last, first), either(constant(1, INT), constant(-1, INT))], INT))]
+
+
+def _pairs(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    """Bind the pairs of item and number that JDBC asks for."""
+    _check_array(name, arguments, position)
+    count = make_call("cardinality", [arguments[0].copy()], position)
+    return [("x", _items(arguments[0])), ("n", _integers([constant(1, INT), count], INT))]
+
+
+def _rights(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    _check_array(name, arguments, position)
+    right = _items(make_call("ACCESS_RIGHTS", arguments[:1], position))
+    fields = {"grantor": OID, "grantee": OID, "privilege_type": TEXT, "is_grantable": BOOL}
+    parts = [make_call("split_part", [right.copy(), constant(",", TEXT), constant(at, INT)], position) for at in range(1, 5)]
+    return [(field, part if type_ == TEXT else cast(part, type_, explicit=True)) for (field, type_), part in zip(fields.items(), parts)]
+
+
+# ---- Texts and JSON ----
+
+
+def _of_text(function: str, name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    """Bind a function that takes a text apart.  function: returns all parts as one value."""
+    if len(arguments) not in (2, 3) or not all(type_of(each).is_text or is_unknown(each) for each in arguments):
+        raise _no_such_function(name, arguments, position, "It takes two or three texts.")
+    parts = make_call(function, arguments, position)
+    return [("", _items(parts) if type_of(parts).is_array else _set_call("UNPACK_ARRAYS", [parts], array_of(TEXT)))]
+
+
+_JSON_PARTS: dict[str, tuple[str, tuple[tuple[str, SqlType | None], ...]]] = {
+    "array_elements": ("ELEMENTS", (("value", None),)),
+    "array_elements_text": ("ELEMENT_TEXTS", (("value", TEXT),)),
+    "each": ("MEMBERS", (("key", TEXT), ("value", None))),
+    "each_text": ("MEMBER_TEXTS", (("key", TEXT), ("value", TEXT))),
+    "object_keys": ("KEYS", (("", TEXT),)),
+    "path_query": ("PATH_QUERY", (("", None),)),
+}
+"""The function that returns all rows as a JSON array, and the columns with their types; None for the type of the argument."""
+
+
+def _of_json(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    code, _, kind = name.partition("_")
+    document, (function, columns) = JSONB if code == "jsonb" else JSON, _JSON_PARTS[kind]
+    if not arguments:
+        raise SqlSyntaxError(f"{name} takes an argument", position=position)
+    rows = make_call(function, [coerce(arguments[0], document), *arguments[1:]], position)
+    if len(columns) == 1:
+        return [(column, _set_call("UNPACK", [rows], type_ or document)) for column, type_ in columns]
+    row = _set_call("UNPACK_ARRAYS", [rows], array_of(TEXT))
+    parts = [make_call("SUBSCRIPT", [row.copy(), constant(at, INT)], position) for at in (1, 2)]
+    return [(column, mark(part, type_ or document)) for (column, type_), part in zip(columns, parts)]
+
+
+SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] = {
+    "generate_series": _series,
+    "pg_partition_ancestors": _partition_ancestors,
+    UNNEST: _unnest,
+    "generate_subscripts": _subscripts,
+    PAIRS: _pairs,
+    _RIGHTS: _rights,
+    "regexp_split_to_table": partial(_of_text, "regexp_split_to_array"),
+    "string_to_table": partial(_of_text, "string_to_array"),
+    "regexp_matches": partial(_of_text, "ALL_MATCHES"),
+    **{f"{code}_{kind}": _of_json for kind in _JSON_PARTS for code in ("json", "jsonb")},
+}

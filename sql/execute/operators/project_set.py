@@ -1,0 +1,78 @@
+"""Repeats rows for the values of set-returning functions.
+
+Invariants:
+- A series is never held in memory.
+- Within an `Adaptive`, it gives up before it makes more values than the budget allows, or reads a parameter that has so many.
+"""
+
+import itertools
+from collections.abc import Awaitable, Iterable, Iterator, Sequence
+from typing import Any
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of
+from dsdb.sql.execute.operators.expressions import Compile, has_effects
+from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
+from dsdb.sql.execute.operators.steps import projecting
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.sets import ORDINALITY
+from dsdb.sql.plan.operators import ProjectSet
+from dsdb.sql.table.table_rows import Row
+
+CHARS_PER_VALUE = 20
+"""A text that is taken apart counts as one value for so many characters."""
+
+
+def compile_project_set(project: ProjectSet, compile_: Compile) -> Producer:
+    """Compile set-returning functions."""
+    return _CompiledProjectSet(project, compile_).produce
+
+
+class _CompiledProjectSet:
+    def __init__(self, project: ProjectSet, compile_: Compile) -> None:
+        arguments = [argument for call in project.calls for argument in call.expressions]
+        self._source, self._arguments = compile_(project.source), projecting(arguments, project.source.columns, compile_)
+        self._is_lazy = has_effects(arguments)
+        self._parameters = [node.meta["parameter"] - 1 for argument in arguments for node in argument.find_all(exp.Parameter)]
+        self._functions = [(OVERLOADS[call_of(call) or ""].elements, len(call.expressions)) for call in project.calls]
+        self._number_at = next((at for at, call in enumerate(project.calls) if call.name == ORDINALITY), None)
+        self._unmatched: list[Row] = [(None,) * len(project.calls)] if project.is_outer else []
+
+    def produce(self, run: Run, consume: Consumer, wanted: int) -> Awaitable[int]:
+        """Run the operator."""
+        run.meter.expect(max([_size(run.values[at]) for at in self._parameters], default=0))
+
+        async def take(rows: Sequence[Row]) -> int:
+            nonlocal wanted
+            for part in [(row,) for row in rows] if self._is_lazy else (rows,):
+                pairs = zip(part, await self._arguments(part, run))
+                made = (row + values for row, arguments in pairs for values in self._values(arguments, run, wanted))
+                while wanted > 0 and (batch := list(itertools.islice(made, min(wanted, BATCH_ROWS_MAX)))):
+                    if run.meter.spend(len(batch)):
+                        await run.pause()
+                    wanted = await consume(batch)
+                if wanted <= 0:
+                    break
+            return wanted
+
+        return self._source(run, take, wanted)
+
+    def _values(self, arguments: Row, run: Run, wanted: int) -> Iterator[Row]:
+        """Yield the values of all calls for one row, in step.  arguments: those of one call after another."""
+        columns: list[Iterable[Any]] = []
+        for function, count in self._functions:
+            assert function is not None, "each set-returning function has one"
+            given, arguments = arguments[:count], arguments[count:]
+            columns.append(values := () if None in given else function(*given))
+            if isinstance(values, range | tuple | list):
+                run.meter.expect(len(values[:wanted]))
+        at, number = self._number_at, 0
+        for number, row in enumerate(itertools.zip_longest(*columns), 1):
+            yield row if at is None else (*row[:at], number, *row[at + 1 :])
+        if not number:
+            yield from self._unmatched
+
+
+def _size(value: object) -> int:
+    return len(value) if isinstance(value, tuple) else len(value) // CHARS_PER_VALUE if isinstance(value, str) else 0

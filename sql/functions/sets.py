@@ -1,0 +1,61 @@
+"""The few set-returning functions that the executors know.  The binder writes all others with these (`bind.scalars.set_functions`).
+
+    SERIES(start, stop, step)    the values from start to stop
+    UNNEST(array)                its items
+    UNPACK(text)                 the items of a JSON array of texts; UNPACK_ARRAYS: of arrays of texts
+    ORDINALITY()                 1, 2, 3, … for as long as the functions beside it give values
+
+Each has `elements` for the row executor.  Its SQL for the engine is a list (`dsdb.sql.plan.unnesting`).
+
+Invariants:
+- A NULL argument gives no values.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import msgspec
+
+from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.functions.registry import OVERLOADS, FunctionKind, define
+from dsdb.sql.types.sql_type import INTERVAL
+
+SERIES, ORDINALITY = "SERIES", "ORDINALITY"
+
+
+def _sign(step: Any, zero: Any) -> int:
+    if step == zero:
+        raise InvalidParameterError("step size cannot equal zero")
+    return 1 if step > zero else -1
+
+
+def _integers(start: int, stop: int, step: int) -> Iterable[int]:
+    return range(start, stop + _sign(step, 0), step)
+
+
+def _moments(start: int, stop: int, step: tuple[int, int, int]) -> Iterator[int]:
+    """Yield a series of times.  Each follows from the one before, so the day of the month may shrink."""
+    length, add = comparison_key(INTERVAL), OVERLOADS["+(timestamp,interval)"].evaluate
+    assert length is not None, "intervals compare by their lengths"
+    assert add is not None, "as defined"
+    sign = _sign(length(step), length((0, 0, 0)))
+    while (stop - start) * sign >= 0:
+        yield start
+        start = add(start, step)
+
+
+def _arrays(text: str) -> Iterable[tuple[str | None, ...]]:
+    return list(map(tuple, msgspec.json.decode(text)))
+
+
+for _signature, _list, _elements in (
+    ("SERIES(int8, int8, int8) -> int8", "generate_series({all})", _integers),
+    ("SERIES(timestamp, timestamp, interval) -> timestamp", "generate_series({all})", _moments),
+    ("SERIES(timestamptz, timestamptz, interval) -> timestamptz", "generate_series({all})", _moments),
+    ("UNNEST(anyarray) -> any", "{0}", tuple),
+    ("UNPACK(text) -> text", """from_json({0}, '["VARCHAR"]')""", msgspec.json.decode),
+    ("UNPACK_ARRAYS(text) -> text[]", """from_json({0}, '[["VARCHAR"]]')""", _arrays),
+    ("ORDINALITY() -> int8", "[]", tuple),
+):
+    define(_signature, kind=FunctionKind.SET, engine=_list, elements=_elements)

@@ -1,0 +1,41 @@
+"""Plans an expansion (`dsdb.sql.bind.queries.expansion`) for the row executor.
+
+The estimate does not depend on the arguments.  A run sees how many values they give before it makes any, and leaves many to the engine.
+"""
+
+from sqlglot import exp
+
+from dsdb.sql.bind.queries.expansion import calls_of, is_outer
+from dsdb.sql.bind.rewriting import column_names, is_volatile, rewritten
+from dsdb.sql.plan.operators import Estimate, Operator, ProjectSet
+from dsdb.sql.plan.tree.joins import plan_from
+from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, with_scalars
+from dsdb.sql.plan.tree.scope import NoOrderError, Request, Scope
+
+VALUES_EXPECTED = 10
+"""Values that a call is expected to give."""
+
+
+def plan_expansion(select: exp.Expr, scope: Scope, request: Request) -> Operator:
+    """Plan an expansion.  Conditions and an order that do not concern its calls go to its FROM.  Raises EngineOnlyError, NoOrderError."""
+    calls = calls_of(select)
+    if not column_names(request.order).isdisjoint(calls):
+        raise NoOrderError
+    may_push = not any(is_volatile(node) for call in calls.values() for node in call.walk())
+    pushed = [each for each in request.conditions if may_push and scope.names_in(each).isdisjoint(calls)]
+    source = plan_from(select, scope, Request(tuple(pushed), request.order, request.rows))
+
+    def planned(call: exp.Expr) -> exp.Expr:
+        return rewritten(call, lambda part: None if part is call else plan_scalar(part, source.columns, scope))
+
+    planned_calls = tuple(map(planned, calls.values()))
+    before = with_scalars(source.estimate, planned_calls)
+    rows = before.rows * VALUES_EXPECTED
+    plan = ProjectSet(
+        columns=(*source.columns, *calls),
+        estimate=Estimate(rows, before.cost + rows, before.startup),
+        source=source,
+        calls=planned_calls,
+        is_outer=is_outer(calls.values()),
+    )
+    return filtered(plan, [each for each in request.conditions if not any(each is other for other in pushed)], scope)
