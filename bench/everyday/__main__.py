@@ -180,6 +180,10 @@ def _prepares(databases: Databases, program: str, side: str, url: str) -> bool:
         tools.prepare(program, url)
         execute(url, ["ANALYZE sbtest1"] if program == "sysbench" else [])  # pgbench does that itself
     except tools.ToolError as error:
+        if program == "pgbench" and side not in (OURS, REFERENCE):
+            click.echo(f"{side} refuses `pgbench --initialize`, so it gets the same tables by plain SQL")
+            execute(url, tools.PGBENCH_TABLES)
+            return True
         databases.note_fault(side, str(error))
         return False
     return True
@@ -189,14 +193,15 @@ def _rates(
     databases: Databases, load: tools.Load, urls: Mapping[str, str], seconds: int, turns: int, clients: int
 ) -> dict[str, list[float]]:
     rates: dict[str, list[float]] = {side: [] for side in urls}
-    for _, side in itertools.product(range(turns), urls):
+    # The first, short turn warms up, and does not count.
+    for length, side in itertools.product([1] + [seconds] * turns, urls):
         try:
             if side in rates:
-                rates[side].append(tools.rate(load, urls[side], seconds, clients))
+                rates[side].append(tools.rate(load, urls[side], length, clients))
         except tools.ToolError as error:
             databases.note_fault(side, str(error))
             del rates[side]
-    return rates
+    return {side: found[1:] for side, found in rates.items()}
 
 
 if __name__ == "__main__":

@@ -9,6 +9,17 @@ from psycopg.conninfo import conninfo_to_dict
 SYSBENCH_ROWS = 10_000
 """Its default."""
 TIMEOUT_S = 300
+PGBENCH_TABLES = (
+    "CREATE TABLE pgbench_branches (bid INT PRIMARY KEY, bbalance INT, filler CHAR(88))",
+    "CREATE TABLE pgbench_tellers (tid INT PRIMARY KEY, bid INT, tbalance INT, filler CHAR(84))",
+    "CREATE TABLE pgbench_accounts (aid INT PRIMARY KEY, bid INT, abalance INT, filler CHAR(84))",
+    "CREATE TABLE IF NOT EXISTS pgbench_history (tid INT, bid INT, aid INT, delta INT, mtime TIMESTAMP, filler CHAR(22))",
+    "INSERT INTO pgbench_branches VALUES (1, 0, NULL)",
+    "INSERT INTO pgbench_tellers SELECT g, 1, 0, NULL FROM generate_series(1, 10) AS s(g)",
+    "INSERT INTO pgbench_accounts SELECT g, 1, 0, '' FROM generate_series(1, 100000) AS s(g)",
+    "ANALYZE",
+)
+"""The result of `pgbench --initialize`, for older commits, which refuse its statements."""
 
 
 class ToolError(Exception):
