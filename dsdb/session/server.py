@@ -175,7 +175,7 @@ class SessionServer:
         """Record that a session's statement has ended, after so many runs."""
         self._statements += runs - 1
         self._running.pop(session, None)
-        if session.state.transaction is not None and session.idle_deadline < NEVER:
+        if session.state.settings.idle_in_transaction_timeout_ms and session.idle_deadline < NEVER:
             self._idle[session] = None
             self._wake_sweep()
 

@@ -180,7 +180,7 @@ class Session:
     @property
     def idle_deadline(self) -> float:
         """Return the time at which the idle timeout of the open transaction ends, `NEVER` without one."""
-        timeout_ms = self.state.idle_in_transaction_timeout_ms
+        timeout_ms = self.state.settings.idle_in_transaction_timeout_ms
         if not timeout_ms or self.state.transaction is None or self.running_id:
             return NEVER
         return self._idle_since + timeout_ms / 1000
@@ -261,7 +261,7 @@ class Session:
         self._text, self._has_failed, self._runs = text, False, 1
         self._statement = text[: self._limits.shown_statement_chars_max]
         self._began = self._now()
-        timeout_ms = timeout_ms or state.statement_timeout_ms
+        timeout_ms = timeout_ms or state.settings.statement_timeout_ms
         self._deadline = self._began + timeout_ms / 1000 if timeout_ms else NEVER
         self._running_statements.statement_began(self)
 
@@ -271,30 +271,18 @@ class Session:
 
     def end_statement(self, *, is_recorded: bool = True) -> None:
         """Record that the statement has ended.  is_recorded: also among slow statements, if it was slow."""
-        self.running_id = 0
-        self.state.statement_txn = None
-        self.state.inputs = NO_INPUTS
-        self._idle_since = self._now()
+        state, running = self.state, self._running_statements
+        self.running_id, state.statement_txn, state.inputs = 0, None, NO_INPUTS
+        now = self._idle_since = self._now()
         if is_recorded:
-            self._running_statements.statement_statistics.record(
-                user=self.state.login_user,
-                database=self.state.database,
-                text=self._text,
-                seconds=self._idle_since - self._began,
-                has_failed=self._has_failed,
-                now=self._idle_since,
-                runs=self._runs,
+            user, database, text, seconds = state.login_user, state.database, self._text, now - self._began
+            running.statement_statistics.record(
+                user=user, database=database, text=text, seconds=seconds, has_failed=self._has_failed, now=now, runs=self._runs
             )
-        if self._idle_since - self._began > SLOW_S and is_recorded:
-            self._running_statements.slow_statements.record(
-                user=self.state.login_user,
-                database=self.state.database,
-                text=self._text,
-                parameters=self.parameters,
-                seconds=self._idle_since - self._began,
-            )
+            if seconds > SLOW_S:
+                running.slow_statements.record(user=user, database=database, text=text, parameters=self.parameters, seconds=seconds)
         self._text, self.parameters = "", ()
-        self._running_statements.statement_ended(self, self._runs)
+        running.statement_ended(self, self._runs)
 
     def fail_statement(self, error: Exception) -> SqlError:
         """Fail the open transaction, and return the error for the client.

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
+from dsdb.sql.bind.scalars.session_formats import in_formats
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.audited import note_failure, note_statement
@@ -58,7 +58,7 @@ async def run_attempt(
         else:
             execution.parameters = cached.values(parameters, now, number)
         # Some plans choose casts while they run, for instance when they see the types of the client's rows.
-        with in_formats(formats_of(session.settings)):
+        with in_formats(session.settings.formats):
             if session.next_runs and execution.is_in_block and may_run_together(statement, execution.services):
                 result = await NextRuns(cached, execution, (now, number)).run()
             else:

@@ -155,7 +155,7 @@ class StatementExecutor:
 
     def _may_commit_together(self, session: SessionState, statement: ParsedStatement) -> bool:
         """Tell whether the next runs of a statement may share its transaction.  Not under a time limit, which is meant for one run."""
-        is_plain = session.commits_runs_together and not session.statement_timeout_ms and statement.as_of is None
+        is_plain = session.commits_runs_together and not session.settings.statement_timeout_ms and statement.as_of is None
         return is_plain and may_run_together(statement, self._services)
 
     def cursor_of(self, result: Result) -> Cursor:

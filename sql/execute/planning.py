@@ -204,9 +204,8 @@ class StatementPlanner:
 
 def _context_of(session: SessionState, parameters: Sequence[Parameter]) -> object:
     """Return what a plan depends on besides its statement and the catalogue."""
-    types = tuple(map(type_of_parameter, parameters))
-    place = (session.database, session.user, session.current_user, session.temporary.number, session.settings.of_plans)
-    return (types, place, session.inputs.shape)
+    types = map(type_of_parameter, parameters)
+    return (session.database, session.user, session.temporary.number, session.settings.of_plans, session.inputs.shape, *types)
 
 
 def _keyed_plan(

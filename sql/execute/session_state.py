@@ -166,11 +166,6 @@ class SessionState:
         return TransactionStatus.NONE if self.transaction is None else self.transaction.status
 
     @property
-    def statement_timeout_ms(self) -> int:
-        """Time limit of a statement, 0 for none.  The session enforces it."""
-        return int(self.settings["statement_timeout"])
-
-    @property
     def lock_timeout_ms(self) -> int:
         """Time limit of a wait for a lock, 0 for none."""
         return int(self.settings["lock_timeout"])
@@ -184,11 +179,6 @@ class SessionState:
         """Schemas in which names without one are looked for."""
         path = parse_search_path(self.settings["search_path"])
         return tuple([self.current_user if name == "$user" else name for name in path]) if "$user" in path else path
-
-    @property
-    def idle_in_transaction_timeout_ms(self) -> int:
-        """Time limit between two statements of a transaction, 0 for none.  The session enforces it."""
-        return int(self.settings["idle_in_transaction_session_timeout"])
 
     def setting(self, name: str, *, has_unit: bool = True) -> str:
         """Return a setting as SHOW prints it, or else as it is stored.  Raises UndefinedObjectError."""

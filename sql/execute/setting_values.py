@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import NamedTuple
 
+from dsdb.sql.bind.scalars.session_formats import Formats, formats_of
+
 
 class RoleIds(NamedTuple):
     """Ids of the roles that the settings `session_authorization` and `role` name; None if there is no such role, or it is not known yet."""
@@ -38,7 +40,22 @@ class Settings(dict[str, str]):
     @cached_property
     def of_plans(self) -> tuple[str, ...]:
         """The settings on which the plan of a statement depends."""
-        return self["search_path"], self["timezone"], self["bytea_output"], self["row_security"]
+        return self["search_path"], self["timezone"], self["bytea_output"], self["row_security"], self["role"]
+
+    @cached_property
+    def formats(self) -> Formats:
+        """What `formats_of` returns for them."""
+        return formats_of(self)
+
+    @cached_property
+    def statement_timeout_ms(self) -> int:
+        """Time limit of a statement, 0 for none.  The session enforces it."""
+        return int(self["statement_timeout"])
+
+    @cached_property
+    def idle_in_transaction_timeout_ms(self) -> int:
+        """Time limit between two statements of a transaction, 0 for none.  The session enforces it."""
+        return int(self["idle_in_transaction_session_timeout"])
 
     @cached_property
     def memory_bytes(self) -> tuple[int, int]:

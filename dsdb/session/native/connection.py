@@ -182,7 +182,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         if len(statements) != 1:
             raise FeatureNotSupportedError("only a single statement can run many times", hint="Send each statement on its own.")
         state = self._state
-        state.next_runs = runs.following(has_time_limit=bool(message.timeout_ms or state.statement_timeout_ms))
+        state.next_runs = runs.following(has_time_limit=bool(message.timeout_ms or state.settings.statement_timeout_ms))
         state.commits_runs_together = runs.may_commit_together
         try:
             result = await self.session.executor.run(state, statements[0], parameters, begin=message.begin)

@@ -57,7 +57,6 @@ from dsdb.session.postgres.copying import CopyServer
 from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, bound_parameters, describe_rows, row_form, value_formats
 from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.session import Session
-from dsdb.sql.bind.scalars.session_formats import formats_of
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import (
     CharacterError,
@@ -331,7 +330,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             if is_described:
                 self.queue(NO_DATA)
             return result.tag
-        form = row_form(result.columns, binary, formats_of(self._state.settings))
+        form = row_form(result.columns, binary, self._state.settings.formats)
         if is_described:
             self.queue(form.description)
         if rows is None or len(rows) > PART_ROWS:

@@ -13,10 +13,11 @@ import pyarrow as pa
 from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, Bind, data_rows, row_description
 from dsdb.protocol.postgres.values import check_binary_type, decode_parameter, describe_column, encoder
 from dsdb.session.postgres.prepared import Prepared
-from dsdb.sql.bind.scalars.session_formats import Formats, formats_of
+from dsdb.sql.bind.scalars.session_formats import Formats
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.setting_values import Settings
 from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
@@ -62,12 +63,12 @@ def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], formats:
 class OpenRows:
     """The rows of a result, encoded for the client."""
 
-    def __init__(self, result: Result, settings: Any, binary: tuple[bool, ...]) -> None:
+    def __init__(self, result: Result, settings: Settings, binary: tuple[bool, ...]) -> None:
         """binary: whether the columns are binary, as `is_binary` reads it.  Raises SqlError."""
         self.columns = result.columns
         self._tag = result.tag
         self._has_count = result.batches is None
-        self._encoders = row_form(self.columns, binary, formats_of(settings)).encoders if self.columns else ()
+        self._encoders = row_form(self.columns, binary, settings.formats).encoders if self.columns else ()
         self._rows: list[Row] = result.rows or []
         self._at = 0
         self.part_rows = PART_ROWS
@@ -149,7 +150,7 @@ def value_formats(message: Bind) -> tuple[bool, ...]:
     return message.formats if len(message.formats) > 1 else (message.formats or (False,)) * len(message.values)
 
 
-def bound_parameters(message: Bind, prepared: Prepared, settings: Any) -> tuple[Parameter, ...]:
+def bound_parameters(message: Bind, prepared: Prepared, settings: Settings) -> tuple[Parameter, ...]:
     """Decode the parameters of a Bind.  Raises SqlError.
 
     Text without a declared type gets its type from the context, as a quoted literal does.
@@ -159,7 +160,7 @@ def bound_parameters(message: Bind, prepared: Prepared, settings: Any) -> tuple[
             f'bind message supplies {len(message.values)} parameters, but prepared statement "{message.statement}" requires '
             f"{prepared.parameters}"
         )
-    formats, found, arrays = formats_of(settings), [], []
+    formats, found, arrays = settings.formats, [], []
     for at, (data, type_, binary) in enumerate(zip(message.values, prepared.types, value_formats(message))):
         if binary and type_ == UNKNOWN and prepared.described is not None:
             type_ = prepared.described.types[at]
