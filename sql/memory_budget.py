@@ -196,8 +196,9 @@ class HeldRows(list[RowT]):
     what: begins the message of the error, as in `Holding.refusal`.
     """
 
+    __slots__ = ("_holding", "_size", "_what")
+
     def __init__(self, what: str) -> None:
-        super().__init__()
         self._what = what
         self._size = 0
         self._holding: Holding | None = None

@@ -72,22 +72,27 @@ async def gathered(produce: Producer, run: Run, columns: Sequence[ResultColumn])
     """Run operators to their end.  Many rows become a table, which may wait in a file."""
     rows: HeldRows[Row] = HeldRows("the rows of the result need")
     part: SpoolPart | None = None
-    with ExitStack() as stack:
+    stack: ExitStack | None = None
 
-        async def take(batch: Sequence[Row]) -> int:
-            nonlocal rows, part
-            rows.take(batch)
-            if len(rows) > PART_ROWS_MAX:
-                part = part or stack.enter_context(run.execution.services.engine.spool().part(arrow_schema(columns)))
-                await part.add(batch_of_rows(rows, columns))
-                rows = HeldRows("the rows of the result need")
-            return ALL
+    async def take(batch: Sequence[Row]) -> int:
+        nonlocal rows, part, stack
+        rows.take(batch)
+        if len(rows) > PART_ROWS_MAX:
+            stack = stack or ExitStack()
+            part = part or stack.enter_context(run.execution.services.engine.spool().part(arrow_schema(columns)))
+            await part.add(batch_of_rows(rows, columns))
+            rows = HeldRows("the rows of the result need")
+        return ALL
 
+    try:
         await produce(run, take, ALL)
         if part is None:
             return rows
         await part.add(batch_of_rows(rows, columns))
         return part.table()
+    finally:
+        if stack is not None:
+            stack.close()
 
 
 async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGenerator[list[Row], None]:

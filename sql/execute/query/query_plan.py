@@ -19,7 +19,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.engine import Trials
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
-from dsdb.sql.execute.operators.run import Producer, Run, begin_run
+from dsdb.sql.execute.operators.run import Run, begin_run
 from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
 from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, table_of
 from dsdb.sql.execute.query.select import batches_of
@@ -73,7 +73,7 @@ class QueryPlan:
         """Return the operators for a run.  Raises FeatureNotSupportedError."""
         key = executor, uses_indexes = execution.session.settings["executor"], execution.may_use_indexes()
         tree, statistics_of = self._trees.get(key), execution.services.statistics.of
-        if tree is None or any(statistics_of(table) is not known for table, known in tree.statistics):
+        if tree is None or (tree.statistics and any(statistics_of(table) is not known for table, known in tree.statistics)):
             known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
             options = Options(Executor(executor), uses_indexes, lambda table: known[table.table_id], execution.parameters)
             mark_if_long(execution.text)
@@ -96,7 +96,10 @@ class QueryPlan:
         if tree.adds_numbers:
             return await self._numbered(tree, run)
         if tree.by_rows is not None:
-            return await self._gathered(tree.by_rows, run)
+            found = await gathered(tree.by_rows, run, self.columns)
+            if isinstance(found, list):
+                return self._of_rows(found)
+            return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
         if tree.trials is not None and (rows := await tree.trials.rows(run)) is not None:
             return self._of_rows(rows)
         if is_statement and self.is_reading:
@@ -121,13 +124,6 @@ class QueryPlan:
     def _of_rows(self, rows: list[Row]) -> Result:
         # A query without columns has one for the engine.
         return Result(f"SELECT {len(rows)}", columns=self.columns, rows=rows if self.columns else [()] * len(rows), row_count=len(rows))
-
-    async def _gathered(self, produce: Producer, run: Run) -> Result:
-        """Run operators to their end.  Many rows become record batches, which may wait in a file."""
-        found = await gathered(produce, run, self.columns)
-        if isinstance(found, list):
-            return self._of_rows(found)
-        return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
 
     async def table(self, execution: Execution) -> pa.Table:
         """Run it to its end, and return its rows as a table."""
