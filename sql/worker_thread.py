@@ -27,7 +27,7 @@ SYNCHRONOUS_CHARS_MAX = 1_024
 THREADS_MAX = 2
 """Threads of one event loop for all its heavy statements."""
 
-_LENGTHS_MAX = {str: BYTES_MAX, bytes: BYTES_MAX, tuple: ITEMS_MAX, list: ITEMS_MAX}
+_LENGTHS_MAX: dict[type, int] = {str: BYTES_MAX, bytes: BYTES_MAX, tuple: ITEMS_MAX, list: ITEMS_MAX}
 _is_heavy: ContextVar[bool] = ContextVar("is_heavy", default=False)
 _threads: trio.lowlevel.RunVar[trio.CapacityLimiter] = trio.lowlevel.RunVar("threads for heavy statements")
 

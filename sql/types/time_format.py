@@ -37,7 +37,7 @@ _ISO = re.compile(r"\d{4}-\d\d-\d\d(?:[ T](?:[01]\d|2[0-3]):\d\d:\d\d(?:\.\d{1,6
 _EPOCH = datetime.datetime(1970, 1, 1)
 _MICROSECOND = datetime.timedelta(microseconds=1)
 _PYTHON_FIRST, _PYTHON_LAST = (datetime.datetime.min - _EPOCH) // _MICROSECOND, (datetime.datetime.max - _EPOCH) // _MICROSECOND
-"""The timestamps that `datetime` has.  It formats them three times as fast."""
+"""The timestamps that `datetime` has.  It formats them faster."""
 
 
 def _invalid(type_name: str, text: str) -> InvalidDatetimeError:
@@ -180,7 +180,7 @@ def format_time(microseconds: int) -> str:
 def format_timestamp(microseconds: int, *, with_zone: bool) -> str:
     """Format a TIMESTAMP: 2020-01-31 03:04:05.678.  A TIMESTAMPTZ ends with "+00"."""
     if _PYTHON_FIRST <= microseconds <= _PYTHON_LAST:
-        text = str(_EPOCH + _MICROSECOND * microseconds)
+        text = (_EPOCH + _MICROSECOND * microseconds).isoformat(" ")
         return (text.rstrip("0") if microseconds % SECOND_MICROSECONDS else text) + ("+00" if with_zone else "")
     if is_infinite_timestamp(microseconds):
         return "infinity" if microseconds > 0 else "-infinity"

@@ -14,6 +14,7 @@ from tests.session.test_postgres_sessions import Gateway, run_session, run_with
 
 RUN = bind() + execute()
 ROWS = query("SELECT count(*) FROM t")
+DESCRIBED = parse("SELECT * FROM d") + describe("S") + SYNC
 INT4, INT4S, FLOAT4, TEXT, INET = 23, 1007, 700, 25, 869
 
 
@@ -52,6 +53,13 @@ STEPS = [
     (parse("SELECT 5") + bind() + query("SELECT 6") + execute() + SYNC, "1, 2, T ?column?:23, D 6, C SELECT 1, Z T, E 34000, Z E"),
     (parse("SELECT 5") + RUN + SYNC + parse("SELECT 5", "n") + SYNC, "E 25P02, Z E, E 25P02, Z E"),
     (parse("ROLLBACK") + RUN + SYNC, "1, 2, C ROLLBACK, Z I"),
+    # A description follows the catalogue, also within a transaction that changes it.
+    (query("CREATE TABLE d (a INT)") + DESCRIBED * 2, "C CREATE TABLE, Z I, 1, t, T a:23, Z I, 1, t, T a:23, Z I"),
+    (query("BEGIN; ALTER TABLE d ADD b TEXT") + DESCRIBED, "C BEGIN, C ALTER TABLE, Z T, 1, t, T a:23 b:25, Z T"),
+    (query("ALTER TABLE d DROP a") + DESCRIBED, "C ALTER TABLE, Z T, 1, t, T b:25, Z T"),
+    (query("ROLLBACK") + DESCRIBED, "C ROLLBACK, Z I, 1, t, T a:23, Z I"),
+    (query("CREATE TEMP TABLE d (c TEXT)") + DESCRIBED, "C CREATE TABLE, Z I, 1, t, T c:25, Z I"),
+    (query("DROP TABLE d; DROP TABLE d") + DESCRIBED, "C DROP TABLE, C DROP TABLE, Z I, E 42P01, Z I"),
     # Parameters.
     (parse("SELECT $1", types=(INT4, TEXT)) + describe("S") + SYNC, "1, t 23 25, T ?column?:23, Z I"),
     (bind("1", "x") + execute() + SYNC, "2, D 1, C SELECT 1, Z I"),
