@@ -32,6 +32,7 @@ from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.transactions.open_transaction import TransactionJob
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
+from dsdb.sql.plan.operators import EngineQuery
 from dsdb.sql.ports import DeadlineExceededError, RowWait, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.statistics.source import StatisticsSource
@@ -198,6 +199,7 @@ class Execution:
         "_held",
         "catalog",
         "draft",
+        "explain_stages",
         "find_items",
         "has_locked",
         "holds_catalog",
@@ -259,6 +261,8 @@ class Execution:
         """What the statement has changed about foreign keys, and not yet checked; None if no foreign key concerns its tables."""
         self.find_items: Callable[[NeededItemsError], Awaitable[None]] | None = None
         """Finds what an evaluation needs of the sub-queries of policies."""
+        self.explain_stages: Callable[[EngineQuery, Execution], Awaitable[Result]] | None = None
+        """Under EXPLAIN ANALYZE: runs the queries of the engine, and notes what they did."""
         self.written: set[int] = set()
         """Ids of the tables whose rows the statement has changed."""
 

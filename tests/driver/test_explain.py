@@ -83,11 +83,14 @@ def test_json_lists_the_scans_of_a_run_by_rows_as_stages(connection: Connection)
     assert (gateway["Plan"]["Index Name"], gateway["Plan"]["Rows Removed by Filter"]) == ("t_pkey", 12)
 
 
-@pytest.mark.parametrize("statement", ["DELETE FROM t", "UPDATE t SET v = 1", "SHOW TABLES"])
-def test_explain_analyze_refuses_other_statements(connection: Connection, statement: str) -> None:
-    with pytest.raises(dsdb.NotSupportedError):
-        connection.execute(f"EXPLAIN ANALYZE {statement}")
-    assert connection.execute("SELECT count(*) FROM t").fetchall() == [(ROWS,)]
+def test_explain_analyze_counts_the_stages_of_a_write(connection: Connection) -> None:
+    connection.execute("CREATE TABLE copied (id SERIAL PRIMARY KEY, v BIGINT)")
+    told = text(connection, "EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF) INSERT INTO copied (v) SELECT v FROM t WHERE v < 3000")
+    assert told.startswith("Insert on copied (actual rows=0 loops=1)\n  ->  Custom Scan (Engine) (actual rows=3000 loops=1)"), told
+    assert "gave 3000" in told, told
+    assert connection.execute("SELECT count(*), max(id) FROM copied").fetchall() == [(3000, 3000)]
+    connection.execute("EXPLAIN ANALYZE SELECT nextval('copied_id_seq') FROM t WHERE v < 5")
+    assert connection.execute("SELECT currval('copied_id_seq')").fetchall() == [(3005,)]
 
 
 def test_blocks_outside_a_condition_are_pruned(connection: Connection) -> None:

@@ -6,7 +6,7 @@ Invariants:
 """
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 import msgspec
 
@@ -36,20 +36,25 @@ class _Stopwatch:
 
 
 class CountingCompiler:
-    """in_engine: compiles the engine's operators, which report their stages themselves."""
+    """Compiles the operators of one run."""
 
-    def __init__(self, in_engine: Callable[[EngineQuery, Counts], Producer]) -> None:
-        self._in_engine = in_engine
+    def __init__(self) -> None:
         self.counts: dict[Operator, Counts] = {}
 
     def compile(self, operator: Operator) -> Producer:
         """Compile an operator and those below it."""
         counts = self.counts.setdefault(operator, Counts())
         if isinstance(operator, EngineQuery):
-            return _counted(self._in_engine(operator, counts), counts)
+            return COMPILERS[EngineQuery](operator, self.compile)
         if isinstance(operator, Scan):
             return _counted(self._scan(operator, counts), counts)
         return _counted(COMPILERS[type(operator)](operator, self.compile), counts)
+
+    def count_run(self, query: EngineQuery, rows: int, seconds: float) -> None:
+        """Count a run in the engine.  It has no wrapper, because some operators start it themselves, to keep its rows in Arrow form."""
+        counts = self.counts.setdefault(query, Counts())
+        counts.loops, counts.rows = counts.loops + 1, counts.rows + rows
+        counts.first_s = counts.total_s = counts.total_s + seconds
 
     def _scan(self, scan: Scan, counts: Counts) -> Producer:
         """Test a scan's conditions apart from it, to count the rows that they remove."""

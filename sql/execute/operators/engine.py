@@ -16,7 +16,6 @@ from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Meter, OverBudgetError, Producer, Run, collect, give
 from dsdb.sql.execute.query.engine_runs import row_parts, run_stages, table_of
-from dsdb.sql.execute.result import Result
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.table.table_rows import Row
 
@@ -59,18 +58,14 @@ def compile_engine_query(query: EngineQuery, compile_: Compile) -> Producer:
     """Compile a query in the engine.  It runs to its end first, so that its consumer may lock and write."""
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        return await give_result(await run_stages(query, run.execution.with_parameters(run.values)), run, consume, wanted)
+        result = await run_stages(query, run.execution.with_parameters(run.values))
+        async with aclosing(row_parts(await table_of(result, run.execution), result.columns)) as parts:
+            async for rows in parts:
+                if (wanted := await give(rows, run, consume, wanted)) <= 0:
+                    break
+        return wanted
 
     return produce
-
-
-async def give_result(result: Result, run: Run, consume: Consumer, wanted: int) -> int:
-    """Read a result of the engine to its end, and pass its rows to a consumer.  Return its last answer."""
-    async with aclosing(row_parts(await table_of(result, run.execution), result.columns)) as parts:
-        async for rows in parts:
-            if (wanted := await give(rows, run, consume, wanted)) <= 0:
-                break
-    return wanted
 
 
 def compile_adaptive(adaptive: Adaptive, compile_: Compile) -> Producer:

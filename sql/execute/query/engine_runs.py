@@ -37,6 +37,8 @@ async def indexed_stages(query: EngineQuery, execution: Execution) -> IndexedQue
 
 async def run_stages(query: EngineQuery, execution: Execution) -> Result:
     """Run a query in the engine."""
+    if execution.explain_stages is not None:
+        return await execution.explain_stages(query, execution)
     return await run_strategy((await indexed_stages(query, execution)).query, execution)
 
 

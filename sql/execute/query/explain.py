@@ -1,4 +1,4 @@
-"""EXPLAIN describes the operators of a statement.  EXPLAIN ANALYZE also runs them, drops their rows, and reports what each did.
+"""EXPLAIN describes the operators of a statement.  EXPLAIN ANALYZE also runs them, writes included, and reports what each did.
 
 Invariants:
 - The statement runs as at its first time: no earlier run has influenced an `Adaptive`.
@@ -12,10 +12,10 @@ from collections.abc import Iterator, Sequence
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.operators.counting import CountingCompiler
-from dsdb.sql.execute.operators.engine import give_result
-from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, begin_run
-from dsdb.sql.execute.query.engine_runs import indexed_stages, run_strategy
+from dsdb.sql.execute.operators.run import ALL, begin_run
+from dsdb.sql.execute.query.engine_runs import indexed_stages, run_strategy, table_of
 from dsdb.sql.execute.query.query_plan import CompiledTree, QueryPlan
+from dsdb.sql.execute.query.select import batches_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.parse.session.explain_options import ExplainOptions
@@ -38,7 +38,7 @@ class ExplainPlan:
     def __init__(self, inner: Plan, options: ExplainOptions, text: str) -> None:
         if options.analyze and not isinstance(inner, QueryPlan):
             raise FeatureNotSupportedError(
-                "EXPLAIN ANALYZE is supported of plain queries only", hint="EXPLAIN shows the plan without running it."
+                "EXPLAIN ANALYZE is supported of queries, INSERT, UPDATE, DELETE and MERGE only", hint="EXPLAIN shows the plan without running it."
             )
         self._inner = inner
         self._options = options
@@ -81,6 +81,7 @@ class _Analysis:
 
     def __init__(self, tree: CompiledTree) -> None:
         self._tree = tree
+        self._compiler = CountingCompiler()
         self.stages: dict[Operator, list[StageLines]] = {}
         """Of the last run of each query in the engine."""
         self.counts: dict[Operator, Counts] | None = None
@@ -97,12 +98,13 @@ class _Analysis:
         async def drop(rows: Sequence[Row]) -> int:
             return ALL
 
-        compiler = CountingCompiler(self._compile_engine_query)
-        produce, begun = compiler.compile(self._tree.root), time.perf_counter()
-        await produce(begin_run(execution), drop, ALL)
-        self.counts = compiler.counts
-        if isinstance(root := self._tree.root, Adaptive) and self.counts[root.in_engine].loops:
-            self.counts[root].rows = self.counts[root.in_engine].rows
+        self.counts = self._compiler.counts
+        produce, begun = self._compiler.compile(self._tree.root), time.perf_counter()
+        execution.explain_stages = self._run_stages
+        try:
+            await produce(begin_run(execution), drop, ALL)
+        finally:
+            execution.explain_stages = None
         return time.perf_counter() - begun
 
     async def _choose(self, query: EngineQuery, execution: Execution) -> Strategy:
@@ -112,23 +114,22 @@ class _Analysis:
         self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of, choices)
         return strategy
 
-    def _compile_engine_query(self, query: EngineQuery, counts: Counts) -> Producer:
-        async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-            execution = run.execution.with_parameters(run.values)
-            strategy = await self._choose(query, execution)
-            stages, report, before, begun = self.stages[query], QueryReport(), counts.rows, time.perf_counter()
-            result = await run_strategy(strategy.plan, execution, strategy, report)
-            if query is self._tree.in_engine:
-                # The result of a whole statement never becomes tuples.
-                counts.rows += await _drained(result)
-            else:
-                wanted = await give_result(result, run, consume, wanted)
-            if isinstance(strategy, RunLocally) and not report.is_local:
-                stages[0].actual.append("it ran where its ranges are led, as it does not fit here: EXPLAIN shows how")
-            add_counts(stages, counts.rows - before, time.perf_counter() - begun, report)
-            return wanted
-
-        return produce
+    async def _run_stages(self, query: EngineQuery, execution: Execution) -> Result:
+        strategy = await self._choose(query, execution)
+        stages, report, begun = self.stages[query], QueryReport(), time.perf_counter()
+        result = await run_strategy(strategy.plan, execution, strategy, report)
+        if query is self._tree.in_engine and not self._tree.adds_numbers:
+            # No operator needs the result of a whole statement.
+            rows, result = await _drained(result), Result("SELECT", columns=result.columns, rows=[])
+        else:
+            table = await table_of(result, execution)
+            rows, result = len(table), Result("SELECT", columns=result.columns, batches=batches_of(table))
+        seconds = time.perf_counter() - begun
+        if isinstance(strategy, RunLocally) and not report.is_local:
+            stages[0].actual.append("it ran where its ranges are led, as it does not fit here: EXPLAIN shows how")
+        add_counts(stages, rows, seconds, report)
+        self._compiler.count_run(query, rows, seconds)
+        return result
 
 
 def _first_in_engine(operator: Operator) -> Iterator[EngineQuery]:

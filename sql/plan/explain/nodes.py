@@ -4,7 +4,7 @@
     Adaptive                       the side that ran; without ANALYZE, the side that the next run takes
 
 Invariants:
-- A node has the estimate and the counts of the outermost operator that it stands for.
+- A node has the estimate and the counts of the outermost operator that it stands for, but an `Adaptive` leaves those of its side.
 - The source of an operator is described before its scalars, which refer to the source's columns.
 """
 
@@ -61,7 +61,7 @@ class Describer:
     def node(self, operator: ops.Operator, parameters: Parameters) -> Node:
         """Describe an operator and those below it."""
         node: Node = _DESCRIPTIONS.get(type(operator), Describer._other)(self, operator, parameters)
-        return self._measured(node, operator)
+        return node if isinstance(operator, ops.Adaptive | ops.NextValues) else self._measured(node, operator)
 
     def _measured(self, node: Node, operator: ops.Operator) -> Node:
         node.estimate, node.counts = operator.estimate, self._counts(operator)
@@ -102,9 +102,7 @@ class Describer:
 
     def _values(self, values: ops.Values, parameters: Parameters) -> Node:
         node = Node(title="Result") if len(values.rows) == 1 else self._on("Values Scan", "*VALUES*", values.columns)
-        printer = self._printer(node, parameters)
-        for value in [value for row in values.rows for value in row if ops.subplans_in(value)]:
-            printer.text(value)
+        self._printer(node, parameters).name_subplans([value for row in values.rows for value in row])
         return node
 
     def _scan(self, scan: ops.Scan, parameters: Parameters) -> Node:
@@ -124,7 +122,9 @@ class Describer:
         unusable = unusable_indexes(scan.table, index_paths(scan.table, conditions, positions) if conditions else (), conditions, positions)
         node.details |= {f"Unused Index {name}": reason for name, reason in unusable}
         self.scans.append((scan, self._as_stage(scan, node, own, unusable)))
-        return node if scan.lock is None else _locking(Node(title="LockRows", children=[self._measured(node, scan)]), scan.lock)
+        if scan.lock is None or scan.is_for_write:
+            return node
+        return _locking(Node(title="LockRows", children=[self._measured(node, scan)]), scan.lock)
 
     def _as_stage(self, scan: ops.Scan, node: Node, names: Mapping[str, str], unusable: tuple[tuple[str, str], ...]) -> StageLines:
         where, counts = node.details.get("Filter"), self._counts(scan)
@@ -246,6 +246,25 @@ class Describer:
         node.children[0].heading, node.children[1].heading = "Candidates", "For Each Locked Candidate"
         return _locking(node, RowWait.SKIP)
 
+    def _mutate(self, mutate: ops.Mutate, parameters: Parameters) -> Node:
+        write = mutate.write
+        node = self._on(write.command.capitalize(), write.table.name, write.names)
+        node.facts |= {"Node Type": "ModifyTable", "Operation": write.command.capitalize()}
+        node.children = [self.node(mutate.source, parameters)]
+        if write.literals is not None:
+            # The parser has read these rows, and the source stands for them.
+            counts = None if self._facts.counts is None else Counts(loops=1, rows=len(write.literals))
+            node.children = [self._on("Values Scan", "*VALUES*", ())]
+            node.children[0].estimate, node.children[0].counts = ops.Estimate(len(write.literals), 0.0), counts
+        if (conflict := write.conflict) is not None:
+            node.details["Conflict Resolution"] = "NOTHING" if conflict.update is None else "UPDATE"
+            node.details |= {"Conflict Arbiter Indexes": [each.index.name for each in conflict.arbiters]} if conflict.arbiters else {}
+        self._printer(node, parameters).name_subplans(mutate.scalars)
+        return node
+
+    def _snapshot(self, snapshot: ops.Snapshot, parameters: Parameters) -> Node:
+        return self.node(snapshot.source, parameters)
+
     # ---- Operators with several sources ----
 
     def _nested_loop(self, join: ops.NestedLoop, parameters: Parameters) -> Node:
@@ -309,6 +328,8 @@ _DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], N
     ops.With: Describer._with,
     ops.LockRows: Describer._lock_rows,
     ops.SkipLocked: Describer._skip_locked,
+    ops.Mutate: Describer._mutate,
+    ops.Snapshot: Describer._snapshot,
     ops.NestedLoop: Describer._nested_loop,
     ops.HashJoin: Describer._hash_join,
     ops.SetOperation: Describer._set_operation,

@@ -14,7 +14,7 @@ from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Printed, Style
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.names import quoted_text
-from dsdb.sql.plan.operators import Subplan, SubplanKind, subplan_of
+from dsdb.sql.plan.operators import Subplan, SubplanKind, subplan_of, subplans_in
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
@@ -40,6 +40,11 @@ class ScalarPrinter(ExpressionPrinter):
     def conjunction(self, conditions: Sequence[exp.Expr]) -> str:
         """Print conditions that must all hold."""
         return joined_by_and(list(map(self.text, conditions)))
+
+    def name_subplans(self, scalars: Sequence[exp.Expr]) -> None:
+        """Add the sub-queries of scalars that are not printed to the plan."""
+        for subplan in [subplan for node in scalars for subplan in subplans_in(node)]:
+            self.name_subplan(subplan)
 
     def _printed(self, node: exp.Expr) -> Printed:
         if is_constant(node):

@@ -164,6 +164,82 @@ Limit (actual rows=1 loops=1)
                       Rows Removed by Filter: 0
 EXPLAIN
 
+# ANALYZE performs writes, and EXPLAIN alone does not.
+EXPLAIN (COSTS OFF) DELETE FROM orders WHERE id = 1;
+---
+QUERY PLAN
+Delete on orders
+  ->  Index Scan using orders_pkey on orders
+        Index Cond: (id = 1)
+EXPLAIN
+
+EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) UPDATE orders o SET total = (SELECT count(*) FROM customers WHERE id = o.customer) WHERE customer = 2;
+---
+QUERY PLAN
+Update on orders (actual rows=0 loops=1)
+  ->  Index Scan using by_customer on orders (actual rows=5 loops=1)
+        Index Cond: (customer = 2)
+        Executor: rows on the gateway, or the engine if they are many
+        SubPlan 1
+          ->  Aggregate (actual rows=1 loops=5)
+                ->  Index Scan using customers_pkey on customers (actual rows=1 loops=5)
+                      Index Cond: (id = customer)
+EXPLAIN
+
+EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) INSERT INTO customers VALUES (1, 'n1', 'Rome'), (21, 'n21', 'Rome')
+ON CONFLICT (id) DO UPDATE SET city = excluded.city RETURNING id;
+---
+QUERY PLAN
+Insert on customers (actual rows=2 loops=1)
+  Conflict Resolution: UPDATE
+  Conflict Arbiter Indexes: customers_pkey
+  ->  Values Scan on "*VALUES*" (actual rows=2 loops=1)
+EXPLAIN
+
+EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) WITH gone AS (DELETE FROM orders WHERE id = 100 RETURNING id)
+MERGE INTO customers c USING gone ON c.id = gone.id WHEN NOT MATCHED THEN INSERT VALUES (gone.id, 'n100', 'Rome');
+---
+QUERY PLAN
+Merge on customers (actual rows=0 loops=1)
+  CTE gone
+    ->  Delete on orders (actual rows=1 loops=1)
+          ->  Index Scan using orders_pkey on orders (actual rows=1 loops=1)
+                Index Cond: (id = 100)
+  ->  Nested Loop Left Join (actual rows=1 loops=1)
+        ->  CTE Scan on gone (actual rows=1 loops=1)
+        ->  Index Scan using customers_pkey on customers (actual rows=0 loops=1)
+              Index Cond: (id = id)
+EXPLAIN
+
+SELECT (SELECT total FROM orders WHERE id = 1), (SELECT count(*) FROM orders), (SELECT count(*) FROM customers WHERE city = 'Rome');
+---
+total | count | count
+1.00 | 99 | 3
+SELECT 1
+
+BEGIN READ ONLY; EXPLAIN (COSTS OFF) DELETE FROM orders WHERE id = 1;
+---
+BEGIN
+QUERY PLAN
+Delete on orders
+  ->  Index Scan using orders_pkey on orders
+        Index Cond: (id = 1)
+EXPLAIN
+
+EXPLAIN ANALYZE DELETE FROM orders;
+---
+QUERY PLAN
+Delete on orders  (cost=8.00..1008.00 rows=1000) (actual time=1.390..1.390 rows=0 loops=1)
+  ->  Seq Scan on orders  (cost=8.00..1008.00 rows=1000) (actual time=0.486..0.492 rows=99 loops=1)
+        Executor: rows on the gateway, or the engine beyond a cost of 2000
+Execution Time: 1.399 ms
+EXPLAIN
+
+ROLLBACK; DELETE FROM customers WHERE id > 20;
+---
+ROLLBACK
+DELETE 2
+
 # This join is expected to be large, so the engine has it first.
 EXPLAIN (COSTS OFF) SELECT count(*) FROM customers a FULL JOIN customers b ON a.city = b.city AND a.id < b.id;
 ---
@@ -188,7 +264,7 @@ EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) SELECT count(*) FROM custo
 SET
 QUERY PLAN
 Aggregate (actual rows=1 loops=1)
-  ->  Hash Full Join (actual rows=63 loops=1)
+  ->  Hash Full Join (actual rows=59 loops=1)
         Hash Cond: (a.city = b.city)
         Join Filter: (a.id < b.id)
         ->  Seq Scan on customers a (actual rows=20 loops=1)
@@ -204,5 +280,5 @@ EXPLAIN
 
 EXPLAIN ANALYZE SHOW TABLES;
 ---
-0A000 EXPLAIN ANALYZE is supported of plain queries only
+0A000 EXPLAIN ANALYZE is supported of queries, INSERT, UPDATE, DELETE and MERGE only
 hint: EXPLAIN shows the plan without running it.

@@ -102,13 +102,12 @@ UPDATE 1
 EXPLAIN INSERT INTO counts VALUES (3, 10) RETURNING (SELECT count(*) FROM counts);
 ---
 QUERY PLAN
-Snapshot  (cost=1211.00..1211.10 rows=1)
-  ->  Mutate  (cost=1211.00..1211.10 rows=1)
-        InitPlan 1
-          ->  Aggregate  (cost=1208.00..1208.00 rows=1)
-                Executor: rows on the gateway, or the engine beyond a cost of 2000
-                ->  Seq Scan on counts  (cost=8.00..1008.00 rows=1000)
-        ->  Result  (cost=0.00..0.10 rows=1)
+Insert on counts  (cost=1211.00..1211.10 rows=1)
+  InitPlan 1
+    ->  Aggregate  (cost=1208.00..1208.00 rows=1)
+          Executor: rows on the gateway, or the engine beyond a cost of 2000
+          ->  Seq Scan on counts  (cost=8.00..1008.00 rows=1000)
+  ->  Result  (cost=0.00..0.10 rows=1)
 EXPLAIN
 
 DELETE FROM counts RETURNING (SELECT k FROM counts);

@@ -167,7 +167,7 @@ EXPLAIN
 EXPLAIN UPDATE users SET note = 'x' WHERE email = 'e7';
 ---
 QUERY PLAN
-Mutate  (cost=3.00..6.00 rows=1)
+Update on users  (cost=3.00..6.00 rows=1)
   ->  Index Scan using users_email on users  (cost=3.00..6.00 rows=1)
         Index Cond: (email = 'e7'::text)
 EXPLAIN
@@ -175,7 +175,7 @@ EXPLAIN
 EXPLAIN DELETE FROM users WHERE city = 'Rome' AND age > 20;
 ---
 QUERY PLAN
-Mutate  (cost=8.00..141.33 rows=33)
+Delete on users  (cost=8.00..141.33 rows=33)
   ->  Index Scan using users_city on users  (cost=8.00..141.33 rows=33)
         Index Cond: ((city = 'Rome'::text) AND (age > 20))
         Executor: rows on the gateway, or the engine beyond a cost of 2000

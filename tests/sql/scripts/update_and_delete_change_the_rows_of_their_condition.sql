@@ -11,16 +11,15 @@ INSERT 0 4
 EXPLAIN UPDATE p SET c = 0 WHERE a = 1 AND b = 'x';
 ---
 QUERY PLAN
-Mutate  (cost=3.00..3.00 rows=1)
-  ->  LockRows  (cost=3.00..3.00 rows=1)
-        ->  Index Scan using p_pkey on p  (cost=3.00..3.00 rows=1)
-              Index Cond: ((a = 1) AND (b = 'x'::text))
+Update on p  (cost=3.00..3.00 rows=1)
+  ->  Index Scan using p_pkey on p  (cost=3.00..3.00 rows=1)
+        Index Cond: ((a = 1) AND (b = 'x'::text))
 EXPLAIN
 
 EXPLAIN UPDATE p SET c = 0 WHERE a = 1 AND c > 0;
 ---
 QUERY PLAN
-Mutate  (cost=8.00..13.00 rows=2)
+Update on p  (cost=8.00..13.00 rows=2)
   ->  Index Scan using p_pkey on p  (cost=8.00..13.00 rows=2)
         Index Cond: (a = 1)
         Filter: (c > 0)
@@ -30,7 +29,7 @@ EXPLAIN
 EXPLAIN DELETE FROM p WHERE c = 1;
 ---
 QUERY PLAN
-Mutate  (cost=8.00..1008.00 rows=5)
+Delete on p  (cost=8.00..1008.00 rows=5)
   ->  Seq Scan on p  (cost=8.00..1008.00 rows=5)
         Filter: (c = 1)
         Executor: rows on the gateway, or the engine beyond a cost of 2000
