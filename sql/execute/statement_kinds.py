@@ -25,7 +25,7 @@ from dsdb.sql.parse.object_statements import (
     RenameSchemaStatement,
     TruncateStatement,
 )
-from dsdb.sql.parse.parser import DeclareStatement, ParsedStatement, SplitAtStatement
+from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, SplitAtStatement
 from dsdb.sql.parse.range_statements import ConfigureStatement
 from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement
 from dsdb.sql.parse.roles.policy_statements import (
@@ -147,14 +147,20 @@ def runs_in_block(statement: ParsedStatement) -> bool:
     return isinstance(tree, CopyStatement | ImportStatement)
 
 
+def _performed(statement: ParsedStatement) -> ParsedStatement:
+    """Return the statement that EXPLAIN ANALYZE runs; any other as it is."""
+    tree = statement.tree
+    return tree.statement if type(tree) is ExplainStatement and tree.options.analyze else statement
+
+
 def writes_rows(statement: ParsedStatement) -> bool:
     """Tell whether a statement is INSERT, UPDATE, DELETE or MERGE, or has one in its WITH."""
-    return bool(writes_in(statement.tree))
+    return bool(writes_in(_performed(statement).tree))
 
 
 def check_reads_only(statement: ParsedStatement, session: SessionState) -> None:
     """Raise ReadOnlyTransactionError for a statement that writes, other than to the rows of a temporary table."""
-    tree = statement.tree
+    tree = _performed(statement).tree
     if isinstance(tree, DeclareStatement):
         check_reads_only(tree.query, session)
     name = catalog_change(statement)

@@ -23,7 +23,7 @@ from dsdb.sql.bind.queries.reads import check_catalog_table
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases
-from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, UserName, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.table_functions import as_table, bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
 from dsdb.sql.bind.rewriting import is_effect
@@ -138,8 +138,7 @@ def _bind_item(state: QueryState, node: exp.Expr, before: FromItem, environment:
     """Bind one operand of FROM.  before: the items to its left, which LATERAL and functions can refer to."""
     item = _bind_operand(state, node, before, environment)
     for relation in item.relations:
-        for found in relation.columns:
-            state.user_names.setdefault(found.engine_name, UserName(relation.alias, found.name))
+        state.note_names(relation)
     return item
 
 

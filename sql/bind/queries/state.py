@@ -140,6 +140,11 @@ class QueryState:
         """Bind a query inside the statement."""
         return self._bind_query(self, node, environment)
 
+    def note_names(self, relation: Relation) -> None:
+        """Note how the statement calls the columns of a relation.  Those that an inner query has named keep their names."""
+        for found in relation.columns:
+            self.user_names.setdefault(found.engine_name, UserName(relation.alias, found.name))
+
     def engine_name(self) -> str:
         """Return a new name for a column."""
         return f"c{next(self._numbers)}"

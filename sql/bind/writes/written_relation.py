@@ -76,6 +76,7 @@ class WrittenRelation:
         qualifier = () if alias else (state.database, schema_name(state.catalog, self.named))
         self.relation = Relation(alias=alias or self.named.name, columns=columns, qualifier=qualifier)
         self.table = self.source.table
+        state.note_names(self.relation)
 
     def _open(self, table: TableDescriptor) -> tuple[RelationColumn, ...]:
         """Add the layers of a table or view, and return its columns."""

@@ -38,7 +38,7 @@ class ExplainPlan:
     def __init__(self, inner: Plan, options: ExplainOptions, text: str) -> None:
         if options.analyze and not isinstance(inner, QueryPlan):
             raise FeatureNotSupportedError(
-                "EXPLAIN ANALYZE is supported of queries, INSERT, UPDATE, DELETE and MERGE only", hint="EXPLAIN shows the plan without running it."
+                "EXPLAIN ANALYZE is supported of queries and writes of rows only", hint="EXPLAIN shows the plan without running it."
             )
         self._inner = inner
         self._options = options

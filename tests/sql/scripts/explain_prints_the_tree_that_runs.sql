@@ -176,14 +176,14 @@ EXPLAIN
 EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) UPDATE orders o SET total = (SELECT count(*) FROM customers WHERE id = o.customer) WHERE customer = 2;
 ---
 QUERY PLAN
-Update on orders (actual rows=0 loops=1)
-  ->  Index Scan using by_customer on orders (actual rows=5 loops=1)
+Update on orders o (actual rows=0 loops=1)
+  ->  Index Scan using by_customer on orders o (actual rows=5 loops=1)
         Index Cond: (customer = 2)
         Executor: rows on the gateway, or the engine if they are many
         SubPlan 1
           ->  Aggregate (actual rows=1 loops=5)
                 ->  Index Scan using customers_pkey on customers (actual rows=1 loops=5)
-                      Index Cond: (id = customer)
+                      Index Cond: (id = o.customer)
 EXPLAIN
 
 EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) INSERT INTO customers VALUES (1, 'n1', 'Rome'), (21, 'n21', 'Rome')
@@ -200,15 +200,15 @@ EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) WITH gone AS (DELETE FROM 
 MERGE INTO customers c USING gone ON c.id = gone.id WHEN NOT MATCHED THEN INSERT VALUES (gone.id, 'n100', 'Rome');
 ---
 QUERY PLAN
-Merge on customers (actual rows=0 loops=1)
+Merge on customers c (actual rows=0 loops=1)
   CTE gone
     ->  Delete on orders (actual rows=1 loops=1)
           ->  Index Scan using orders_pkey on orders (actual rows=1 loops=1)
                 Index Cond: (id = 100)
   ->  Nested Loop Left Join (actual rows=1 loops=1)
         ->  CTE Scan on gone (actual rows=1 loops=1)
-        ->  Index Scan using customers_pkey on customers (actual rows=0 loops=1)
-              Index Cond: (id = id)
+        ->  Index Scan using customers_pkey on customers c (actual rows=0 loops=1)
+              Index Cond: (id = gone.id)
 EXPLAIN
 
 SELECT (SELECT total FROM orders WHERE id = 1), (SELECT count(*) FROM orders), (SELECT count(*) FROM customers WHERE city = 'Rome');
@@ -228,12 +228,11 @@ EXPLAIN
 
 EXPLAIN ANALYZE DELETE FROM orders;
 ---
-QUERY PLAN
-Delete on orders  (cost=8.00..1008.00 rows=1000) (actual time=1.390..1.390 rows=0 loops=1)
-  ->  Seq Scan on orders  (cost=8.00..1008.00 rows=1000) (actual time=0.486..0.492 rows=99 loops=1)
-        Executor: rows on the gateway, or the engine beyond a cost of 2000
-Execution Time: 1.399 ms
-EXPLAIN
+25006 cannot execute DELETE in a read-only transaction
+
+ROLLBACK; BEGIN READ ONLY; EXPLAIN ANALYZE SELECT * FROM orders FOR UPDATE;
+---
+25006 cannot execute SELECT FOR UPDATE in a read-only transaction
 
 ROLLBACK; DELETE FROM customers WHERE id > 20;
 ---
@@ -280,5 +279,5 @@ EXPLAIN
 
 EXPLAIN ANALYZE SHOW TABLES;
 ---
-0A000 EXPLAIN ANALYZE is supported of queries, INSERT, UPDATE, DELETE and MERGE only
+0A000 EXPLAIN ANALYZE is supported of queries and writes of rows only
 hint: EXPLAIN shows the plan without running it.
