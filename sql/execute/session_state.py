@@ -190,10 +190,6 @@ class SessionState:
         kind = SETTINGS.get(key, OWN_SETTING)
         return kind.shown(self.settings[key]) if has_unit and (self.is_postgres_client or kind.unit != "ms") else self.settings[key]
 
-    def has_setting(self, name: str) -> bool:
-        """Tell whether there is a setting of this name."""
-        return name.lower() in self.settings
-
     def shown_settings(self) -> list[tuple[str, str]]:
         """Return all settings as SHOW ALL prints them."""
         return [(name, self.setting(name)) for name in sorted(self.settings)]

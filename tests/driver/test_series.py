@@ -8,6 +8,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
+from dsdb.sql.execute.sequences.value_blocks import SequenceCache
 
 ROWS = 20_000_000
 GROWTH_BYTES_MAX = 400 << 20
@@ -81,3 +82,21 @@ def test_several_series_advance_together_and_are_exact(connection: Connection, q
 def test_a_step_of_zero_is_refused_also_if_computed(connection: Connection, query: str) -> None:
     with pytest.raises(dsdb.DataError, match="step size cannot equal zero"):
         connection.execute(query).fetchall()
+
+
+@pytest.mark.parametrize(("count", "is_in_engine"), [(3, False), (50_000, True)])
+def test_only_long_sets_go_to_the_engine(connection: Connection, count: int, is_in_engine: bool) -> None:
+    for source, value in (("generate_series(1, ?)", count), ("unnest(?::int[])", list(range(count)))):
+        [(first,), *_] = connection.execute(f"EXPLAIN ANALYZE SELECT count(*) FROM {source}", [value]).fetchall()
+        assert ("Engine" in first) is is_in_engine
+
+
+@pytest.mark.parametrize("value", ["nextval('s')", "0 + nextval('s')"])
+def test_many_rows_take_their_numbers_with_few_transactions(value: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    requests, take = [], SequenceCache.take
+    monkeypatch.setattr(SequenceCache, "take", lambda *arguments: requests.append(arguments) or take(*arguments))
+    with dsdb.connect(autocommit=True) as own:
+        own.execute("CREATE SEQUENCE s; CREATE TABLE t (n BIGINT PRIMARY KEY, g INT)")
+        own.execute(f"INSERT INTO t SELECT {value}, g FROM generate_series(1, 5000) AS g")
+        assert own.execute("SELECT count(*), currval('s') FROM t WHERE n = g").fetchall() == [(5000, 5000)]
+    assert len(requests) < 30

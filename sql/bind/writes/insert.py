@@ -14,6 +14,8 @@ from dsdb.sql.bind.bound import column, constant
 from dsdb.sql.bind.queries.query import cast_query
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.rewriting import own_nodes
+from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.scalars.type_names import type_node
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.assignments import assigned, generated_always, is_default
@@ -110,6 +112,8 @@ def _rows(write: WriteBinder, rows: Sequence[Sequence[exp.Expr]], positions: Seq
 
 def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: Environment) -> _Source:
     write, scope = listed.write, QueryScope((), (), None, outer.ctes)
+    if len(rows) == 1 and any(is_set_returning(node) for value in rows[0] for node in own_nodes(value)):
+        return _of_query(listed, exp.Select(expressions=[value.copy() for value in rows[0]]), outer)
     if len(rows) == 1:
         return _Source(_rows(write, [()], ())[0], *listed.of_row(rows[0], scope))
     for row in rows:

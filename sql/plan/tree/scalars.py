@@ -29,8 +29,8 @@ def plan_scalar(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.E
     def replace(part: exp.Expr) -> exp.Expr | None:
         if is_constant(part):
             return part
-        if isinstance(part, exp.Var | exp.Window) or (isinstance(part, exp.Func | exp.Column) and _is_engine_sql(part)):
-            raise EngineOnlyError("a window function" if isinstance(part, exp.Window) else "a set-returning function")
+        if isinstance(part, exp.Window):
+            raise EngineOnlyError("a window function")
         if isinstance(part, exp.Column) and part.name not in columns:
             if part.name not in scope.outer:
                 raise EngineOnlyError("this use of a grouped column")
@@ -41,11 +41,6 @@ def plan_scalar(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.E
         return _of_subquery(part, columns, scope)
 
     return rewritten(node, replace)
-
-
-def _is_engine_sql(node: exp.Expr) -> bool:
-    """Tell whether the binder has written a call or a column for the engine alone."""
-    return "type" not in node.meta and not isinstance(node, exp.If)
 
 
 def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.Expr | None:

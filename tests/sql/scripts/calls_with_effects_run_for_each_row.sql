@@ -145,6 +145,62 @@ f | t
 f | t
 SELECT 3
 
+# Writes.
+
+INSERT INTO t VALUES (nextval('s'), currval('s'), DEFAULT), (nextval('s'), lastval(), 'given') RETURNING *;
+---
+id | n | note
+22 | 22 | none
+23 | 23 | given
+INSERT 0 2
+
+INSERT INTO t VALUES (100, currval('s'), current_setting('app.id'));
+---
+INSERT 0 1
+
+INSERT INTO t SELECT nextval('s'), g FROM generate_series(1, 3) g RETURNING id, n;
+---
+id | n
+24 | 1
+25 | 2
+26 | 3
+INSERT 0 3
+
+UPDATE t SET n = 1000 + nextval('s') WHERE id = currval('s') - 100 OR id = 2 RETURNING id, n;
+---
+id | n
+2 | 1027
+UPDATE 1
+
+UPDATE t SET note = set_config('app.last', id::text, false) WHERE id = 1 RETURNING note, nextval('s');
+---
+note | nextval
+1 | 28
+UPDATE 1
+
+INSERT INTO t VALUES (1) ON CONFLICT (id) DO UPDATE SET n = nextval('s') RETURNING n;
+---
+n
+29
+INSERT 0 1
+
+DELETE FROM t WHERE id = currval('s') - 3 RETURNING id;
+---
+id
+26
+DELETE 1
+
+CREATE TABLE numbered AS SELECT nextval('s') AS n, id FROM t WHERE id < 3;
+---
+SELECT 2
+
+SELECT * FROM numbered ORDER BY id;
+---
+n | id
+30 | 1
+31 | 2
+SELECT 2
+
 BEGIN READ ONLY;
 ---
 BEGIN

@@ -284,6 +284,13 @@ generate_series | generate_series
 NULL | 3
 SELECT 3
 
+INSERT INTO sale (id, shop, qty) VALUES (generate_series(5, 6), '9', 1) RETURNING id, shop;
+---
+id | shop
+5 | 9
+6 | 9
+INSERT 0 2
+
 # With calls that have effects.
 
 CREATE SEQUENCE s;
