@@ -6,12 +6,14 @@ from typing import Any
 
 import pytest
 
+import dsdb
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import ScanRequest, SplitRequest
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.ports import LeafStage, SpanScan, TableScan, TransactionRetryError
 from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.versions import own_write
+from dsdb.txn import KvTransaction
 from tests.flow.test_listed_keys import LAYOUT, encode
 from tests.txn.test_large_transactions import Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
@@ -91,6 +93,11 @@ def random_transactions(transactions: int) -> None:
         for number in range(transactions):
             if number in (1, 3):
                 await split(cluster, KEYS[2 * number + 1])
+            if number == transactions // 2:
+                # From here on, read as ranges with columnar blocks do.
+                for host in cluster.hosts:
+                    for replica in cluster.of(host).store._replicas.values():
+                        replica.has_blocks = True
             await check(cluster, chance, cluster.begin(), rows)
             rows = await random_transaction(cluster, chance, rows)
         assert await cluster.begin().scan(SPAN) == [(key, encode([number])) for key, number in sorted(rows.items())]
@@ -106,6 +113,7 @@ def test_each_reader_sees_the_writes_before_its_mark(transactions: int) -> None:
 MUTANTS = {
     "dsdb.storage.mvcc.own_write": lambda intent, _: own_write(intent, None),
     "dsdb.storage.visible_rows.own_write": lambda intent, _: own_write(intent, None),
+    "dsdb.storage.columnar.scans.overlay.own_write": lambda intent, _: own_write(intent, None),
     "dsdb.store.requests.snapshot_scan.SnapshotScan.hide_writes_above": lambda *_: None,
     "dsdb.txn.buffer.WriteBuffer.get": lambda buffer, key, mark=None: buffer._writes.get(key),
 }
@@ -173,3 +181,20 @@ def test_beside_older_nodes_nothing_is_flushed_under_a_reader(monkeypatch: pytes
         await txn.commit()
 
     on_nodes(body)
+
+
+@pytest.mark.parametrize("executor", ["rows", "engine"])
+def test_a_query_reads_blocks_as_they_were_while_its_writes_in_with_are_flushed(executor: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE TABLE t (id INT PRIMARY KEY, v INT NOT NULL)")
+        connection.execute("INSERT INTO t SELECT n, 1 FROM generate_series(1, 5000) AS numbers(n)")
+        monkeypatch.setattr(KvTransaction, "is_full", property(lambda txn: len(txn._buffer) > 20))
+        connection.execute(f"SET executor = {executor}")
+        connection.execute("BEGIN")
+        connection.execute("UPDATE t SET v = 2 WHERE id <= 100")
+        found = connection.execute("""
+            WITH changed AS (UPDATE t SET v = 9 WHERE id BETWEEN 51 AND 150 RETURNING id)
+            SELECT count(*), sum(v) FROM t WHERE id <= (SELECT max(id) + 50 FROM changed)
+        """)
+        assert found.fetchall() == [(200, 300)]
+        assert connection.execute("SELECT count(*), sum(v) FROM t").fetchall() == [(5000, 5850)]

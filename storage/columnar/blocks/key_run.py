@@ -142,7 +142,11 @@ class KeyRun:
     def keys(self, rows: Sequence[int] | Places | None = None) -> list[bytes]:
         """Return the keys of some rows, or of all."""
         if rows is not None and (len(rows) <= _FEW_KEYS or self._ends is not None):
-            return list(map(self.key, rows.tolist() if isinstance(rows, np.ndarray) else rows))
+            few = rows.tolist() if isinstance(rows, np.ndarray) else rows
+            if not self.is_exact:
+                return list(map(self.key, few))
+            template, view, width = self._format, self._word_view, len(self._differing_places)
+            return [template % tuple(view[row].to_bytes(width, "big")) for row in few]
         if self._ends is not None:
             return [self._shared + self._rests[start:end] for start, end in pairwise(self._ends.tolist())]
         rows = None if rows is None else np.asarray(rows, np.int64)
