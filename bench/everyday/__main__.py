@@ -89,14 +89,17 @@ class Databases:
             except SideMissing as error:
                 raise click.ClickException(str(error)) from error
 
-    def urls(self) -> dict[str, str]:
-        """Wait until the leases have settled, and return the URL of each database, the reference first."""
+    def urls(self, tables: Sequence[str] = ()) -> dict[str, str]:
+        """Wait until the leases have settled, and return the URL of each database, the reference first.  tables: print who leads them."""
         found = {REFERENCE: self.postgres.address}
         for cluster in self.clusters:
             cluster.wait_leases_settled()
             oracle = cluster.leaseholders().get(SYSTEM_RANGE)
             node = max(cluster.nodes, key=lambda node: (node.node_id == oracle) != self._is_elsewhere)
             found[cluster.name] = f"postgresql://root@{node.address}/defaultdb"
+            if tables:
+                near = [table for table in tables if set(cluster.leaseholders(table).values()) == {node.node_id}]
+                click.echo(f"{cluster.name}: the client's node leads {', '.join(near) or 'none of the tables'}")
         return found
 
     def note_fault(self, side: str, text: str) -> None:
@@ -123,7 +126,8 @@ def statements(
     click.echo(f"{sum(sizes.values()):,} rows loaded and {len(names)} operations recorded in {time.monotonic() - begun:.0f} s\n")
     measured = []
     with ExitStack() as stack:
-        connections = {side: stack.enter_context(psycopg.connect(url, autocommit=True)) for side, url in databases.urls().items()}
+        urls = databases.urls([f"shop_{name}" for name in sizes])
+        connections = {side: stack.enter_context(psycopg.connect(url, autocommit=True)) for side, url in urls.items()}
         click.echo(report.heading(list(connections)))
         for name, found in recorded.items():
             measured.append(measure(name, found, connections, turns))
@@ -166,7 +170,8 @@ def loads(databases: Databases, names: Sequence[str], seconds: int, turns: int, 
             click.echo(f"{program} is left out, as it is not installed: apt-get install postgresql sysbench")
             continue
         prepared = [side for side, url in databases.urls().items() if _prepares(databases, program, side, url)]
-        urls = {side: url for side, url in databases.urls().items() if side in prepared}
+        main_table = [tools.MAIN_TABLES[program]] if len(prepared) > len(databases.clusters) else []
+        urls = {side: url for side, url in databases.urls(main_table).items() if side in prepared}
         for name in own:
             rates, load = _rates(databases, tools.LOADS[name], urls, seconds, turns, clients), tools.LOADS[name]
             click.echo(f"{name}: " + "; ".join(f"{side} {' '.join(f'{rate:,.0f}' for rate in found)}" for side, found in rates.items()))

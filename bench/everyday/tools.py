@@ -9,6 +9,7 @@ from psycopg.conninfo import conninfo_to_dict
 SYSBENCH_ROWS = 10_000
 """Its default."""
 TIMEOUT_S = 300
+MAIN_TABLES = {"pgbench": "pgbench_accounts", "sysbench": "sbtest1"}
 PGBENCH_TABLES = (
     "CREATE TABLE pgbench_branches (bid INT PRIMARY KEY, bbalance INT, filler CHAR(88))",
     "CREATE TABLE pgbench_tellers (tid INT PRIMARY KEY, bid INT, tbalance INT, filler CHAR(84))",

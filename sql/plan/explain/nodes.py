@@ -110,7 +110,7 @@ class Describer:
         positions = {name: position for position, name in enumerate(scan.columns)}
         columns = {name: scan.table.columns[at] for name, at in positions.items()} if scan.index is None else scan.index.inputs
         own = {key: quoted_name(self._facts.names.get(key, column).name) for key, column in columns.items()}
-        self._columns = own | self._columns
+        self._columns |= {key: text for key, text in own.items() if key not in self._columns}
         for expression, column in scan.index.expressions if scan.index else ():
             own[column.name] = self._printer(node, parameters, own).text(expression)
         printer = self._printer(node, parameters, own)

@@ -48,6 +48,18 @@ Nested Loop
         Index Cond: (id = orders.customer)
 EXPLAIN
 
+EXPLAIN (COSTS OFF) SELECT * FROM customers WHERE id = (SELECT customer FROM orders WHERE id = 1);
+---
+QUERY PLAN
+Nested Loop
+  ->  Result
+        InitPlan 1
+          ->  Index Scan using orders_pkey on orders
+                Index Cond: (id = 1)
+  ->  Index Scan using customers_pkey on customers
+        Index Cond: (id = (InitPlan 1))
+EXPLAIN
+
 EXPLAIN (COSTS OFF) SELECT count(*) FROM orders WHERE customer = 3 AND placed BETWEEN '2024-01-01' AND now();
 ---
 QUERY PLAN
