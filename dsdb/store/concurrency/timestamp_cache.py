@@ -148,13 +148,14 @@ class TimestampCache:
                 readings = [points[key] for key in points.keys() & keys]
                 highest = max([highest, *[reading[0] for reading in readings if bounds(reading)]])
         starts = self._starts
-        first = max(bisect_right(starts, keys[0]) - 1, 0)
-        for index in range(first, bisect_right(starts, keys[-1])):
-            reading = self._readings[index]
+        # Visit only the segments that have keys: a row and its index entries may have thousands of segments between them.
+        at = 0
+        while at < len(keys):
+            following = bisect_right(starts, keys[at])
+            reading = self._readings[following - 1] if following else None
             if reading is not None and reading[0] > highest and bounds(reading):
-                at = bisect_left(keys, starts[index])
-                if at < len(keys) and (index + 1 == len(starts) or keys[at] < starts[index + 1]):
-                    highest = reading[0]
+                highest = reading[0]
+            at = bisect_left(keys, starts[following], at) if following < len(starts) else len(keys)
         return highest
 
     def bound_of_span(self, span: Span, ts: Timestamp, attempt: AttemptId) -> Timestamp:
