@@ -39,7 +39,7 @@ from dsdb.driver.statement_text import skip_comments, value_of
 from dsdb.driver.tables import TableSource, check_zone, time_zones
 from dsdb.sql.plurals import counted
 from dsdb.sql.scanner import MASKED_NAME, MASKED_STRING, masked, written
-from dsdb.sql.types.sql_type import TEXT
+from dsdb.sql.types.sql_type import TEXT, TypeName
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -361,7 +361,17 @@ def _columns_of(connection: CopyConnection, table: str) -> list[WantedColumn]:
     assert isinstance(listed, Inline | Streamed)
     rows = listed.rows if isinstance(listed, Inline) else [row for batch in _batches(listed) for row in batch.to_pylist()]
     nullable = {(row["column_name"], row["is_nullable"]) if isinstance(row, dict) else (row[0], row[2]) for row in rows}
-    return [WantedColumn(column.name, column.type, (column.name, True) in nullable) for column in described.shape.columns]
+    columns = [WantedColumn(column.name, column.type, (column.name, True) in nullable) for column in described.shape.columns]
+    zoned = {column.name for column in columns if (column.type.element or column.type).name is TypeName.TIMESTAMPTZ}
+    zone = _session_zone(connection) if zoned else "UTC"
+    return [column._replace(zone=zone) if column.name in zoned else column for column in columns]
+
+
+def _session_zone(connection: CopyConnection) -> str:
+    shown = connection.run_statement("SHOW timezone", ()).next_result()
+    assert isinstance(shown, Inline | Streamed), "SHOW has a result"
+    [zone] = [value for batch in _batches(shown) for value in batch.column(0).to_pylist()]
+    return str(zone)
 
 
 def _text_source(

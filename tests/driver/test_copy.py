@@ -256,3 +256,14 @@ def test_generated_columns_are_left_out_and_the_options_of_postgres_hold(connect
             cursor.copy("COPY box FROM STDIN (FORMAT csv, HEADER MATCH)", io.StringIO(rows))
         assert caught.value.sqlstate == "22P04"
     connection.execute("DROP TABLE box")
+
+
+@pytest.mark.parametrize("zone", ["'Asia/Tokyo'", "9"])
+@pytest.mark.parametrize("options", ["FORMAT csv", "FORMAT csv, FORCE_NULL (at)"])
+def test_times_without_a_zone_are_read_in_that_of_the_session(zone: str, options: str) -> None:
+    with dsdb.connect(autocommit=True) as connection, connection.cursor() as cursor:
+        cursor.execute(f"CREATE TABLE t (at TIMESTAMPTZ, many TIMESTAMPTZ[]); SET TIME ZONE {zone}")
+        for line in (b"2020-03-01 09:00:00,{2020-03-01 09:00}\n", b"2020-03-01 01:00:00+01,{2020-03-01 00:00+00}\n"):
+            cursor.copy(f"COPY t FROM STDIN ({options})", io.BytesIO(line))
+        cursor.execute("SELECT count(*) FROM t WHERE at = '2020-03-01 00:00+00' AND many[1] = at")
+        assert cursor.fetchall() == [(2,)]

@@ -3,6 +3,7 @@
 texts ─▶ local formats to SQL's (`local_formats`) ─▶ Arrow's cast if it has the same result, else `parse_text`
 """
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dsdb.driver.files.local_formats import ambiguity, hint_of, to_sql_format
@@ -18,11 +19,12 @@ _ENCODING_HINT = "Give the file's ENCODING (--encoding): windows-1252 is what Wi
 
 
 class WantedColumn(NamedTuple):
-    """A column of the target table."""
+    """A column of the target table.  zone: the session's, for times that name none."""
 
     name: str
     type: SqlType
     nullable: bool
+    zone: str = "UTC"
 
 
 def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) -> "tuple[pa.Array, list[tuple[int, Fault]]]":
@@ -32,7 +34,6 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
     from dsdb.sql.catalog.row_layouts import layout_column
     from dsdb.sql.errors import SqlError
     from dsdb.sql.types.array_format import text_of_json
-    from dsdb.sql.types.text_format import parse_text
     from dsdb.storage.encoding.row_arrow import datums_to_arrow
     from dsdb.storage.errors import ValueRangeError
 
@@ -45,7 +46,7 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
     found = _in_bulk(spelled, column.type)
     if found is not None:
         return found, bad
-    layout = layout_column(0, column.type)
+    layout, parse = layout_column(0, column.type), _parser(column)
     values: list[Any] = []
     for at, text in enumerate(spelled.to_pylist()):
         value = None
@@ -54,7 +55,7 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
                 if (doubt := ambiguity(text, column.type)) is not None:
                     bad.append((at, Fault(column.name, doubt, hint_of(text, column.type))))
                 else:
-                    value = parse_text(text, column.type)
+                    value = parse(text)
                     datums_to_arrow(layout, [value])
             except (SqlError, ValueRangeError) as error:
                 reason, original = error.message if isinstance(error, SqlError) else str(error), texts[at].as_py()
@@ -62,6 +63,17 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
                 value = None
         values.append(value)
     return datums_to_arrow(layout, values), bad
+
+
+def _parser(column: WantedColumn) -> Callable[[str], Any]:
+    from dsdb.sql.types.text_format import parse_text
+
+    if column.zone == "UTC":
+        return lambda text: parse_text(text, column.type)
+    from dsdb.sql.bind.scalars.session_formats import in_formats, text_parser
+
+    with in_formats((column.zone, "hex")):
+        return text_parser(column.type)
 
 
 def _with_value(reason: str, text: str) -> str:
