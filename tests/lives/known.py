@@ -48,6 +48,10 @@ KNOWN = (
     ),
     Known("", _BAD_STATEMENT, _NOT_ALLOWED, _TWO_ERRORS),
     Known("ALTER TABLE.* TYPE ", "42883|42804", "42883|42804", _TWO_ERRORS),
+    Known(
+        "ALTER TABLE.* TYPE ", "42883 operator does not exist: (text|character varying.*) [*] numeric", "",
+        "PostgreSQL keeps an implicit cast of the old type, as in `a::numeric * 0.5`, which then parses the new texts.",
+    ),
     Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
     Known(
         "UPDATE", "ok", "23505",
@@ -66,7 +70,7 @@ KNOWN = (
         "Released versions stored and restored SERIAL as an identity BY DEFAULT, so such columns may lose their default or NOT NULL.",
     ),
     Known(
-        "PREPARE|CREATE (OR REPLACE )?VIEW|CREATE TABLE.*LIKE.*INCLUDING|ALTER.*DEFAULT nextval", "42501 permission denied", "ok",
+        "PREPARE|CREATE ((OR REPLACE )?VIEW|POLICY.*SELECT|TABLE.*LIKE.*INCLUDING)|ALTER.*DEFAULT nextval", "42501 permission denied", "ok",
         "dsdb checks the rights of a query or a default whenever it binds it; PostgreSQL does only when it runs.",
     ),
     Known(

@@ -17,6 +17,7 @@ NOT_COVERED = "22023"
 SCHEMA_CHANGES = r"^(CREATE|ALTER|DROP|TRUNCATE|REFRESH|SELECT \* INTO)"
 """Statements after which moments before the next backup may not be restorable."""
 ROLE_CHANGES = r"^DROP ROLE|^(GRANT|REVOKE) (?!.* ON )"
+_WITH_ROLES = ("definition", "pg_default_acl", "pg_enum", "table_privileges")
 
 
 class Chain:
@@ -51,7 +52,7 @@ def _compare_copy(life: Life, moment: Moment, kinds: str) -> None:
         has_other_roles = life.has_run(ROLE_CHANGES, moment.place)
         found = read_contents(life, moment.schema, client, kinds.replace("v", "") if has_other_roles else kinds)
         if life.has_run("^DROP ROLE", moment.place):
-            found = {name: rows for name, rows in found.items() if name not in ("definition", "pg_default_acl", "table_privileges")}
+            found = {name: rows for name, rows in found.items() if name not in _WITH_ROLES}
         expect_contents(found, moment.contents)
 
 
@@ -145,7 +146,20 @@ def dump(life: Life, file_format: str) -> None:
         life.ask(f"CREATE DATABASE {COPY}")
         _run_dsdb(life, "import", "--dump", folder, "--url", f"dsdb://{address}/{COPY}")
         # As with pg_dump, materialized views are computed anew, and views may read them.
-        _compare_copy(life, _moment(life), "rS" if life.schema().of_kind("m") else "rvS")
+        _compare_copy(life, _without_failing_refreshes(life, _moment(life)), "rS" if life.schema().of_kind("m") else "rvS")
+
+
+def _without_failing_refreshes(life: Life, moment: Moment) -> Moment:
+    """Return a moment in which the materialized views that PostgreSQL cannot refresh are empty, as they are after a load."""
+    postgres, kept = life.inspector.theirs, []
+    postgres.run("BEGIN")
+    for row in moment.contents["definition"]:
+        if row[-1].startswith("REFRESH") and postgres.run(f"SAVEPOINT s; {row[-1]}").sqlstate:
+            postgres.run(f"ROLLBACK TO s; {row[-1]} WITH NO DATA")
+        else:
+            kept.append(row)
+    postgres.run("ROLLBACK")
+    return moment._replace(contents={**moment.contents, "definition": tuple(kept)})
 
 
 def _run_dsdb(life: Life, *arguments: str) -> None:
