@@ -47,6 +47,10 @@ KNOWN = (
         "dsdb checks the length of a parameter for each row that gets it; PostgreSQL does before it looks for rows.",
     ),
     Known("", _BAD_STATEMENT, _NOT_ALLOWED, _TWO_ERRORS),
+    Known(
+        "ALTER TABLE.*, (ADD|DROP|ALTER|VALIDATE) ", _BAD_STATEMENT, _BAD_ROW,
+        "dsdb checks all actions of a statement before any row; PostgreSQL builds some indexes in between.",
+    ),
     Known("ALTER TABLE.* TYPE ", "42883|42804", "42883|42804", _TWO_ERRORS),
     Known(
         "ALTER TABLE.* TYPE ", "42883 operator does not exist: (text|character varying.*) [*] numeric", "",
