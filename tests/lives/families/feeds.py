@@ -37,7 +37,8 @@ class _Handler(BaseHTTPRequestHandler):
     server: Receiver
 
     def do_POST(self) -> None:
-        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        # A float would lose the digits of a decimal.
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])), parse_float=str)
         is_refused = self.server.refusals > 0
         self.server.refusals -= is_refused
         if not is_refused:

@@ -37,6 +37,8 @@ def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], w
     for child, foreign_key in users:
         alteration.notices.append(Notice(f"drop cascades to constraint {foreign_key.name} on table {child.name}"))
         drop_foreign_key(alteration, child, foreign_key)
+        if child.table_id != table.table_id:
+            alteration.editor.excused.add(("table", child.table_id))
 
 
 def drop_foreign_key(alteration: Alteration, child: TableDescriptor, key: ForeignKeyDescriptor) -> None:
@@ -129,6 +131,7 @@ def _drop_dependents(alteration: Alteration, found: Sequence[TableDescriptor | P
     if found:
         alteration.notices += [Notice(f"drop cascades to {removal.describe(each)}") for each in found]
         alteration.notices += removal.remove(found, cascade=True)
+        alteration.editor.excused.update(("table", each.table_id) for each in found if isinstance(each, TableDescriptor))
 
 
 def check_no_view_uses(alteration: Alteration, column: ColumnDescriptor) -> None:

@@ -59,8 +59,11 @@ async def drop_primary_key(alteration: Alteration) -> None:
         database_id=table.database_id,
         owner_table_id=table.table_id,
         schema_id=table.schema_id,
+        owner_id=table.owner_id,
     )
     editor.add_sequence(sequence)
+    # The user does not see it, and so needs no CREATE on the schema.
+    editor.excused.add(("sequence", sequence.sequence_id))
     column = ColumnDescriptor(
         column_id=table.next_column_id, name=name, type=BIGINT, nullable=False, hidden=True, identity=IdentityKind(sequence.sequence_id)
     )
