@@ -12,10 +12,12 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.output_names import output_name
+from dsdb.sql.bind.stored.object_names import resolve_types
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.execute.ddl.constraints import is_relation
 from dsdb.sql.execute.ddl.default_names import default_name, index_words
@@ -23,7 +25,7 @@ from dsdb.sql.execute.sequences.options import options_text
 from dsdb.sql.execute.services import table_parts
 from dsdb.sql.execute.show.definitions import constraints_of, shown_indexes, type_name
 from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.names import quoted_name
+from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.parser import parse_expression, parse_statements, position_of
 
 _replace = msgspec.structs.replace
@@ -48,7 +50,11 @@ def expand_like(elements: Sequence[exp.Expr], binder: StatementBinder) -> tuple[
         source = LikeSource(binder.names.table(table_parts(element.this), position=position_of(element)), _options(element))
         binder.access.check(source.table, Right.SELECT, [column.column_id for column in source.table.columns])
         sources.append(source)
-        expanded += _parsed(list(_definitions(source, binder)))
+        definitions = _parsed(list(_definitions(source, binder)))
+        # The texts name no schema for types of `public`, which the search_path may lack.
+        for definition in definitions:
+            resolve_types(definition, Names(binder.catalog, binder.names.database_id, binder.names.database, (PUBLIC_SCHEMA,)).type)
+        expanded += definitions
     return expanded, sources
 
 
@@ -101,6 +107,8 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: froz
         if column.identity.always:
             return text
     default = display.default(column, table) if "defaults" in options else None
+    if default is not None and sequence is not None:
+        default = f"nextval({quoted_text(f'{quoted_name(binder.names.schema_of(sequence))}.{quoted_name(sequence.name)}')})"
     return text if default is None else f"{text} DEFAULT {default}"
 
 

@@ -130,7 +130,8 @@ class _GrantChange:
         wanted = [(0, statement.rights), *self._columns(held)]
         grantor_id = self._grantor_id(held, grants, wanted)
         allowed = [(column_id, rights & grantable(grants, grantor_id, column_id)) for column_id, rights in wanted]
-        if not any(rights for _, rights in allowed) and not self._access.granted(held.owner_id, grants):
+        has_any_right = any(self._access.granted(held.owner_id, grants, column_id) for column_id, _ in wanted)
+        if not any(rights for _, rights in allowed) and not has_any_right:
             raise denied(held)
         changed = grants
         for role_id in self._role_ids:

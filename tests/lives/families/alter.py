@@ -62,7 +62,9 @@ def change_type(draw: Draw, table: Relation) -> str:
     if column.sort == "text" and draw.chance(0.3):
         target = draw.pick(("int", *(draw.name(enum) for enum in draw.schema.enums)))
         return f"ALTER {column} TYPE {target} USING {column}::{target}"
-    return f"ALTER {column} TYPE {draw.pick(TYPES if draw.chance(0.05) else _CONVERSIONS.get(column.sort, ('text',)))}"
+    # dsdb refuses a type that is too short for the default, which a too long row could not be told from.
+    types = TYPES if draw.chance(0.05) else _CONVERSIONS.get(column.sort, ("text",))
+    return f"ALTER {column} TYPE {draw.pick(each for each in types if each != 'varchar(3)' or not column.default)}"
 
 
 @action(3)

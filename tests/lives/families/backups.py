@@ -111,9 +111,15 @@ def restore(life: Life) -> str | None:
         return "skipped"
     life.ask(f"CHECK BACKUP '{chain.folder}'")
     with _copy(life):
-        life.ask(f"RESTORE FROM '{chain.folder}' INTO {COPY}")
-        _compare_copy(life, chain.last, "rvmS")
-    return None
+        answer = life.ask(f"RESTORE FROM '{chain.folder}' INTO {COPY}", or_else=_for_dropped_roles(life, chain.last))
+        if not answer.sqlstate:
+            _compare_copy(life, chain.last, "rvmS")
+    return answer.sqlstate
+
+
+def _for_dropped_roles(life: Life, moment: Moment) -> list[str]:
+    """Return the SQLSTATE with which a restore may refuse a policy whose role is gone."""
+    return ["42704"] if life.has_run("^DROP ROLE", moment.place) else []
 
 
 @command
@@ -125,6 +131,7 @@ def restore_moment(life: Life) -> str | None:
     wanted = chain.between.pop(0)
     with _copy(life):
         allowed = [NOT_COVERED] if life.has_run(SCHEMA_CHANGES, chain.began) else []
+        allowed += _for_dropped_roles(life, wanted)
         answer = life.ask(f"RESTORE FROM '{chain.folder}' AS OF SYSTEM TIME {wanted.timestamp} INTO {COPY}", or_else=allowed)
         if not answer.sqlstate:
             # Sequences are not transactional, so they have no state at a past moment.

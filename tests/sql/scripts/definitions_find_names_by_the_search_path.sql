@@ -37,3 +37,20 @@ CREATE TEMP TABLE kept (id INT REFERENCES emptied);
 ---
 0A000 unsupported ON COMMIT and foreign key combination
 detail: COMMIT would empty "emptied", but not "kept".
+
+# LIKE copies types and sequences that the path does not find.
+CREATE TYPE public.mood AS ENUM ('calm');
+CREATE SEQUENCE public.s;
+CREATE TABLE public.model (m public.mood DEFAULT 'calm', many public.mood[], n INT DEFAULT nextval('public.s'));
+SET search_path = app;
+CREATE TABLE copied (LIKE public.model INCLUDING ALL);
+INSERT INTO copied DEFAULT VALUES RETURNING *;
+---
+CREATE TYPE
+CREATE SEQUENCE
+CREATE TABLE
+SET
+CREATE TABLE
+m | many | n
+calm | NULL | 1
+INSERT 0 1

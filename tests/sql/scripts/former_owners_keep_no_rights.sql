@@ -39,3 +39,15 @@ ALTER TYPE mood OWNER TO root;
 ---
 SET
 ALTER TYPE
+
+# A right on a column is enough to be warned, instead of refused.
+RESET ROLE;
+GRANT UPDATE (id) ON t TO bob;
+SET ROLE bob;
+GRANT UPDATE (id) ON t TO ann;
+---
+RESET
+GRANT
+SET
+warning: 01007 no privileges were granted for "t"
+GRANT
