@@ -95,6 +95,8 @@ class FlushedWrites:
         self._has_record = False
         self._record_lock = trio.Lock()
         """Held while the record is changed, so that a slower request cannot replace its list of spans by a shorter one."""
+        self.read_lock = trio.Lock()
+        """Held while a read undoes or unpacks writes.  Meanwhile they count as lost, so other reads of the statement must wait."""
         self._router = router
         self._oracle = oracle
         self._counters = counters

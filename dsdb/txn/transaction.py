@@ -401,20 +401,22 @@ class KvTransaction:
 
     async def _undo_flushed(self) -> None:
         """Overwrite flushed writes that were rolled back.  Raises PortError."""
-        to = self._undo_to
-        if to is None or self._flushed is None:
+        if self._undo_to is None or self._flushed is None:
             return
-        if self._is_undo_lossy:
-            # The writes before this savepoint are lost, so the transaction must not continue.
-            self._flushed.is_lost = True
-        try:
-            if self._flushed.block_sequence > to:
-                await self._flushed.unpack(self._flushed.block_spans)
-            await self._flushed.roll_back(to, self._buffer.savepoint())
-        except KvError as error:
-            raise self.port_error(error) from error
-        self._undo_to = None
-        self._value_cache.clear()
+        async with self._flushed.read_lock:
+            if (to := self._undo_to) is None:
+                return  # another read has done it
+            if self._is_undo_lossy:
+                # The writes before this savepoint are lost, so the transaction must not continue.
+                self._flushed.is_lost = True
+            try:
+                if self._flushed.block_sequence > to:
+                    await self._flushed.unpack(self._flushed.block_spans)
+                await self._flushed.roll_back(to, self._buffer.savepoint())
+            except KvError as error:
+                raise self.port_error(error) from error
+            self._undo_to = None
+            self._value_cache.clear()
 
     # ---- Blocks ----
 
@@ -443,7 +445,8 @@ class KvTransaction:
         """Replace blocks of this transaction by single rows before it reads or changes them.  Raises PortError, SqlError."""
         if self._flushed is not None and self._flushed.block_spans:
             try:
-                await self._flushed.unpack(spans)
+                async with self._flushed.read_lock:
+                    await self._flushed.unpack(spans)
             except KvError as error:
                 raise self.port_error(error) from error
 

@@ -267,3 +267,14 @@ def test_times_without_a_zone_are_read_in_that_of_the_session(zone: str, options
             cursor.copy(f"COPY t FROM STDIN ({options})", io.BytesIO(line))
         cursor.execute("SELECT count(*) FROM t WHERE at = '2020-03-01 00:00+00' AND many[1] = at")
         assert cursor.fetchall() == [(2,)]
+
+
+@pytest.mark.parametrize("rows", [1, 5_000])
+@pytest.mark.parametrize(("end", "is_kept"), [("ROLLBACK TO s", False), ("RELEASE s", True)])
+def test_a_join_reads_copied_rows_from_both_sides_at_once(rows: int, end: str, is_kept: bool) -> None:
+    with dsdb.connect(autocommit=True) as connection, connection.cursor() as cursor:
+        cursor.execute("CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT); INSERT INTO t VALUES (-1, -1, -1); BEGIN; SAVEPOINT s")
+        cursor.copy("COPY t FROM STDIN (FORMAT csv)", io.StringIO("".join(f"{n},{n},{n}\n" for n in range(rows))))
+        cursor.execute(end)
+        assert cursor.execute("SELECT count(*) FROM t AS p, t AS q WHERE p.a = q.b").fetchall() == [(1 + rows * is_kept,)]
+        cursor.execute("COMMIT")
