@@ -34,6 +34,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.catalog.stored.replaced_columns import with_present_columns
 from dsdb.sql.nul_characters import decode_without_nul
 from dsdb.sql.ports import Transaction
 from dsdb.storage import formats
@@ -50,12 +51,13 @@ _NO_PARENT = 0
 _encode = msgspec.msgpack.Encoder().encode
 _decode_int = msgspec.msgpack.Decoder(int).decode
 _decode_version = msgspec.msgpack.Decoder(int | tuple[int, int]).decode
+_decode_table = msgspec.msgpack.Decoder(TableDescriptor).decode
 
 _DECODERS: dict[str, Callable[[bytes], Any]] = {
     "role": msgspec.msgpack.Decoder(RoleDescriptor).decode,
     "database": msgspec.msgpack.Decoder(DatabaseDescriptor).decode,
     "schema": msgspec.msgpack.Decoder(SchemaDescriptor).decode,
-    "table": msgspec.msgpack.Decoder(TableDescriptor).decode,
+    "table": lambda stored: with_present_columns(_decode_table(stored)),
     "sequence": msgspec.msgpack.Decoder(SequenceDescriptor).decode,
     "fence": msgspec.msgpack.Decoder(Fence).decode,
 }

@@ -10,6 +10,7 @@ Not here: what policies do to statements (`dsdb.sql.bind.queries.row_security`).
 from typing import assert_never
 
 import msgspec
+from sqlglot import exp
 
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -144,14 +145,20 @@ class _PolicyChange:
 
     def _condition(self, text: str) -> tuple[str, tuple[ViewReference, ...], dict[int, str]]:
         """Check a condition.  Return its stored text, the tables in its sub-queries, and the columns."""
-        target, binder = Target(self._table, self._binder.database.name), self._binder
+        binder = self._binder
         scope = row_scope(self._table, binder)
         tree = independent_condition(text, scope, binder)
         stored = stored_query(tree, scope, binder)
-        with binder.context.policy_values.gathered():
-            # Whether somebody may run the sub-queries shows when they do.
-            tree = stored_tree(stored.text, Use.POLICY, self._table, binder.names, stored.references)
-            used = {column.name for column in own_columns(tree)}
-            values = binder.context.policy_values.put_into(tree, self._table, Access(binder.catalog, ROOT.name, ROOT))
-            binder.compile(binder.bind_condition(values, target.scope, "POLICY"), target.columns)
+        tree = stored_tree(stored.text, Use.POLICY, self._table, binder.names, stored.references)
+        used = {column.name for column in own_columns(tree)}
+        compile_condition(tree, self._table, binder)
         return stored.text, stored.references, {column.column_id: column.name for column in self._table.columns if column.name in used}
+
+
+def compile_condition(tree: exp.Expr, table: TableDescriptor, binder: StatementBinder) -> None:
+    """Check that the stored condition of a policy fits a table.  Raises SqlErrors."""
+    target = Target(table, binder.database.name)
+    with binder.context.policy_values.gathered():
+        # Whether somebody may run the sub-queries shows when they do.
+        values = binder.context.policy_values.put_into(tree, table, Access(binder.catalog, ROOT.name, ROOT))
+        binder.compile(binder.bind_condition(values, target.scope, "POLICY"), target.columns)

@@ -8,6 +8,7 @@ converted    everything else, and each change with USING
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import check_classes
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -19,6 +20,7 @@ from dsdb.sql.execute.ddl.alter.stored_expressions import columns_in
 from dsdb.sql.execute.ddl.constraints import check_key_types
 from dsdb.sql.execute.ddl.stored_definitions import check_immutable, key_type
 from dsdb.sql.execute.dml.target_table import RowRules, Target, bind_writer, compile_default
+from dsdb.sql.execute.roles.policies import compile_condition
 from dsdb.sql.execute.sequences.options import column_sequence, retyped
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import parse_expression
@@ -72,6 +74,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     _retype_index_expressions(column, new_type, alteration)
     check_classes(alteration.table)
     _check_expressions(alteration, column.name)
+    _check_policies(alteration, column)
 
 
 def _check_made_values(action: SetType, column: ColumnDescriptor, new_type: SqlType) -> None:
@@ -219,3 +222,18 @@ def _check_expressions(alteration: Alteration, name: str) -> None:
     for stored in texts_of(alteration.table):
         if (stored.use is Use.GENERATED and stored.holder.name == name) or (stored.use in _OF_INDEXES and name in columns_in(stored.text)):
             check_immutable(stored, alteration.table, binder)
+
+
+def _check_policies(alteration: Alteration, column: ColumnDescriptor) -> None:
+    """Check that the table's policies fit the new type of a column.  Raises FeatureNotSupportedError."""
+    table, binder = alteration.table, alteration.binder
+    for policy in [each for each in table.policies if each.uses(table.table_id, column.column_id)]:
+        for of_new_rows in [each for each in (False, True) if policy.condition(of_new_rows=each) is not None]:
+            try:
+                compile_condition(policy_condition(table, policy, binder.names, of_new_rows=of_new_rows), table, binder)
+            except SqlError as error:
+                raise FeatureNotSupportedError(
+                    "cannot alter type of a column used in a policy definition",
+                    detail=f'policy {policy.name} on table {table.name} does not fit the new type of column "{column.name}": {error}',
+                    hint="Drop the policy and create it again, in one transaction with this statement.",
+                ) from None

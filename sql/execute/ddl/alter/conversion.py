@@ -2,7 +2,7 @@
 
     a int ─▶ a int, hidden a text (computed from a) ▸ [older rows filled] ▸ a text
 
-Not here: columns that other parts of the table need, such as indexes.  Their table is written again (`rewrite`).
+Not here: columns that other parts of the table need, such as indexes, policies and grants.  Their table is written again (`rewrite`).
 """
 
 import msgspec
@@ -46,6 +46,8 @@ def _is_needed(column: ColumnDescriptor, alteration: Alteration) -> bool:
         or any(uses_column(table, index, column_id) for index in (table.primary, *table.indexes))
         or any(check_uses_column(table, check, column_id) for check in table.checks)
         or any(column_id in key.columns for key in table.foreign_keys)
+        or any(policy.uses(table.table_id, column_id) for policy in table.policies)
+        or any(grant.column_id == column_id for grant in table.grants)
         or any(other.generated is not None and column.name in columns_in(other.generated) for other in table.columns)
         or any(
             sequence.owner_table_id == table.table_id and sequence.owner_column_id == column_id
