@@ -209,6 +209,9 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         options = reading_options(files[0], plain)
         return copy_in(connection, copy.table, copy.columns, files, options, rejecting, progress, is_resumable=is_resumable)[0]
     assert pipe is not None
+    source = getattr(pipe, "name", None)
+    if isinstance(source, str):
+        rejecting.check_apart_from([located(source)])
     with _spooled(pipe) as (file, is_text):
         if is_text:
             # Python has decoded the text already.
@@ -291,6 +294,14 @@ class Rejecting(msgspec.Struct, frozen=True, kw_only=True):
     file: str | None = None
     rows_max: int = 1_000
 
+    def check_apart_from(self, inputs: Sequence[Location]) -> None:
+        """Refuse a reject file that would replace an input.  Raises ProgrammingError."""
+        place = None if self.file is None else located(self.file)
+        for file in inputs:
+            if place is not None and place.is_same_file(file):
+                message = f"the reject file {place.name} would overwrite the input {file.name}"
+                raise ProgrammingError(message, sqlstate="22023", hint="Name a reject file that is not among the files to load.")
+
 
 def copy_in(
     connection: CopyConnection,
@@ -310,6 +321,7 @@ def copy_in(
     is_text = options.format in TEXT_FORMATS
     if rejecting.file is not None and not is_text:
         raise ProgrammingError("only rows of text files can be rejected", hint="A Parquet file is right or wrong.")
+    rejecting.check_apart_from(files)
     resumable = ResumableImport(connection, table, files, options, columns) if is_resumable else None
     if resumable is not None and resumable.is_done:
         return resumable.end(), 0

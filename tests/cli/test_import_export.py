@@ -49,6 +49,23 @@ def test_exported_rows_are_imported_again(database: tuple[Connection, str], tmp_
     assert (tmp_path / "q.jsonl").read_text() == '{"n": 2}\n{"n": 3}\n'
 
 
+def test_the_reject_file_never_overwrites_an_input(database: tuple[Connection, str], tmp_path: Path) -> None:
+    connection, url = database
+    file, text = tmp_path / "in/a.csv", "id,word\n1,one\nx,two\n"
+    file.parent.mkdir()
+    file.write_text(text)
+    (tmp_path / "soft.csv").symlink_to(file)
+    (tmp_path / "hard.csv").hardlink_to(file)
+    pairs = [(source, file) for source in (file, file.parent, file.parent / "*.csv")]
+    for source, reject in [*pairs, (file, tmp_path / "soft.csv"), (file, tmp_path / "hard.csv"), (file, f"file://{file}")]:
+        result = run("import", "t", source, "--reject-file", reject, "--url", url)
+        assert (result.exit_code, "would overwrite the input" in result.stderr) == (1, True), result.output
+    for origin in (f"'{file}'", "STDIN"):
+        with file.open("rb") as opened, pytest.raises(dsdb.ProgrammingError, match="would overwrite the input"):
+            connection.cursor().copy(f"COPY t FROM {origin} (HEADER, REJECT '{file}')", opened)
+    assert file.read_text() == text
+
+
 def test_a_bad_row_is_named_or_rejected(database: tuple[Connection, str], tmp_path: Path) -> None:
     connection, url = database
     (tmp_path / "a.csv").write_text("id,word\n1,one\nx,two\n")

@@ -12,6 +12,7 @@ Invariants:
 
 import fnmatch
 import glob
+import os
 import re
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, unquote
@@ -78,6 +79,18 @@ class Location(msgspec.Struct, frozen=True):
     def is_object(self) -> bool:
         """Whether it is in an object store, which has no directories, and cannot rename."""
         return getattr(self.system, "type_name", "") in _STORES
+
+    def is_same_file(self, other: "Location") -> bool:
+        """Tell whether another location leads to this file, or to its archive, also by links."""
+        kind = getattr(self.system, "type_name", "")
+        if kind != getattr(other.system, "type_name", ""):
+            return False
+        if kind != "local":
+            return self.path == other.path
+        try:
+            return os.path.samefile(self.path, other.path)
+        except OSError:
+            return False
 
     def open(self) -> "pa.NativeFile":
         """Open the file for reading.  It is decompressed according to its extension.  Raises OperationalError."""

@@ -31,7 +31,7 @@ from dsdb.sql.types.sql_type import TEXT
 if TYPE_CHECKING:
     import pyarrow as pa
 
-_REJECT_HINT = "Correct it, or leave such rows out: REJECT 'bad.csv' (dsdb import --reject-file bad.csv)."
+_REJECT_HINT = "Correct it, or leave such rows out: REJECT 'rejected.csv' (dsdb import --reject-file rejected.csv)."
 _HEADER_HINT = "This line seems to have the names of the columns: add HEADER, as in (FORMAT csv, HEADER)."
 _GUESS_PIECES = 1
 
