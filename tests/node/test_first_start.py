@@ -86,3 +86,28 @@ def test_a_store_that_became_its_own_cluster_by_mistake_explains_the_remedy(tmp_
             _start(NodeConfig(store=store, listen=HERE, join=join))
     finally:
         other.close()
+
+
+@pytest.mark.parametrize("has_table", [False, True])
+def test_a_node_of_another_cluster_stops_only_a_new_node_without_tables(has_table: bool) -> None:
+    async def main() -> None:
+        node = Node(NodeConfig(store=None, listen=HERE))
+        async with trio.open_nursery() as nursery:
+            await nursery.start(node.run)
+            assert node.parts is not None
+            if has_table:
+                await trio.to_thread.run_sync(_create_table, node.address)
+            node.parts.rpc.on_misplaced("this address is that of node 1 of cluster other")
+            node.stop()
+
+    if has_table:
+        trio.run(main)
+    else:
+        with pytest.raises(BaseExceptionGroup) as caught:
+            trio.run(main)
+        assert caught.group_contains(StartError, match="was new and has founded another cluster")
+
+
+def _create_table(address: Address) -> None:
+    with dsdb.connect(f"dsdb://root@{address}/defaultdb", autocommit=True) as connection:
+        connection.execute("CREATE TABLE t (id INT PRIMARY KEY)")
