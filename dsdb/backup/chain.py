@@ -19,7 +19,7 @@ from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import MANIFEST, Manifest, SavedTable, read_manifest, sizes_differ, time_text
 from dsdb.backup.sequence_values import next_values_at
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
-from dsdb.storage.timestamp import Timestamp, to_milliseconds
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds
 
 
 class Link(NamedTuple):
@@ -64,6 +64,9 @@ def folder_name(number: int) -> str:
 def read_chain(folder: BackupFolder) -> Chain:
     """Read the manifests of a full backup and of the complete incremental ones.  Raises DatabaseError, SqlErrors."""
     links = [Link(folder, read_manifest(folder))]
+    if links[0].saved.since != MIN_TIMESTAMP:
+        above = folder.name.rstrip("/").rpartition("/")[0]
+        raise InvalidParameterError(f"{folder.name} is an incremental backup: name the directory of its full backup, {above}")
     inner = sorted([name for name in folder.sizes() if name.isdecimal()], key=int)
     for number, name in enumerate(inner, start=1):
         place = folder.inner(name)

@@ -11,11 +11,12 @@ from dsdb.backup.folder import BackupFolder
 from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.inspecting import inspect
 from dsdb.backup.own_keys import OPTIONS, with_own_keys
+from dsdb.backup.placing import warning
 from dsdb.backup.restoring import Restore
 from dsdb.backup.threads import in_thread
 from dsdb.backup.writing import Backup
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import InsufficientPrivilegeError, InvalidParameterError
+from dsdb.sql.errors import InsufficientPrivilegeError, InvalidParameterError, SqlError
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest, BackupStatement, RestoreStatement
@@ -44,12 +45,12 @@ class NodeBackups:
         row: Row = (execution.services.runner.node_id, folder.name)
         match statement:
             case BackupStatement():
-                saved = await (IncrementalBackup if statement.is_incremental else Backup)(
-                    statement, execution, folder, self._cluster_id
-                ).run()
+                backup = (IncrementalBackup if statement.is_incremental else Backup)(statement, execution, folder, self._cluster_id)
+                saved = await backup.run()
+                notices = (warning(backup.warning),) if backup.warning else ()
                 count = sum(table.rows for table in saved.tables)
                 row += (saved.database, saved.time, len(saved.tables), count, sum(file.bytes for file in saved.files))
-                return Result("BACKUP", columns=_DONE, rows=[row], row_count=count)
+                return Result("BACKUP", columns=_DONE, rows=[row], row_count=count, notices=notices)
             case RestoreStatement():
                 restore = Restore(statement, execution, folder)
                 saved = await restore.run()
@@ -66,6 +67,13 @@ class NodeBackups:
         _checked_place(statement, execution)
         if statement.key_file is not None:
             await in_thread(_key_in, statement.key_file)
+
+    async def files_in(self, directory: str) -> list[str]:
+        """Return the names in a directory of this node; none if it cannot be read."""
+        try:
+            return list(await in_thread(BackupFolder(directory).sizes))
+        except SqlError:
+            return []
 
 
 def _checked_place(statement: BackupRequest, execution: Execution) -> str:

@@ -79,6 +79,8 @@ CONTINUED_S = 86_400.0
 """An unfinished backup that is older is begun again, so that nobody takes its rows for newer ones."""
 NOTE_S = 5.0
 """Least time between two versions of `unfinished.json`.  What was written after the last one is written again."""
+FORMAT_OF_DESCRIPTORS = 3
+"""The cluster's version from which all nodes read backups that have descriptors."""
 _TOO_OLD = "Raise the cluster setting version_age above the time that the backup takes, and repeat it."
 
 
@@ -105,6 +107,10 @@ class Backup:
         """The text of `schema.sql`."""
         self._written: dict[str, TableFile] = {}
         self._noted_at = 0.0
+        self.warning = ""
+        """What the user must know before going back to the previous version; "" once the cluster cannot go back."""
+        if execution.catalog.format < FORMAT_OF_DESCRIPTORS:
+            self.warning = "the cluster can still go back to an older version of dsdb, which cannot read this backup"
 
     async def run(self) -> Manifest:
         """Write the backup, or what an earlier run has left to do.  Raises SqlErrors, PortError."""
@@ -228,7 +234,7 @@ class Backup:
     # ---- Writing ----
 
     async def _write(self, planned: Manifest, txn: Transaction) -> Manifest:
-        job = self._services.steering.begin_import(f"BACKUP of database {planned.database} into {self._folder.name}", "backup")
+        job = self._begin_job(planned.database)
         known = [self._services.statistics.of(table) for table in self._tables.values()]
         job.total = sum(found.rows for found in known if found is not None)
         job.note(sum(file.rows for file in self._written.values()))
@@ -240,6 +246,10 @@ class Backup:
                     await in_thread(write_manifest, self._folder, UNFINISHED, self._with_files(planned))
                 raise
             return await self._finish(planned)
+
+    def _begin_job(self, database: str) -> ImportJob:
+        what = f"BACKUP of database {database} into {self._folder.name}"
+        return self._services.steering.begin_import(f"{what} ({self.warning})" if self.warning else what, "backup")
 
     def _missing(self, planned: Manifest, txn: Transaction) -> list[Piece]:
         """Return the files of the tables at the timestamp that are not written yet."""

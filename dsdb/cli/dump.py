@@ -322,7 +322,8 @@ def _advance(connection: "Connection", table: DumpedTable) -> None:
 
 def _read_manifest(folder: Folder) -> Manifest:
     if not folder.has(MANIFEST):
-        raise OperationalError(f"{folder.name} holds no whole dump: there is no {MANIFEST}", sqlstate="58P01")
+        hint = f"It holds a backup: use RESTORE FROM {quoted_text(folder.name)}." if folder.has("backup.json") else None
+        raise OperationalError(f"{folder.name} holds no whole dump: there is no {MANIFEST}", sqlstate="58P01", hint=hint)
     name = folder.file(MANIFEST).name
     try:
         manifest = msgspec.json.decode(folder.read(MANIFEST), type=Manifest)

@@ -102,7 +102,9 @@ class BackupSchedules(JobLoop[BackupSchedule]):
             made = await self._made_before(schedule, f"SHOW BACKUP {quoted_text(place)}{schedule.options}", due, is_full=is_full)
             if made is None:
                 kind = "" if is_full else " INCREMENTAL"
-                made = _last_time(await self._run(schedule, f"BACKUP {schedule.subject} INTO {quoted_text(place)}{kind}{schedule.options}"))
+                result = await self._run(schedule, f"BACKUP {schedule.subject} INTO {quoted_text(place)}{kind}{schedule.options}")
+                made = _last_time(result)
+                what += "".join(f" ({notice})" for notice in result.notices)
         except SqlError as error:
             why = without_passwords(error.message)[:WHY_CHARS_MAX]
             self._events.record("backup", SYSTEM_RANGE, f"{what}: {why}", is_done=False)

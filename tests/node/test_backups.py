@@ -17,7 +17,8 @@ import trio
 from pyarrow.fs import LocalFileSystem
 
 import dsdb
-from dsdb.backup import service
+from dsdb.backup import service, writing
+from dsdb.cli.dump import load
 from dsdb.driver.connection import Connection
 from dsdb.driver.files import folders
 from dsdb.driver.files.locations import Location
@@ -399,3 +400,24 @@ def test_a_schedule_is_due_by_the_wall_clock_while_the_oracle_lags(tmp_path: Pat
             pass
         assert (found[3], found[4]) == (due, None)
         assert rows(own, f"SELECT TIMESTAMPTZ '{found[2]}' > now()") == [(True,)]
+
+
+def test_the_wrong_way_to_use_a_backup_names_the_right_one(connection: Connection, tmp_path: Path) -> None:
+    connection.execute(f"BACKUP TABLE parent INTO '{tmp_path}/b'; BACKUP INTO '{tmp_path}/b' INCREMENTAL")
+    for text in ("BACKUP INTO {} INCREMENTAL", "RESTORE FROM {} INTO part", "CHECK BACKUP {}", "SHOW BACKUP {}"):
+        with pytest.raises(dsdb.DatabaseError, match=f"is an incremental backup: name the directory of its full backup, {tmp_path}/b$"):
+            connection.execute(text.format(f"'{tmp_path}/b/0001'"))
+    with pytest.raises(dsdb.ProgrammingError, match="an incremental backup names no tables"):
+        connection.execute(f"BACKUP TABLE parent INTO '{tmp_path}/b' INCREMENTAL")
+    with pytest.raises(dsdb.OperationalError) as caught:
+        list(load(connection, f"{tmp_path}/b"))
+    assert "RESTORE FROM" in str(caught.value.hint)
+
+
+def test_backups_warn_while_the_cluster_can_go_back(connection: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    connection.notices.clear()
+    connection.execute(f"BACKUP TABLE parent INTO '{tmp_path}/b'")
+    assert not connection.notices
+    monkeypatch.setattr(writing, "FORMAT_OF_DESCRIPTORS", writing.FORMAT_OF_DESCRIPTORS + 1)
+    connection.execute(f"BACKUP INTO '{tmp_path}/b' INCREMENTAL")
+    assert "older version of dsdb, which cannot read this backup" in connection.notices[-1]

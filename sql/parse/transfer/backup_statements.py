@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.transaction_statements import parse_as_of
 from dsdb.sql.parse.word_reader import TableName, Words
 
@@ -71,7 +72,10 @@ def parse_backup(words: Words, verb: str) -> BackupCommand | None:
     if verb == "BACKUP":
         words.expect("INTO")
         place = words.string()
-        if not tables and words.take("INCREMENTAL"):
+        if words.take("INCREMENTAL"):
+            if tables:
+                hint = "Write BACKUP INTO '…' INCREMENTAL."
+                raise SqlSyntaxError("an incremental backup names no tables: it has those of its full backup", hint=hint)
             return BackupStatement(place=place, database=database, is_incremental=True, key_file=key_file_at_end(words))
         as_of = parse_as_of(words)
         return BackupStatement(place=place, database=database, tables=tables, as_of=as_of, key_file=key_file_at_end(words))
