@@ -130,6 +130,9 @@ class BackupService(Protocol):
         Raises InsufficientPrivilegeError, InvalidParameterError.
         """
 
+    async def files_in(self, directory: str) -> Sequence[str]:
+        """Return the names in a directory of this node; none if it cannot be read."""
+
 
 class Services:
     """The services that a node's statements share."""

@@ -240,3 +240,18 @@ def test_resolved_timestamps_get_a_key_in_a_compacted_topic(connection: Connecti
     wait_for(lambda: connection.execute("SELECT done FROM system.jobs WHERE kind = 'changefeed'").fetchall() == [(1,)])
     found = messages_in(brokers, "compacted", lambda found: len(found) >= 5)
     assert sorted(key or b"" for key, _ in found) == [kafka_sink.RESOLVED_KEY] * 4 + [b"[1]"]
+
+
+def test_a_directory_that_is_in_use_gets_a_warning(tmp_path: Path) -> None:
+    (tmp_path / "old").mkdir()
+    (tmp_path / "old" / f"{1:020}-00001.jsonl").touch()
+    with dsdb.connect(autocommit=True) as own:
+        own.execute(f"CREATE TABLE t (id INT PRIMARY KEY); CREATE CHANGEFEED a FOR TABLE t INTO '{tmp_path}/a'")
+        assert not own.notices
+        own.execute(f"CREATE CHANGEFEED b FOR TABLE t INTO 'file://{tmp_path}/a/'")
+        assert 'changefeed "a" writes to the same directory' in own.notices[-1]
+        own.execute(f"ALTER CHANGEFEED b INTO '{tmp_path}/old'")
+        assert "files of an earlier changefeed" in own.notices[-1]
+        own.notices.clear()
+        own.execute("ALTER CHANGEFEED b PAUSE")
+        assert not own.notices

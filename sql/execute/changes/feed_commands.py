@@ -17,6 +17,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.changes.http_place import http_place
 from dsdb.sql.execute.changes.kafka_place import check_kafka_client, kafka_place
+from dsdb.sql.execute.changes.shared_directories import directory_warnings
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.services import Execution, find_table
@@ -70,8 +71,7 @@ class FeedPlan:
             if known is not None:
                 raise DuplicateObjectError(f'changefeed "{statement.name}" already exists')
             await execution.services.catalogs.check_versions("changefeeds are", format=2)
-            await _store(feed, execution)
-            return Result("CREATE CHANGEFEED", row_count=None)
+            return Result("CREATE CHANGEFEED", row_count=None, notices=await _store(feed, None, execution))
         if known is None:
             if isinstance(statement, DropFeedStatement) and statement.if_exists:
                 notice = Notice(f'changefeed "{statement.name}" does not exist, skipping')
@@ -80,8 +80,7 @@ class FeedPlan:
         if isinstance(statement, DropFeedStatement):
             txn.delete(self._key)
             return Result("DROP CHANGEFEED", row_count=None)
-        await _store(_altered(known, statement), execution)
-        return Result("ALTER CHANGEFEED", row_count=None)
+        return Result("ALTER CHANGEFEED", row_count=None, notices=await _store(_altered(known, statement), known, execution))
 
     async def _new_feed(self, statement: CreateFeedStatement, execution: Execution) -> ChangeFeed:
         now_us = execution.services.now()
@@ -99,10 +98,13 @@ class FeedPlan:
         )
 
 
-async def _store(feed: ChangeFeed, execution: Execution) -> None:
+async def _store(feed: ChangeFeed, before: ChangeFeed | None, execution: Execution) -> tuple[Notice, ...]:
+    """Write the row of a feed, and return warnings."""
     if feed.request_bytes or feed.omits_large_rows or feed.resolved_key:
         await execution.services.catalogs.check_versions("the options request_bytes, large_rows and resolved_key are", format=3)
+    warnings = await directory_warnings(feed, before, execution) if feed.format in FILE_FORMATS else ()
     put_feed(execution.txn, feed)
+    return warnings
 
 
 def _altered(feed: ChangeFeed, statement: AlterFeedStatement) -> ChangeFeed:
