@@ -68,7 +68,7 @@ def array_rows_call(state: QueryState, node: exp.Expr, scope: QueryScope) -> tup
         fields = ", ".join(f"CAST(string_split(x, ',')[{at}] AS {engine_type(type_)})" for at, (_, type_) in enumerate(columns, 1))
         return exp.Anonymous(this="list_transform", expressions=[rights, exp.Var(this=f"lambda x: row({fields})")]), columns
     if function == PAIRS:
-        pairs = exp.Anonymous(this="list_transform", expressions=[array, exp.Var(this="lambda x, n: row(x, n)")])
+        pairs = exp.Anonymous(this="list_transform", expressions=[array, exp.Var(this="lambda x, n: row(x, CAST(n AS INTEGER))")])
         return pairs, (("x", element), ("n", INT))
     if not 1 <= len(others) <= 2:
         raise FeatureNotSupportedError(f"{function} takes an array and its dimension", position=position)
@@ -78,7 +78,7 @@ def array_rows_call(state: QueryState, node: exp.Expr, scope: QueryScope) -> tup
     numbers = exp.Anonymous(this="range", expressions=[first, exp.Case(ifs=[exp.If(this=is_first, true=end)])])
     if len(others) > 1 and is_constant(others[1]) and constant_of(others[1]):
         numbers = exp.Anonymous(this="list_reverse", expressions=[numbers])
-    return numbers, ((function, INT),)
+    return exp.Cast(this=numbers, to=exp.DataType.build("INT[]", dialect="duckdb")), ((function, INT),)
 
 
 def _text_rows_call(function: str, arguments: list[exp.Expr], position: int | None) -> tuple[exp.Expr, tuple[tuple[str, SqlType], ...]]:

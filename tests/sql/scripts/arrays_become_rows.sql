@@ -139,3 +139,18 @@ SELECT unnest(5);
 ---
 42883 function unnest(integer) does not exist
 hint: It takes an array.
+
+# Subscripts are integers for the functions that take them.
+SELECT make_date(2020, k, 1) AS a, make_date(2020, n, 1) AS b
+FROM generate_subscripts(ARRAY[1], 1) k, information_schema._pg_expandarray(ARRAY[5]);
+---
+a | b
+2020-01-01 | 2020-01-01
+SELECT 1
+
+SELECT make_date(2020, k + 1, 1) AS a, make_date(2020, g, 1) AS b, make_date(2020, u, 1) AS c
+FROM (SELECT generate_subscripts(ARRAY[1], 1) AS k, generate_series(3, 3) AS g, unnest(ARRAY[4]) AS u) s;
+---
+a | b | c
+2020-02-01 | 2020-03-01 | 2020-04-01
+SELECT 1
