@@ -147,6 +147,8 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it calls a function whose results were corrected, and was filled since (`stored.corrected_functions`)."""
     index_comment: str | None = None
     """COMMENT ON INDEX, if it belongs to a primary key or a UNIQUE constraint."""
+    other_nulls: tuple[int, ...] = ()
+    """Positions in the key, from 0, that were declared NULLS FIRST or DESC NULLS LAST.  The order of the entries is not affected."""
 
 
 class CheckDescriptor(msgspec.Struct, frozen=True, kw_only=True):

@@ -74,6 +74,7 @@ def plan_create_index(node: exp.Create, binder: StatementBinder) -> TableChangeP
             buckets=buckets,
             nulls_distinct=nulls_distinct,
             parameters=stored_parameters,
+            other_nulls=_other_nulls(parameters),
         )
         new = newly_filled(_with_classes(new, parameters, table))
         return TableChange(
@@ -148,7 +149,7 @@ def _notices(parameters: exp.IndexParameters) -> tuple[Notice, ...]:
 
     It serves the same queries, but for ORDER BY in the latter case.
     """
-    others = [part for part in parameters.args["columns"] if isinstance(part, exp.Ordered) and _has_other_nulls(part)]
+    others = _other_nulls(parameters)
     notices = [Notice("indexes have NULLs last in ascending columns, and first in descending ones")] if others else []
     using = parameters.args.get("using")
     if using is not None and using.name.lower() == _BRIN:
@@ -156,8 +157,9 @@ def _notices(parameters: exp.IndexParameters) -> tuple[Notice, ...]:
     return tuple(notices)
 
 
-def _has_other_nulls(part: exp.Ordered) -> bool:
-    return bool(part.args.get("nulls_first")) != bool(part.args.get("desc"))
+def _other_nulls(parameters: exp.IndexParameters) -> tuple[int, ...]:
+    ordered = [(at, part) for at, part in enumerate(parameters.args["columns"]) if isinstance(part, exp.Ordered)]
+    return tuple([at for at, part in ordered if bool(part.args.get("nulls_first")) != bool(part.args.get("desc"))])
 
 
 def _without_order(node: exp.Expr) -> exp.Expr:

@@ -210,7 +210,7 @@ def _index(found: Index, display: Display) -> Fields:
         "indkey": tuple([numbers.get(column_id, 0) for column_id in (*keys, *index.stored)]),
         "indcollation": tuple([entry_of(types[column_id]).collation for column_id in keys]),
         "indclass": class_oids(found.table, index),
-        "indoption": tuple([3 if part.descending else 0 for part in index.columns]),
+        "indoption": tuple([part.descending + 2 * (part.descending != (at in index.other_nulls)) for at, part in enumerate(index.columns)]),
         "indexprs": ", ".join([display.expression(each.text, found.table) for each in index.expressions]) or None,
         "indpred": None if index.predicate is None else display.expression(index.predicate, found.table),
     }

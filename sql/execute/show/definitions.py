@@ -173,7 +173,10 @@ def keys_text(table: TableDescriptor, index: IndexDescriptor, display: Display) 
     """Return the key of an index as SQL, without its parentheses."""
     expressions = {found.column_id: display.key(found.text, table) for found in index.expressions}
     classes = index.operator_classes or [""] * len(index.columns)
-    return ", ".join([key_text(table, part, expressions, name) for part, name in zip(index.columns, classes)])
+    texts = [key_text(table, part, expressions, name) for part, name in zip(index.columns, classes)]
+    for at in index.other_nulls:
+        texts[at] += " NULLS LAST" if index.columns[at].descending else " NULLS FIRST"
+    return ", ".join(texts)
 
 
 def key_text(table: TableDescriptor, part: IndexColumn, expressions: Mapping[int, str], operator_class: str = "") -> str:

@@ -82,7 +82,33 @@ t | CREATE TABLE t (
     CONSTRAINT t_pkey PRIMARY KEY (id)
 );
 CREATE INDEX t_a_b_lower_c_idx ON t (a varchar_pattern_ops, b DESC, (lower(c)) text_pattern_ops, c);
-CREATE INDEX last ON t (b DESC, a);
+CREATE INDEX last ON t (b DESC NULLS LAST, a);
 CREATE UNIQUE INDEX one ON t (c) WHERE b > 0;
 CREATE UNIQUE INDEX two ON t (c) INCLUDE (a) NULLS NOT DISTINCT
 SHOW
+
+# The place of NULLs is kept as declared, and ORDER BY does not rely on it.
+CREATE TABLE n (a INT, b INT);
+INSERT INTO n VALUES (1, 1), (NULL, 2), (3, 3);
+CREATE INDEX n_nulls ON n (a DESC NULLS LAST, b NULLS FIRST, (a + b) DESC);
+CREATE TABLE m (LIKE n INCLUDING INDEXES);
+---
+CREATE TABLE
+INSERT 0 3
+notice: 00000 indexes have NULLs last in ascending columns, and first in descending ones
+CREATE INDEX
+CREATE TABLE
+
+SELECT pg_get_indexdef(indexrelid), indoption::text FROM pg_index WHERE indrelid IN ('n'::regclass, 'm'::regclass) ORDER BY 1;
+---
+pg_get_indexdef | indoption
+CREATE INDEX m_a_b_expr_idx ON public.m USING btree (a DESC NULLS LAST, b NULLS FIRST, ((a + b)) DESC) | 1 2 3
+CREATE INDEX n_nulls ON public.n USING btree (a DESC NULLS LAST, b NULLS FIRST, ((a + b)) DESC) | 1 2 3
+SELECT 2
+
+SELECT a FROM n ORDER BY a DESC NULLS LAST LIMIT 2;
+---
+a
+3
+1
+SELECT 2

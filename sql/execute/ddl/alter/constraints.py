@@ -102,7 +102,7 @@ def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> 
         message = f'ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index "{index.name}" to "{name}"'
         alteration.notices.append(Notice(message))
     if not action.is_primary:
-        adopted = _replace(index, is_constraint=True, comment=None, index_comment=index.comment)
+        adopted = _replace(index, is_constraint=True, comment=None, index_comment=index.comment, other_nulls=())
         alteration.table = with_renamed_index(
             _replace(table, indexes=tuple([adopted if each is index else each for each in table.indexes])),
             index.name,
