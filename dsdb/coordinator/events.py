@@ -88,7 +88,7 @@ class EventLog:
 
     async def _write_with_retries(self, batch: list[Event]) -> None:
         """Write a batch, and retry if that fails, because many events are recorded while leases move."""
-        for _ in range(TRIES):
+        for attempt in range(TRIES):
             try:
                 await self._write(batch)
                 return
@@ -96,7 +96,8 @@ class EventLog:
                 log.info("%d events may not have been written: %s", len(batch), error)
                 return
             except (PortError, SqlError) as error:
-                log.info("%d events were not written yet: %s", len(batch), error)
+                if not attempt:
+                    log.info("events were not written yet (%d): %s", len(batch), error)
                 await trio.sleep(PAUSE_S)
 
     async def _write(self, batch: list[Event]) -> None:

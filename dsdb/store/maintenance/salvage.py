@@ -82,7 +82,10 @@ def _copy(damaged: Reader, new: Engine, family: Family) -> Iterator[Gap]:
                 batch.put(family, key, value)
             _write(new, batch)
         elif family in (Family.META, Family.RAFT):
-            raise CorruptionError("the state of its replicas or their Raft logs are damaged")
+            raise CorruptionError(
+                "the state of its replicas or their Raft logs are damaged. "
+                "Replace the node by one with an empty store and --join; without other nodes, RESTORE a backup into a new cluster"
+            )
         else:
             yield found
 
