@@ -189,17 +189,7 @@ class SpanScan(NamedTuple):
     reverse: bool = False
 
 
-class NewRows(Protocol):
-    """Takes the keys and values of new rows."""
-
-    def put(self, key: bytes, value: bytes) -> None:
-        """Buffer a write."""
-
-    def insert(self, key: bytes, value: bytes) -> None:
-        """Buffer a write of a new key.  The commit, or the flush, raises KeyExistsError if the key exists."""
-
-
-class Transaction(NewRows, Protocol):
+class Transaction(Protocol):
     """The reads and writes of one transaction: a single statement, a transaction block, or a change of the catalogue."""
 
     @property
@@ -253,6 +243,12 @@ class Transaction(NewRows, Protocol):
         The transaction's own writes are not included, and it needs no read timestamp.  Raises InvalidParameterError if versions after
         `after` are no longer kept; RangeUnavailableError.
         """
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Buffer a write."""
+
+    def insert(self, key: bytes, value: bytes) -> None:
+        """Buffer a write of a new key.  The commit, or the flush, raises KeyExistsError if the key exists."""
 
     def delete(self, key: bytes) -> None:
         """Buffer a deletion."""

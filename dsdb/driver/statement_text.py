@@ -84,7 +84,7 @@ def may_commit(sql: str) -> bool:
 
 def is_pipelined(sql: str) -> bool:
     """Return whether a statement can be pipelined: it changes rows and returns none."""
-    return first_word(sql) in ("insert", "update", "delete") and not has_returning(sql)
+    return first_word(sql) in ("insert", "update", "delete", "merge") and not has_returning(sql)
 
 
 class InsertText:

@@ -48,10 +48,6 @@ Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 SERIAL_SEQUENCE = "pg_get_serial_sequence"
 
 
-class NotEvaluableError(FeatureNotSupportedError):
-    """The evaluator cannot compute the expression; the query engine can."""
-
-
 class StatementBinder:
     """Binds the parts of one statement."""
 
@@ -208,14 +204,10 @@ class StatementBinder:
         return in_formats(self._fixed_formats or formats_of(self.session.settings))
 
     def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> Compiled:
-        """Compile a bound expression.  columns: position in the row by engine name.  Raises NotEvaluableError."""
+        """Compile a bound expression.  columns: position in the row by engine name.  Raises FeatureNotSupportedError."""
         if not is_evaluable(bound):
-            raise NotEvaluableError("this expression is only supported in queries", position=position_of(bound))
+            raise FeatureNotSupportedError("this expression is only supported in queries", position=position_of(bound))
         return compile_scalar(bound, columns)
-
-    def is_evaluable(self, bound: exp.Expr) -> bool:
-        """Tell whether the evaluator can compute a bound expression without the query engine."""
-        return is_evaluable(bound)
 
     def type_of(self, bound: exp.Expr) -> SqlType:
         """Return the type of a bound expression."""

@@ -22,7 +22,7 @@ import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.ports import NewRows, Transaction
+from dsdb.sql.ports import Transaction
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.references import ChangedKeys, TableReferences
@@ -194,12 +194,6 @@ class TableWriter:
                     await statement.flush()
             await pause(part)
 
-    def insert_one(self, row: Row, writes: NewRows) -> None:
-        """Insert the only row of a transaction, whose commit checks that the keys are new.  The table must have no foreign keys."""
-        writes.insert(self.rows.key(row), self.rows.value(row))
-        for index in self._kept[1:]:
-            _insert_entry(index, row, writes, set())
-
     async def _check_absent(self, rows: Sequence[Row], txn: Transaction, seen: set[bytes], known: Collection[IndexEntries]) -> None:
         """Read the unique keys of new rows before any of them is written, because a read would also find flushed rows of this statement."""
         added: dict[bytes, _Entry] = {}
@@ -225,22 +219,22 @@ class TableWriter:
         if self.references is not None:
             self.references.note_updated(changes, statement.changed_keys)
         txn = statement.txn
-        moving = self.indexes_of(positions)
+        moving = self._indexes_of(positions)
         if not self.moves_keys(positions):
             for part in slices(changes, self._width):
                 for old, new in part:
-                    self.update_one(old, new, moving, txn)
+                    self._update_one(old, new, moving, txn)
                     if txn.is_full:
                         await statement.flush()
                 await pause(part)
             return
         await self._update_keys(changes, [self.primary, *moving], statement)
 
-    def indexes_of(self, positions: Collection[int]) -> list[IndexEntries]:
+    def _indexes_of(self, positions: Collection[int]) -> list[IndexEntries]:
         """Return the secondary indexes whose entries can change with the columns at some positions."""
         return [index for index in self.secondary if index.reads(positions)]
 
-    def update_one(self, old: Row, new: Row, indexes: Sequence[IndexEntries], txn: Transaction) -> None:
+    def _update_one(self, old: Row, new: Row, indexes: Sequence[IndexEntries], txn: Transaction) -> None:
         """Replace a row whose unique keys stay, and its entries in some indexes.  Foreign keys are not checked."""
         txn.put(self.rows.key(old), self.rows.value(new))
         for index in indexes:
@@ -301,7 +295,7 @@ class TableWriter:
             await pause(part)
 
 
-def _insert_entry(index: IndexEntries, row: Row, txn: NewRows, seen: set[bytes] | None) -> None:
+def _insert_entry(index: IndexEntries, row: Row, txn: Transaction, seen: set[bytes] | None) -> None:
     """Add the entry of a new row to an index.  seen: unique keys of the statement; None if they have been checked.
 
     Raises UniqueViolationError.

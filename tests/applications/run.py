@@ -29,9 +29,8 @@ RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
 LACKING = {
     "dagster_runs": "NOTIFY",
-    "dbt_project": "MERGE",
     "django_workers": "READ COMMITTED: concurrent workers get 40001",
-    "langgraph_checkpoints": "arrays of several dimensions, UPDATE in WITH",
+    "langgraph_checkpoints": "arrays of several dimensions",
     "optuna_study": "READ COMMITTED: concurrent workers get 40001",
     "pg_dump_restore": "what pg_dump queries, functions, triggers",
     "pgbench_default": "READ COMMITTED: concurrent clients get 40001",

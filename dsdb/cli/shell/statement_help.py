@@ -24,6 +24,9 @@ CREATE TABLE name AS query""",
     "EXPLAIN": "EXPLAIN [ANALYZE] [(FORMAT JSON)] statement",
     "INSERT": """INSERT INTO table [(column, …)] VALUES (value, …), … | query
     [ON CONFLICT [(column, …)] DO NOTHING | DO UPDATE SET column = value, …] [RETURNING value, …]""",
+    "MERGE": """MERGE INTO table USING table | (query) AS name ON condition
+    WHEN MATCHED [AND condition] THEN UPDATE SET column = value, … | DELETE | DO NOTHING
+    WHEN NOT MATCHED [AND condition] THEN INSERT [(column, …)] VALUES (value, …) | DO NOTHING""",
     "SELECT": """[WITH name AS (query), …]
 SELECT [DISTINCT] value [AS name], … FROM table [JOIN table ON condition] [WHERE condition] [GROUP BY value, …] [HAVING condition]
     [ORDER BY value [DESC], …] [LIMIT count] [OFFSET count] [FOR UPDATE [NOWAIT | SKIP LOCKED]]""",

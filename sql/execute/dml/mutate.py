@@ -48,6 +48,8 @@ class _Changes:
         self.updated: list[tuple[Row, Row]] = []
         self.deleted: list[Row] = []
         self.returned: HeldRows[Row] = HeldRows("the written rows need")
+        self.held: HeldRows[Row] = HeldRows("the rows to change need")
+        """Of a write that stores all its changes together: the rows of its source."""
         self.added_keys: set[bytes] = set()
         """Unique keys of the rows that it has inserted."""
         self.source_rows = self.written_rows = 0
@@ -70,6 +72,8 @@ class _Mutation:
         self._is_at_once = bool(updates) and write.writer.moves_keys(self._positions)
         self._width = len(write.names)
         self._has_siblings = mutate.has_siblings
+        self._is_bulk = write.bulk_binder is not None and write.is_statement and not mutate.has_siblings
+        """Whether many rows may be inserted as Arrow columns, unless a `Snapshot` hides the newest rows."""
 
     async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
         """Perform the write, and give the written rows if it has RETURNING."""
@@ -79,7 +83,7 @@ class _Mutation:
         found = await self._source.read(run)
         if not isinstance(found, pa.Table):
             await self._compute(found, changes, run)
-        elif write.bulk_binder is not None and len(found) > ROWS_ONE_BY_ONE_MAX and write.is_statement and not self._has_siblings:
+        elif len(found) > ROWS_ONE_BY_ONE_MAX and self._is_bulk and execution.txn is changes.statement.txn:
             changes.written_rows = await self._insert_many(found, run)
         else:
             parts, found = row_parts(found, self._source.columns), ()
@@ -98,6 +102,8 @@ class _Mutation:
         """Add the changes for some rows of the source."""
         for part in slices(rows, self._width) if rows else ():
             left = part
+            if self._is_at_once:
+                changes.held.take(part)
             for action in self._actions:
                 taken, left = await action.split(left, run)
                 if taken and action.action.command != NOTHING:

@@ -12,7 +12,7 @@ Invariants:
 
 from contextlib import aclosing
 
-from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Meter, OverBudgetError, Producer, Run, collect, give
 from dsdb.sql.execute.query.engine_runs import row_parts, run_stages, table_of
@@ -44,8 +44,8 @@ class Trials:
         trial.meter = Meter(self._budget)
         try:
             rows = await collect(self.by_rows, trial)
-        except (OverBudgetError, NumericOutOfRangeError):
-            # The engine also copes with a joined value that is too wide for the key that it is looked up in.
+        except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError):
+            # The engine can use files, and copes with a joined value that is too wide for the key that it is looked up in.
             self._failures += 1
             self.engine_runs = ENGINE_RUNS_MAX if self._is_unlikely else min(2 ** min(self._failures, 8) - 2, ENGINE_RUNS_MAX)
             return None

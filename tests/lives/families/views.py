@@ -21,7 +21,7 @@ def _query(draw: Draw, source: Relation) -> str:
 
 @kind(4)
 def create_view(draw: Draw) -> str:
-    options = draw.maybe(" WITH (security_invoker = true)", 0.1)
+    options = draw.maybe(f" WITH ({draw.one('security_invoker = true', 'check_option = cascaded')})", 0.2)
     return f"CREATE VIEW {draw.new_name()}{options} AS {_query(draw, draw.relation('rvm'))}"
 
 

@@ -1,4 +1,4 @@
-"""INSERT, UPDATE, DELETE and COPY FROM, with constants and with parameters."""
+"""INSERT, UPDATE, DELETE, MERGE and COPY FROM, with constants and with parameters, in WITH and through views."""
 
 from collections.abc import Iterator
 
@@ -121,9 +121,47 @@ def write_by_other_table(draw: Draw) -> str:
     joined = f"{draw.name(other)} AS q WHERE p.{column} = q.{match}"
     return draw.one(
         f"{change} WHERE {column} IN (SELECT {match} FROM {draw.name(other)}{draw.where(other.columns)})",
-        f"{change} FROM {joined}",
+        f"{change} FROM {joined}{draw.maybe(' RETURNING p.*')}",
         f"DELETE FROM {draw.name(table)} AS p USING {joined} AND {draw.condition(other.columns, 'q.')}",
     )
+
+
+@kind(4)
+def merge(draw: Draw) -> str:
+    table, other = draw.relation(), draw.relation("rvm")
+    column = draw.pick(table.key or table.columns)
+    match, changed = draw.matching(column, other.columns), draw.pick(_settable(draw, table))
+    columns = _given(draw, table, takes_numbers=False)
+    overriding = " OVERRIDING SYSTEM VALUE" if any(each.identity == "a" for each in columns) else ""
+    values = listed("q.k" if each is column and each.type == match.type else draw.value(each) for each in columns)
+    change = draw.one(f"UPDATE SET {changed} = {draw.value(changed)}", "DELETE")
+    matched = f" WHEN MATCHED AND {draw.condition(table.columns, 'p.')} THEN {draw.one('DELETE', 'DO NOTHING')}"
+    missing = f" WHEN NOT MATCHED THEN INSERT ({listed(columns)}){overriding} VALUES ({values})"
+    source = f"(SELECT DISTINCT {match} AS k FROM {draw.name(other)}{draw.where(other.columns)}) AS q ON p.{column} = q.k"
+    whens = f"{draw.maybe(matched)} WHEN MATCHED THEN {change}{draw.maybe(missing, 0.6)}"
+    return f"MERGE INTO {draw.name(table)} AS p USING {source}{whens}"
+
+
+@kind(3)
+def write_in_with(draw: Draw) -> str:
+    """Read a table in the statement that changes it."""
+    table = draw.relation()
+    name, change = draw.name(table), _assignment(draw, table, draw.pick(_settable(draw, table)))
+    write = draw.one(
+        insert_rows(draw, table, 2),
+        f"UPDATE {name} SET {change}{draw.where(table.columns)}",
+        f"DELETE FROM {name}{draw.where(table.columns)}",
+    )
+    rest = draw.one(f"SELECT * FROM written UNION ALL SELECT * FROM {name}", f"SELECT count(*) FROM {name}")
+    return f"WITH written AS ({write} RETURNING *) {rest}"
+
+
+@kind(2)
+def write_through_view(draw: Draw) -> str:
+    view = draw.relation("v")
+    column = draw.pick(view.columns)
+    write = draw.one(f"DELETE FROM {draw.name(view)}", f"UPDATE {draw.name(view)} SET {column} = {draw.value(column)}")
+    return f"{write}{draw.where(view.columns)}{_returning(draw)}"
 
 
 @kind(4)
