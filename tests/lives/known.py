@@ -87,7 +87,7 @@ KNOWN = (
     ),
     Known("COPY", "", "0A000 COPY FROM not supported with row-level", "dsdb applies policies to the rows of COPY FROM."),
     Known(
-        "INSERT", "23503", "23505",
+        "INSERT|WITH written AS \\(INSERT", "23503", "23505",
         "dsdb checks a row's foreign keys before its unique keys, which it checks with the write.",
     ),
     Known(
