@@ -172,13 +172,16 @@ def _merge_join(write: WriteBinder, node: exp.Expr, whens: Sequence[exp.Expr], o
 def _merge_action(write: WriteBinder, then: exp.Expr, scope: QueryScope) -> Action:
     command = _command_of(then)
     if command == UPDATE:
-        if not then.expressions or isinstance(then.expressions, exp.Star):
+        if not then.expressions:
             raise SqlSyntaxError("SET takes column = expression", position=position_of(then))
         return write.update(then.expressions, scope)
     if command == INSERT:
         names, row = then.this, then.expression
         if not isinstance(row, exp.Tuple) or not isinstance(names, exp.Tuple | None):
             raise SqlSyntaxError("INSERT in MERGE takes one row of VALUES, or DEFAULT VALUES", position=position_of(then))
+        for name in names.expressions if names else ():
+            if not isinstance(name, exp.Column):
+                raise SqlSyntaxError("INSERT takes a list of columns", position=position_of(name))
         positions, action = ColumnList(write, then, names.expressions if names else []).of_row(row.expressions, scope)
         write.relation.check(Right.INSERT, positions)
         return action

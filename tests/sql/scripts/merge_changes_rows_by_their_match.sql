@@ -146,6 +146,22 @@ MERGE INTO t USING s ON t.id = s.id;
 ---
 42601 syntax error at end of input
 
+MERGE INTO t USING s ON t.id = s.id WHEN THEN DELETE;
+---
+42601 syntax error at or near "THEN"
+
+MERGE INTO t USING s ON t.id = s.id WHEN MATCHED AND CASE WHEN true THEN true END DELETE;
+---
+42601 syntax error at end of input
+
+MERGE INTO t USING s ON t.id = s.id WHEN MATCHED THEN UPDATE *;
+---
+42601 syntax error at or near "*"
+
+MERGE t USING s ON t.id = s.id WHEN MATCHED THEN DELETE;
+---
+42601 syntax error at or near "t"
+
 MERGE INTO t USING t ON true WHEN MATCHED THEN DELETE;
 ---
 42712 name "t" specified more than once
