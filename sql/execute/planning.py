@@ -53,7 +53,6 @@ from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Parameter, type_of_parameter
 from dsdb.sql.execute.roles.named_objects import check_named_objects
 from dsdb.sql.execute.roles.policies import plan_policy
-from dsdb.sql.execute.roles.policy_queries import PolicyQueriesPlan
 from dsdb.sql.execute.roles.session_roles import follow_roles
 from dsdb.sql.execute.roles.statements import plan_role
 from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_create_sequence
@@ -274,9 +273,8 @@ def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
 
 
 def _plan_statement(statement: ParsedStatement, binder: StatementBinder) -> Plan:
-    with in_formats(formats_of(binder.session.settings)), binder.context.policy_values.gathered() as is_outermost:
-        plan = _plan_alone(statement, binder)
-    return PolicyQueriesPlan(plan, binder) if is_outermost and binder.context.policy_values.queries else plan
+    with in_formats(formats_of(binder.session.settings)):
+        return _plan_alone(statement, binder)
 
 
 def _plan_rows(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> Plan:
@@ -296,7 +294,7 @@ def _plan_rows(statement: ParsedStatement, tree: exp.Expr, binder: StatementBind
 
 
 def _plan_alone(statement: ParsedStatement, binder: StatementBinder) -> Plan:
-    """Plan a statement without the sub-queries of policies."""
+    """Plan a statement by its kind."""
     tree = statement.tree
     check_named_objects(tree, binder)
     if isinstance(tree, exp.Expr):

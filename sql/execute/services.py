@@ -15,7 +15,6 @@ from typing import Any, Protocol, TypeVar
 
 import pyarrow as pa
 
-from dsdb.sql.asked_items import NeededItemsError
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SequenceDescriptor, TableDescriptor
@@ -203,7 +202,6 @@ class Execution:
         "catalog",
         "draft",
         "explain_stages",
-        "find_items",
         "has_locked",
         "holds_catalog",
         "is_alone",
@@ -262,8 +260,6 @@ class Execution:
         """Messages for the client."""
         self.unchecked_keys: ChangedKeys | None = None
         """What the statement has changed about foreign keys, and not yet checked; None if no foreign key concerns its tables."""
-        self.find_items: Callable[[NeededItemsError], Awaitable[None]] | None = None
-        """Finds what an evaluation needs of the sub-queries of policies."""
         self.explain_stages: Callable[[EngineQuery, Execution], Awaitable[Result]] | None = None
         """Under EXPLAIN ANALYZE: runs the queries of the engine, and notes what they did."""
         self.written: set[int] = set()
@@ -285,17 +281,6 @@ class Execution:
         other = copy(self)
         other.parameters = parameters
         return other
-
-    async def evaluated(self, evaluate: Callable[[], T]) -> T:
-        """Evaluate expressions, again after each value that they need of a policy's sub-query was found."""
-        while True:
-            try:
-                return evaluate()
-            except NeededItemsError as error:
-                if self.find_items is None:
-                    raise
-                needed = error
-            await self.find_items(needed)
 
     @property
     def changed_keys(self) -> ChangedKeys:

@@ -12,10 +12,7 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, type_of
-from dsdb.sql.bind.policy_values import PolicyValues
-from dsdb.sql.bind.queries.references import reference_of
-from dsdb.sql.bind.queries.row_security import policy_of
+from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
@@ -71,7 +68,6 @@ class StatementBinder:
             settings=self._session_values,
             find_type=self.names.type,
             access=self.access,
-            policy_values=PolicyValues(self._plan_policy_query, parameter_count),
         )
 
     def _session_values(self) -> Mapping[str, str | None]:
@@ -99,7 +95,6 @@ class StatementBinder:
         binder.context.settings = binder._session_values
         binder.context.find_type = binder.names.type
         binder.access = binder.context.access = Access(catalog, self.session.current_user)
-        binder.context.policy_values = PolicyValues(binder._plan_policy_query, self.parameter_count)
         return binder
 
     def with_current_user(self, name: str) -> "StatementBinder":
@@ -212,28 +207,6 @@ class StatementBinder:
     def type_of(self, bound: exp.Expr) -> SqlType:
         """Return the type of a bound expression."""
         return type_of(bound)
-
-    def policy(self, table: TableDescriptor, scope: Scope, *commands: str, of_new_rows: bool = False) -> exp.Expr | None:
-        """Bind the condition that policies set for some commands on a table; None if they do not concern the user.
-
-        of_new_rows: the condition on rows that the statement writes.  Raises InsufficientPrivilegeError.
-        """
-        is_off = self.session.settings["row_security"] == "off"
-        values = self.context.policy_values
-        trees = [policy_of(table, self.access, command, values, self.names, is_off=is_off, of_new_rows=of_new_rows) for command in commands]
-        return conjunction([self.bind_condition(tree, scope, "POLICY") for tree in trees if tree is not None])
-
-    def _plan_policy_query(self, node: exp.Expr, access: Access) -> QueryPlan:
-        """Plan a sub-query of a policy with the rights of a user, or of a view's owner."""
-        for table in node.find_all(exp.Table):
-            reference = reference_of(table)
-            found = None if reference is None else self.catalog.table_by_id(reference.table_id)
-            if reference is not None and found is not None:
-                access.check_reached(found, Right.SELECT, [column_id for column_id, _ in reference.columns])
-        context = self.context.within("this clause")
-        context.access = access
-        with self.formats():
-            return QueryPlan(bind_whole_query(node, self.catalog, self.database.database_id, context))
 
     def plan_query(self, node: exp.Expr, *, as_of: str | None = None) -> QueryPlan:
         """Plan a query."""

@@ -13,7 +13,6 @@ from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
-from dsdb.sql.asked_items import AskedItems
 from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, NullNotAllowedError
 from dsdb.sql.functions.aggregates import folds
 from dsdb.sql.functions.casts import comparison_key
@@ -304,15 +303,10 @@ def forget_hashed_arrays() -> None:
 
 def _quantified(compare: Callable[[Any, Any], bool], *, is_all: bool) -> Callable[[Types, SqlType], Callable[..., Any]]:
     def make(types: Types, _: SqlType) -> Callable[..., Any]:
-        own_key = comparison_key(types[0])
-        key = own_key or (lambda item: item)
-        may_ask = compare is _COMPARE["="] and not is_all and own_key is None
-
+        key = comparison_key(types[0]) or (lambda item: item)
         is_membership = compare is _COMPARE["<>" if is_all else "="] and not (types[0].is_float or types[0].is_array)
 
         def evaluate(value: Any, items: Items | None) -> bool | None:
-            if may_ask and isinstance(items, AskedItems):
-                return None if value is None else items.has(value)
             if not items:
                 return None if items is None else is_all
             if value is None:

@@ -23,7 +23,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from sqlglot import exp
 
-from dsdb.sql.asked_items import NeededItemsError
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -204,7 +203,7 @@ class LeafEstimate:
             return None
         try:
             return self._names[node.this.name], {constant_value(operand, self._parameters) for operand in operands}
-        except (UnclearError, SqlError, NeededItemsError):
+        except (UnclearError, SqlError):
             return None
 
     def _equal_share(self, position: int, values: set[Datum], truth: pa.Array | None) -> float:
@@ -278,7 +277,7 @@ class LeafEstimate:
             return self._groups(window.args.get("partition_by") or ())
         try:
             counts = [0 if node is None else _number(node, self._parameters) for node in (leaf.tail.limit, leaf.tail.offset)]
-        except (SqlError, UnclearError, NeededItemsError):
+        except (SqlError, UnclearError):
             return self.rows
         return float(sum(counts)) if leaf.tail.limit is not None else self.rows
 

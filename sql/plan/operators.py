@@ -222,6 +222,10 @@ class With(Unary, frozen=True, kw_only=True, eq=False):
     writes: tuple[str, ...] = ()
 
 
+class ReadPresent(Unary, frozen=True, kw_only=True, eq=False):
+    """Runs its source in a transaction of its own, for a policy's sub-query in a statement about the past."""
+
+
 class LockedTable(NamedTuple):
     """A table whose rows are locked.  key: the columns that have the primary key of its row."""
 

@@ -12,7 +12,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from sqlglot import exp
 
-from dsdb.sql.asked_items import NeededItemsError
 from dsdb.sql.bind.bound import call_of, constant_of, is_constant, type_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.overloads import arguments_of
@@ -53,7 +52,7 @@ class SampledRows:
             truth = self._truth(condition)
             # A condition without columns has one value for all rows.
             return pa.repeat(truth, self.row_count) if isinstance(truth, pa.Scalar) else truth
-        except (pa.ArrowException, SqlError, ValueRangeError, KeyError, NeededItemsError) as error:
+        except (pa.ArrowException, SqlError, ValueRangeError, KeyError) as error:
             raise UnclearError(str(error)) from error
 
     def among(self, name: str, values: Sequence[Datum]) -> pa.Array | None:
@@ -129,7 +128,7 @@ class SampledRows:
             columns = [array_to_datums(layout_column(0, self._columns[name][1]), self.column(name).take(places)) for name in names]
             test = compile_scalar(condition, {name: at for at, name in enumerate(names)})
             passed = sum(test(row, self._parameters) is True for row in zip(*columns))
-        except (SqlError, KeyError, NeededItemsError) as error:
+        except (SqlError, KeyError) as error:
             raise UnclearError(str(error)) from error
         return passed / rows
 

@@ -245,7 +245,7 @@ def base_source(state: QueryState, table: TableDescriptor) -> BaseSource:
         for (engine_name, position), column in zip(positions.items(), table.columns)
     )
     source = BaseSource(state.input_name(), table, positions)
-    source.columns, source.access = columns, state.row_access
+    source.columns, source.access, source.is_in_policy = columns, state.row_access, bool(state.policy_tables)
     return source
 
 

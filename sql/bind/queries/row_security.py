@@ -13,7 +13,6 @@ from collections.abc import Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, conjuncts_of, constant, is_constant, mark
-from dsdb.sql.bind.policy_values import PolicyValues
 from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor, conditions_for
@@ -31,7 +30,6 @@ def policy_of(
     table: TableDescriptor,
     access: Access | None,
     command: str,
-    values: PolicyValues,
     names: Names,
     *,
     is_off: bool,
@@ -39,7 +37,7 @@ def policy_of(
 ) -> exp.Expr | None:
     """Return the condition that the policies set for a command, over the table's columns; None if they do not concern the user.
 
-    values: takes their sub-queries; is_off: row_security is off, so an error is wanted instead.  Raises InsufficientPrivilegeError.
+    is_off: row_security is off, so an error is wanted instead.  Raises InsufficientPrivilegeError.
     """
     if access is None or not access.is_filtered(table):
         return None
@@ -48,7 +46,7 @@ def policy_of(
     permissive, restrictive = conditions_for(table.policies, command, access.ids, of_new_rows=of_new_rows)
 
     def parsed(policy: PolicyDescriptor) -> exp.Expr:
-        return exp.paren(values.put_into(policy_condition(table, policy, names, of_new_rows=of_new_rows), table, access), copy=False)
+        return exp.paren(policy_condition(table, policy, names, of_new_rows=of_new_rows), copy=False)
 
     allowed = list(map(parsed, permissive))
     condition: exp.Expr = exp.paren(exp.or_(*allowed, copy=False), copy=False) if allowed else exp.false()

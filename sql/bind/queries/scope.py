@@ -98,15 +98,17 @@ class BaseSource:
         """Condition of row-level security."""
         self.columns: tuple[RelationColumn, ...] = ()
         self.access: Access | None = None
+        self.is_in_policy = False
+        """Whether a policy's sub-query reads it, which reads the present also in a statement about the past."""
 
     @property
     def is_stored(self) -> bool:
         """Whether its rows lie in ranges, and not at the gateway."""
         return not is_virtual(self.table) and not is_given(self.table)
 
-    def conditions(self) -> list[exp.Expr]:
-        """Return the policy, and the filters behind it."""
-        return guarded(self.policy, self.filters)
+    def conditions(self, more: Sequence[exp.Expr] = ()) -> list[exp.Expr]:
+        """Return the policy, and behind it the filters and some more conditions."""
+        return guarded(self.policy, [*self.filters, *more])
 
     def copy(self) -> "BaseSource":
         """Return a copy that can take further filters."""

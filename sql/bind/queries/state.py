@@ -15,6 +15,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import as_output, conjunction, constant, mark, type_of
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
+from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn
@@ -28,7 +29,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.rows.client_tables import given_descriptor
@@ -47,6 +48,7 @@ class Clause(enum.Enum):
     LIMIT = "LIMIT"
     VALUES = "VALUES"
     FUNCTION = "functions in FROM"
+    POLICY = "POLICY"
     UPDATE = "UPDATE"
     WHEN = "MERGE WHEN conditions"
     CONFLICT = "ON CONFLICT"
@@ -126,6 +128,8 @@ class QueryState:
         """Whose policies hold: the user's, or in a view its owner's."""
         self.bind_write: Callable[[exp.Expr, Environment], BoundQuery] | None = None
         """Binds INSERT, UPDATE, DELETE and MERGE; None if the statement may not write."""
+        self.policy_tables: list[int] = []
+        """Ids of the tables whose policies are being bound, each within the one before."""
         self.is_definition = False
         """Whether the query is only stored, so that a materialised view in it needs no rows."""
         self.view_depth = 0
@@ -188,18 +192,31 @@ class QueryState:
         return found or self.names.table(parts, position=position_of(node))
 
     def row_policy(self, source: BaseSource, commands: Sequence[str], *, of_new_rows: bool = False) -> exp.Expr | None:
-        """Bind the condition of a table's policies for some commands, if they concern its reader.  Raises InsufficientPrivilegeError."""
+        """Bind the condition of a table's policies for some commands, if they concern its reader.
+
+        of_new_rows: the condition on rows that the statement writes.  Raises InsufficientPrivilegeError, InvalidObjectDefinitionError.
+        """
         table, columns = source.table, source.columns
         if not table.has_row_security:
             return None
         is_off = self.context.settings().get("row_security") == "off"
-        values = self.context.policy_values
-        found = [policy_of(table, source.access, each, values, self.names, is_off=is_off, of_new_rows=of_new_rows) for each in commands]
+        found = [policy_of(table, source.access, command, self.names, is_off=is_off, of_new_rows=of_new_rows) for command in commands]
         trees = [tree for tree in found if tree is not None]
-        if not trees:
+        if not trees or source.access is None:
             return None
+        references = [reference for tree in trees for reference in map(reference_of, tree.find_all(exp.Table)) if reference is not None]
+        if references and table.table_id in self.policy_tables:
+            raise InvalidObjectDefinitionError(f'infinite recursion detected in policy for relation "{table.name}"')
+        for reference in references:
+            if (read := self.catalog.table_by_id(reference.table_id)) is not None:
+                source.access.check_reached(read, Right.SELECT, [column_id for column_id, _ in reference.columns])
         scope = QueryScope((Relation(alias=table.name, columns=columns),), columns)
-        return conjunction([self.condition(tree, scope, Clause.WHERE) for tree in trees])
+        outside, self.row_access = self.row_access, source.access
+        self.policy_tables.append(table.table_id)
+        bound = conjunction([self.condition(tree, scope, Clause.POLICY) for tree in trees])
+        self.policy_tables.pop()
+        self.row_access = outside
+        return bound
 
     def scalar(self, expr: exp.Expr, scope: QueryScope, clause: Clause, *, expected: SqlType | None = None) -> exp.Expr:
         """Bind a scalar expression of a clause."""

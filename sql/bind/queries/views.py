@@ -16,7 +16,8 @@ from contextlib import contextmanager
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, constant
+from dsdb.sql.bind.bound import as_output, column
+from dsdb.sql.bind.queries.barriers import barrier
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BoundQuery, PassedSource, RelationColumn
 from dsdb.sql.bind.queries.state import Environment, QueryState
@@ -29,14 +30,12 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import StatementTooComplexError
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.types.sql_type import BIGINT, TIMESTAMP, TIMESTAMPTZ
+from dsdb.sql.types.sql_type import TIMESTAMP, TIMESTAMPTZ
 
 DEPTH_MAX = 32
 """Views within views.  Each level takes some of the interpreter's stack."""
 VIEWS_MAX = 1_000
 """Views in a statement, each counted as often as it is used."""
-_ALL_ROWS = 2**61
-"""A LIMIT that no query reaches, and that the engine accepts."""
 
 
 def bind_view(state: QueryState, view: TableDescriptor) -> BoundQuery:
@@ -91,14 +90,11 @@ def _check_reader(state: QueryState, view: TableDescriptor, reader: Access) -> N
 
 
 def _behind_barrier(state: QueryState, bound: BoundQuery) -> BoundQuery:
-    """Keep the conditions of the outer query from the rows that a view hides, except those that cannot raise an error.
-
-    The engine moves no condition below a LIMIT.
-    """
+    """Keep the conditions of the outer query from the rows that a view hides, except those that cannot raise an error."""
     inner = {state.engine_name(): each for each in bound.columns}
     outputs = [as_output(column(each.engine_name, each.type, nullable=each.nullable, ordinal=0), name) for name, each in inner.items()]
     source = exp.From(this=bound.tree.subquery(state.query_name(), copy=False))
-    tree = exp.Select(expressions=outputs, from_=source, limit=exp.Limit(expression=constant(_ALL_ROWS, BIGINT)))
+    tree = exp.Select(expressions=outputs, from_=source, limit=barrier())
     columns = [msgspec.structs.replace(each, engine_name=name) for name, each in inner.items()]
     filterable = [
         PassedSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions}, is_harmless)

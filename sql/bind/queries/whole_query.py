@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.reads import check_reads, used_columns
@@ -42,6 +43,7 @@ def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext
 
 def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
     """Complete a bound query, and record the columns on which its plans depend."""
+    lift_policy_queries(state, bound.tree)
     used = used_columns(state, bound) | column_names([source.policy for source in state.sources if source.policy is not None])
     for source in state.sources:
         record_columns(state.catalog, source.table, [position for name, position in source.positions.items() if name in used])

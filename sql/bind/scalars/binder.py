@@ -13,7 +13,6 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import mark
-from dsdb.sql.bind.policy_values import PolicyValues
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -64,7 +63,7 @@ class BindContext:
     allows no sub-query.  settings: returns the values of current_database, current_user and the like.  given: tables that the client sends
     with the statement.  search_path: schemas for names without one.
     has_schema: tells whether there is a schema of a name.  find_type: returns a user's type by its dotted name.
-    access: what the user may read; None for statements of the node itself.  policy_values: takes the sub-queries of policies.
+    access: what the user may read; None for statements of the node itself.
     """
 
     def __init__(
@@ -82,7 +81,6 @@ class BindContext:
         has_schema: Callable[[str], bool] = lambda name: True,
         find_type: Callable[[Sequence[str]], SqlType | None] = lambda parts: None,
         access: Access | None = None,
-        policy_values: PolicyValues | None = None,
     ) -> None:
         self.parameters = parameters or ParameterTypes()
         self.parameter_count = parameter_count
@@ -96,7 +94,6 @@ class BindContext:
         self.has_schema = has_schema
         self.find_type = find_type
         self.access = access
-        self.policy_values = policy_values or PolicyValues()
 
     def within(
         self, clause: str, *, allow_aggregates: bool = False, allow_windows: bool = False, bind_subquery: SubqueryBinder | None = None
@@ -115,7 +112,6 @@ class BindContext:
             has_schema=self.has_schema,
             find_type=self.find_type,
             access=self.access,
-            policy_values=self.policy_values,
         )
 
 

@@ -17,7 +17,6 @@ from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
-from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, refuse_system
@@ -25,7 +24,6 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     CheckViolationError,
     DuplicateColumnError,
-    InsufficientPrivilegeError,
     NotNullViolationError,
     ObjectNotInStateError,
     SqlError,
@@ -56,9 +54,6 @@ class TableBinder(Protocol):
 
     def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> RowFunction:
         """Compile a bound expression.  columns: position in the row by engine name."""
-
-    def policy(self, table: TableDescriptor, scope: Scope, *commands: str, of_new_rows: bool = False) -> exp.Expr | None:
-        """Bind the condition that policies set for some commands on a table; None if they do not concern the user."""
 
 
 class Target:
@@ -171,12 +166,9 @@ def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: boo
 
 
 class RowRules:
-    """The generated columns, policies for new rows, NOT NULL and CHECK constraints of a table, compiled.
+    """The generated columns, NOT NULL and CHECK constraints of a table, compiled."""
 
-    commands: those whose policies hold for the rows; none for rows that dsdb itself writes, as for ON DELETE CASCADE.
-    """
-
-    def __init__(self, target: Target, binder: TableBinder, *commands: str) -> None:
+    def __init__(self, target: Target, binder: TableBinder) -> None:
         self._table = target.table
         self._shown = _readable(target.table, binder)
         becoming = {check.not_null for check in target.table.checks}
@@ -192,8 +184,6 @@ class RowRules:
             if check.not_null is None
         )
 
-        policies = [binder.policy(target.table, target.stored_scope, each, of_new_rows=each != SELECT) for each in commands]
-        self._policies = [binder.compile(policy, target.columns) for policy in policies if policy is not None]
         self.generated = tuple(
             (position, bind_generated(column, target, binder))
             for position, column in enumerate(target.table.columns)
@@ -217,7 +207,7 @@ class RowRules:
 
     def check_rows(self, rows: Sequence[Row], parameters: Sequence[Datum]) -> None:
         """Do for many rows what `check` does."""
-        required, has_conditions = self._required, bool(self._checks or self._policies)
+        required, has_conditions = self._required, bool(self._checks)
         for row in rows:
             if has_conditions:
                 self.check(row, parameters)
@@ -233,10 +223,7 @@ class RowRules:
         return tuple(row)
 
     def check(self, row: Sequence[Datum], parameters: Sequence[Datum]) -> None:
-        """Check a row.  Raises InsufficientPrivilegeError, NotNullViolationError, CheckViolationError."""
-        for allows in self._policies:
-            if allows(row, parameters) is not True:
-                raise InsufficientPrivilegeError(f'new row violates row-level security policy for table "{self._table.name}"')
+        """Check a row.  Raises NotNullViolationError, CheckViolationError."""
         for position in self._required:
             if row[position] is None:
                 column = self._table.columns[position]

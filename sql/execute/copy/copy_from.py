@@ -25,6 +25,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.client_inputs import InputStream
 from dsdb.sql.execute.copy.import_parts import PartJob, begin_part, end_part, run_job
 from dsdb.sql.execute.copy.ingest import open_ingest
+from dsdb.sql.execute.copy.row_policy import RowPolicy
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
@@ -58,7 +59,8 @@ class CopyPlan:
             if position not in positions:
                 check_default(binder, column)
         types = [given for _, given in stream.columns]
-        self._whole = WholeRows(self._target, positions, types, binder, binder.sequence, is_exact=True)
+        allows = RowPolicy(self._target.table, binder).allows if binder.access.is_filtered(self._target.table) else None
+        self._whole = WholeRows(self._target, positions, types, binder, binder.sequence, is_exact=True, allows=allows)
         self._writer = bind_writer(self._target, binder)
         self._part_of, self._after = statement.part_of, statement.after
 

@@ -7,8 +7,7 @@ Invariants:
 - COPY changes no value (`exact_casts`).  INSERT … SELECT rounds as PostgreSQL does.
 """
 
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 import pyarrow as pa
@@ -18,13 +17,13 @@ import trio
 from dsdb.sql.bind.scalars.session_formats import assignment_function, text_parser
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_generated, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor
-from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.errors import DatatypeMismatchError, InvalidDataError, NotNullViolationError, SqlError, concerning
+from dsdb.sql.errors import DatatypeMismatchError, InsufficientPrivilegeError, InvalidDataError, NotNullViolationError, SqlError, concerning
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.exact_casts import exact_cast
 from dsdb.sql.slices import SLICE_ROWS_MAX
+from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import RowFunction
 from dsdb.sql.types.sql_type import BIGINT, UNKNOWN, SqlType, TypeName
 from dsdb.storage.datum import Datum
@@ -135,10 +134,11 @@ class WholeRows:
         sequence_of: Callable[[int], SequenceDescriptor],
         *,
         is_exact: bool = False,
+        allows: Callable[[Sequence[Row], Execution], Awaitable[list[bool]]] | None = None,
     ) -> None:
         """positions, given: position in the table, and type, of each column of the batches; is_exact: refuse to round.
 
-        Raises SqlErrors.
+        allows: tests rows against the policies for INSERT.  Raises SqlErrors.
         """
         self._target = target
         self._positions = positions
@@ -156,8 +156,8 @@ class WholeRows:
             for at, column in absent
             if column.identity is not None
         ]
-        has_rules = bool(target.table.checks) or binder.access.is_filtered(target.table)
-        self._rules = RowRules(target, binder, INSERT) if has_rules else None
+        self._allows = allows
+        self._rules = RowRules(target, binder) if target.table.checks or allows is not None else None
         self._required = [at for at, column in enumerate(columns) if not column.nullable]
         self._layouts = [layout_column(0, column.type) for column in columns]
         self._schema = pa.schema([pa.field(f"c{at}", row_arrow.arrow_type(layout)) for at, layout in enumerate(self._layouts)])
@@ -222,13 +222,18 @@ class WholeRows:
                 raise _of_row(concerning(error, table, column=name), first_row + at, name)
 
     async def _check_rules(self, rules: RowRules, rows: pa.RecordBatch, first_row: int, execution: Execution) -> None:
-        """Raise CheckViolationError for a row that violates a CHECK constraint."""
+        """Raise CheckViolationError for a row that violates a CHECK constraint, InsufficientPrivilegeError for a policy."""
         for begin in range(0, rows.num_rows, SLICE_ROWS_MAX):
             part = rows.slice(begin, SLICE_ROWS_MAX)
             datums = [row_arrow.array_to_datums(layout, array) for layout, array in zip(self._layouts, part.columns)]
-            for at, row in enumerate(zip(*datums)):
+            found = list(zip(*datums))
+            allowed = None if self._allows is None else await self._allows(found, execution)
+            for at, row in enumerate(found):
                 try:
-                    await execution.evaluated(partial(rules.check, row, execution.parameters))
+                    if allowed is not None and not allowed[at]:
+                        name = self._target.table.name
+                        raise InsufficientPrivilegeError(f'new row violates row-level security policy for table "{name}"')
+                    rules.check(row, execution.parameters)
                 except SqlError as error:
                     raise _of_row(error, first_row + begin + at, None) from None
             await trio.lowlevel.checkpoint()

@@ -46,7 +46,7 @@ def read_view(statement: CreateViewStatement, binder: StatementBinder) -> ViewDe
     stored = stored_query(query, None, binder)
     state = query_state(binder.catalog, binder.database.database_id, binder.context)
     state.is_definition = True
-    with binder.context.policy_values.gathered(), binder.formats():
+    with binder.formats():
         bound = bind_query(state, query, Environment())
     check_reads(state, bound)
     names = [*statement.columns, *(found.name for found in bound.columns[len(statement.columns) :])]

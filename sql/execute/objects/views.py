@@ -32,7 +32,6 @@ from dsdb.sql.execute.objects.new_tables import fill_table, untyped_columns
 from dsdb.sql.execute.objects.view_definition import ViewDefinition, read_view
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes
-from dsdb.sql.execute.roles.policy_queries import run_policy_queries
 from dsdb.sql.execute.services import Execution, names_of
 from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
@@ -206,9 +205,7 @@ class RefreshPlan:
         self._check(view, binder.names)
         # The rows must not depend on who refreshes them.
         binder = binder.with_current_user(binder.access.of_role(view.owner_id).role.name)
-        with binder.context.policy_values.gathered():
-            query = binder.plan_view(view)
-        await run_policy_queries(binder, execution)
+        query = binder.plan_view(view)
         found = await query.snapshot_table(execution) if self._statement.has_data else None
         editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
         editor.replace_table(view, _replace(with_new_indexes(view), version=view.version + 1, is_populated=found is not None))

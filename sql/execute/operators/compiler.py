@@ -24,6 +24,7 @@ COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = 
     operators.Sort: groups.compile_sort,
     operators.Distinct: steps.compile_distinct,
     operators.Limit: steps.compile_limit,
+    operators.ReadPresent: scans.compile_read_present,
     operators.With: sets.compile_with,
     operators.LockRows: locks.compile_lock_rows,
     operators.SkipLocked: locks.compile_skip_locked,

@@ -14,7 +14,7 @@ from dsdb.sql.execute.operators.batching import BATCHED
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import filtering
-from dsdb.sql.plan.operators import Scan
+from dsdb.sql.plan.operators import ReadPresent, Scan
 from dsdb.sql.plan.spans import SPANS_MAX
 from dsdb.sql.plan.tree.scans import LOOKUP_COST
 from dsdb.sql.ports import SpanScan
@@ -35,6 +35,21 @@ def compile_scan(scan: Scan, compile_: Compile) -> Producer:
     """Compile a scan."""
     compiled = _CompiledScan(scan, compile_)
     return compiled.by_keys if scan.access.is_point else compiled.by_spans
+
+
+def compile_read_present(present: ReadPresent, compile_: Compile) -> Producer:
+    """Compile a read of the present.  So access that a deleted row gave ends at once, as after REVOKE."""
+    source = compile_(present.source)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        if ReadPresent not in run.shared:
+            run.shared[ReadPresent] = run.execution.within(run.execution.services.begin())
+        now = run.fork()
+        now.execution = run.shared[ReadPresent]
+        now.reader = now.execution.txn
+        return await source(now, consume, wanted)
+
+    return produce
 
 
 class _CompiledScan:

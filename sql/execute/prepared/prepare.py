@@ -85,8 +85,7 @@ def columns_of(statement: ParsedStatement, binder: StatementBinder) -> tuple[Res
     tree = statement.tree
     if not isinstance(tree, exp.Query | exp.Values) and not (isinstance(tree, WRITES) and tree.args.get("returning")):
         return None
-    with binder.context.policy_values.gathered():
-        return binder.bind_writing(statement).columns if writes_in(tree) else binder.plan_query(tree).columns
+    return binder.bind_writing(statement).columns if writes_in(tree) else binder.plan_query(tree).columns
 
 
 class DeallocatePlan:

@@ -66,16 +66,17 @@ class QueryPlan:
         self.sleeps = any(call.name == SLEEP for call in calls)
         self.has_effects = any(map(is_effect, nodes))
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
-        self._trees: dict[tuple[str, bool], CompiledTree] = {}
-        """By the setting `executor`, and by whether they use indexes."""
+        self._trees: dict[tuple[str, bool, bool], CompiledTree] = {}
+        """By the setting `executor`, and by whether they use indexes and read the past."""
 
     async def tree(self, execution: Execution) -> CompiledTree:
         """Return the operators for a run.  Raises FeatureNotSupportedError."""
-        key = executor, uses_indexes = execution.session.settings["executor"], execution.may_use_indexes()
+        session = execution.session
+        key = executor, uses_indexes, reads_past = session.settings["executor"], execution.may_use_indexes(), session.reads_past
         tree, statistics_of = self._trees.get(key), execution.services.statistics.of
         if tree is None or (tree.statistics and any(statistics_of(table) is not known for table, known in tree.statistics)):
             known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
-            options = Options(Executor(executor), uses_indexes, lambda table: known[table.table_id], execution.parameters)
+            options = Options(Executor(executor), uses_indexes, reads_past, lambda table: known[table.table_id], execution.parameters)
             mark_if_long(execution.text)
             tree = self._trees[key] = await run_in_thread_if_heavy(CompiledTree, self.query, options)
         return tree

@@ -12,14 +12,15 @@ from typing import assert_never
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.queries.from_clause import base_source
+from dsdb.sql.bind.queries.scope import QueryScope, Relation
+from dsdb.sql.bind.queries.state import Clause
+from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree
-from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.catalog.rights import Access
-from dsdb.sql.catalog.roles import ROOT
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
@@ -157,8 +158,9 @@ class _PolicyChange:
 
 def compile_condition(tree: exp.Expr, table: TableDescriptor, binder: StatementBinder) -> None:
     """Check that the stored condition of a policy fits a table.  Raises SqlErrors."""
-    target = Target(table, binder.database.name)
-    with binder.context.policy_values.gathered():
-        # Whether somebody may run the sub-queries shows when they do.
-        values = binder.context.policy_values.put_into(tree, table, Access(binder.catalog, ROOT.name, ROOT))
-        binder.compile(binder.bind_condition(values, target.scope, "POLICY"), target.columns)
+    # Whether somebody may run the sub-queries shows when they do.
+    state = query_state(binder.catalog, binder.database.database_id, binder.as_root().context)
+    state.is_definition = True
+    columns = base_source(state, table).columns
+    with binder.formats():
+        state.condition(tree, QueryScope((Relation(alias=table.name, columns=columns),), columns), Clause.POLICY)

@@ -1,4 +1,4 @@
-"""Rewrites the sub-queries of a new policy so that they can run before a statement.
+"""Rewrites the sub-queries of a new policy so that they do not use the row, as the nodes of released versions require.
 
     EXISTS (SELECT FROM members m WHERE m.tenant = docs.tenant AND m.name = current_user)
                         ─▶   tenant IN (SELECT m.tenant FROM members m WHERE m.name = current_user)
@@ -7,9 +7,10 @@ Invariants:
 - No stored sub-query uses columns of the policy's table.
 """
 
+from collections.abc import Iterator
+
 from sqlglot import exp
 
-from dsdb.sql.bind.policy_values import is_below_connectors, query_of, query_places
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Environment
@@ -28,14 +29,39 @@ def independent_condition(text: str, scope: QueryScope, binder: StatementBinder)
     scope: the columns of the policy's table.
     """
     tree: exp.Expr = exp.paren(parse_expression(text), copy=False)
-    for place in list(query_places(tree)):
+    for place in list(_query_places(tree)):
         if isinstance(place, exp.Exists) and isinstance(place.this, exp.Select) and not place.this.expressions:
             place.this.set("expressions", [exp.Literal.number(1)])
-        if not _is_bound(query_of(place), binder):
+        if not _is_bound(_query_of(place), binder):
             # This finds names that nobody knows.
-            _bind(query_of(place), binder, Environment(parent=scope))
+            _bind(_query_of(place), binder, Environment(parent=scope))
             place.replace(_independent(place, binder))
     return tree
+
+
+def _is_below_connectors(place: exp.Expr) -> bool:
+    """Tell whether a condition treats NULL like false at this place: only AND and OR are above it."""
+    node = place.parent
+    while isinstance(node, exp.And | exp.Or | exp.Paren):
+        node = node.parent
+    return node is None
+
+
+def _query_places(tree: exp.Expr) -> Iterator[exp.Expr]:
+    """Yield the expressions with the outermost sub-queries: IN, EXISTS, or the query itself."""
+    for node in tree.dfs(prune=_is_place):
+        if _is_place(node):
+            yield node
+
+
+def _is_place(node: exp.Expr) -> bool:
+    return isinstance(node, exp.Query | exp.Exists) or (isinstance(node, exp.In) and node.args.get("query") is not None)
+
+
+def _query_of(place: exp.Expr) -> exp.Expr:
+    """Return the sub-query of such an expression."""
+    found: exp.Expr = place.args["query"] if isinstance(place, exp.In) else place.this if isinstance(place, exp.Exists) else place
+    return found
 
 
 def _bind(query: exp.Expr, binder: StatementBinder, environment: Environment) -> None:
@@ -59,7 +85,7 @@ def _independent(place: exp.Expr, binder: StatementBinder) -> exp.Expr:
 
     An IN may be NULL where the condition was false, which makes no difference below AND and OR.
     """
-    query = query_of(place).unnest()
+    query = _query_of(place).unnest()
     clauses = {name for name, value in query.args.items() if value}
     if (
         not isinstance(place, exp.Exists | exp.In)
@@ -85,7 +111,7 @@ def _independent(place: exp.Expr, binder: StatementBinder) -> exp.Expr:
         inner, outer = outer, inner
     if not is_own(inner):
         raise _refused()
-    is_exact = not is_below_connectors(place)
+    is_exact = not _is_below_connectors(place)
     if is_exact:
         own.append(exp.Is(this=inner.copy(), expression=exp.Null(), negate=True))
     if isinstance(place, exp.In):

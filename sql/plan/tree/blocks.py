@@ -15,8 +15,10 @@ from contextlib import suppress
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, conjuncts_of, constant, constant_of, is_constant, mark, type_of
+from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
+from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, is_volatile, own_nodes, rewritten, with_columns
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.functions import OVERLOADS
@@ -44,6 +46,9 @@ class Clauses:
         self.is_distinct = distinct is not None
         self.distinct_on: list[exp.Expr] = list(distinct.args["on"].expressions) if distinct and distinct.args.get("on") else []
         self.limit, self.offset = clause_of(select, "limit"), clause_of(select, "offset")
+        self.is_barrier = is_barrier(self.limit)
+        """Whether conditions that may raise errors must stay outside."""
+        self.limit = None if self.is_barrier else self.limit
         self.is_grouped = bool(select.args.get("group") or self.having) or any(map(contains_aggregate, self.scalars()))
 
     def scalars(self) -> list[exp.Expr]:
@@ -83,6 +88,8 @@ def _may_push(condition: exp.Expr, select: exp.Expr, clauses: Clauses) -> bool:
     if clauses.limit or clauses.offset or clauses.distinct_on or (clauses.is_grouped and not select.args.get("group")):
         return False
     if any(is_volatile(node) for value in clauses.outputs.values() for node in value.walk()):
+        return False
+    if clauses.is_barrier and not is_harmless(with_columns(condition, clauses.outputs)):
         return False
     values = [clauses.outputs[name] for name in sorted(column_names([condition])) if name in clauses.outputs]
     return not any(contains_aggregate(value) or value.find(exp.Query) for value in values)

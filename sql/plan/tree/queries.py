@@ -14,7 +14,7 @@ from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_volatile, with_clauses, with_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.plan.operators import Append, CteScan, Estimate, Operator, Project, RecursiveUnion, SetOperation, Values, With
+from dsdb.sql.plan.operators import Append, CteScan, Estimate, Operator, Project, ReadPresent, RecursiveUnion, SetOperation, Values, With
 from dsdb.sql.plan.tree.blocks import distinct, plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
 from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, engine_query
@@ -47,6 +47,9 @@ def plan_tree(query: WholeQuery, options: Options) -> Tree:
 
 def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:
     """Plan a query or an item of FROM.  columns: of the result, if it is the whole statement.  Raises EngineOnlyError, NoOrderError."""
+    if set(scope.read_present(node)) == {True}:
+        source = msgspec.structs.replace(scope, reads_past=False).plan(node, request)
+        return ReadPresent(columns=source.columns, estimate=source.estimate, source=source)
     if scope.is_trial or not scope.suits_engine(node):
         return _by_rows(node, scope, request)
     kept = [condition for condition in request.conditions if not scope.suits_engine(condition)]

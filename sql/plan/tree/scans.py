@@ -44,7 +44,7 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     table, positions = source.table, source.positions
     if not source.is_stored:
         raise EngineOnlyError(f'reading "{table.name}"')
-    conditions = [*source.conditions(), *request.conditions]
+    conditions = source.conditions(request.conditions)
     immediate = [plan_scalar(each, positions, scope) for each in conditions if is_immediate(each)]
     access = key_access(table, immediate, positions)
     paths: list[IndexPath | None] = [None]

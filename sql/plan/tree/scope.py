@@ -49,11 +49,13 @@ class EngineOnlyError(FeatureNotSupportedError):
 class Options(NamedTuple):
     """What a plan depends on besides its query.
 
-    uses_indexes: false for reads that are older than an index.  values: the parameters of the first run, which only suggest a LIMIT.
+    uses_indexes: false for reads that are older than an index.  reads_past: the statement is AS OF SYSTEM TIME.
+    values: the parameters of the first run, which only suggest a LIMIT.
     """
 
     executor: Executor
     uses_indexes: bool
+    reads_past: bool
     statistics_of: StatisticsOf
     values: Sequence[Datum]
 
@@ -134,7 +136,7 @@ class Planning:
 
     def scope(self) -> "Scope":
         """Return the scope of the outermost query."""
-        return Scope(planning=self, count=self.parameter_count)
+        return Scope(planning=self, count=self.parameter_count, reads_past=self.options.reads_past)
 
     def statistics_of(self, table: TableDescriptor) -> TableStatistics | None:
         """Return a table's statistics, and note that the plan rests on them."""
@@ -174,6 +176,7 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
 
     count: the number of parameters before the statement values.  outer: the parameter's number for each column of outer plans.
     ctes: the queries of WITH around it, by engine name.  is_trial: an `Adaptive` is above, so the engine takes all of it or nothing.
+    reads_past: its tables are read as of an earlier time.
     """
 
     planning: Planning
@@ -181,6 +184,7 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
     outer: Mapping[str, int] = {}
     ctes: Mapping[str, WithQuery] = {}
     is_trial: bool = False
+    reads_past: bool = False
 
     def plan(self, query: exp.Expr, request: Request = WHOLE) -> Operator:
         """Plan a query here.  Raises EngineOnlyError, NoOrderError."""
@@ -210,7 +214,12 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
 
     def suits_engine(self, node: exp.Expr) -> bool:
         """Tell whether the engine can run a query on its own."""
-        return not self.ctes_in(node) and not any(map(is_effect, node.walk()))
+        return not self.ctes_in(node) and not any(map(is_effect, node.walk())) and not any(self.read_present(node))
+
+    def read_present(self, node: exp.Expr) -> list[bool]:
+        """Tell for each table of a tree whether it is read at another time than this scope's; [] if all are read at one."""
+        sources = self.planning.sources
+        return [sources[table.name].is_in_policy for table in node.find_all(exp.Table) if table.name in sources] if self.reads_past else []
 
 
 def parameter(number: int, type_: SqlType, name: str | None = None) -> exp.Expr:
