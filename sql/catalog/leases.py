@@ -108,6 +108,7 @@ class CatalogLeases:
         self._outdated_nodes = outdated_nodes
         self._on_catalog = on_catalog
         self._duration = from_milliseconds(duration_ms)
+        self._duration_s = duration_ms / 1000
         self._current: Catalog | None = None
         """The newest catalogue that this node has read; None before the first lease."""
         self._users: dict[int, int] = {}
@@ -178,7 +179,7 @@ class CatalogLeases:
     @property
     def is_old(self) -> bool:
         """Whether the lease may expire soon, after a quiet time."""
-        return trio.current_time() - self._renewed_at > self._duration / from_milliseconds(1000) / 2
+        return trio.current_time() - self._renewed_at > self._duration_s / 2
 
     async def renew_if_old(self) -> None:
         """Renew the lease if it `is_old`.  Raises what `renew` raises."""
@@ -234,7 +235,7 @@ class CatalogLeases:
         """Renew the lease while statements use it, until cancelled."""
         await self.renew()
         task_status.started()
-        pause_s = self._duration / from_milliseconds(1000) / 3
+        pause_s = self._duration_s / 3
         while True:
             await trio.sleep(pause_s)
             lags = self._row is not None and self._current is not None and self._row.version < self._current.version
