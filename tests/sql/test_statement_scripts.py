@@ -73,7 +73,8 @@ def test_script_with_the_engine_as_source(path: Path, monkeypatch: pytest.Monkey
     monkeypatch.setitem(DEFAULT_SETTINGS, "executor", "engine")
     text = path.read_text()
     for got, wanted in zip(trio.run(replayed, text).split("\n\n"), text.split("\n\n"), strict=True):
-        assert got == wanted or re.search("EXPLAIN|FOR UPDATE", wanted)
+        # The engine's errors lack their details.
+        assert got in (wanted, wanted.partition("\ndetail: ")[0]) or re.search("EXPLAIN|FOR UPDATE", wanted)
 
 
 def test_a_large_update_evaluates_its_condition_once_for_each_row(monkeypatch: pytest.MonkeyPatch) -> None:

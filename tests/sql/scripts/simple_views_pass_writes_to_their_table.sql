@@ -195,3 +195,12 @@ CREATE VIEW guarded WITH (security_barrier) AS SELECT * FROM t WHERE m <> 61; UP
 ---
 CREATE VIEW
 UPDATE 0
+
+CREATE TABLE open (id INT); INSERT INTO open VALUES (3); CREATE VIEW listed WITH (security_barrier) AS SELECT * FROM t WHERE id IN (SELECT id FROM open); DELETE FROM listed WHERE 100 / (m - 61) < 0 RETURNING id;
+---
+CREATE TABLE
+INSERT 0 1
+CREATE VIEW
+id
+3
+DELETE 1
