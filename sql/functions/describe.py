@@ -193,7 +193,9 @@ def _row(overload: Overload) -> str:
         call = f" {name} ".join(arguments) if len(arguments) == 2 else f"{name} {arguments[0]}"
     if name in _SIGNS:
         call = f"{_SIGNS[name]} {arguments[0]}"
-    place = _PLACES[overload.evaluate is not None, overload.engine is not None or overload.plain_function is not None]
+    in_rows = overload.evaluate is not None or overload.has_effect
+    in_engine = overload.engine is not None or overload.plain_function is not None or not in_rows
+    place = _PLACES[in_rows, in_engine]
     return f"| `{call}` | {_shown(overload.result)} | {place} |".replace("||", "\\|\\|")
 
 

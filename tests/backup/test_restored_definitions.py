@@ -228,7 +228,7 @@ WITHOUT_IDS = {
     "ColumnDescriptor": "column_id initial statistics_target",
     "SqlType": "precision scale length",
     "EnumLabels": "values adding",
-    "IndexDescriptor": "index_id stored buckets rows_id hashed",
+    "IndexDescriptor": "index_id stored buckets rows_id hashed other_nulls",
     "IndexColumn": "column_id",
     "IndexExpression": "column_id",
     "CheckDescriptor": "not_null",

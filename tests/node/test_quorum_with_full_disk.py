@@ -52,7 +52,8 @@ def test_writes_fail_and_name_the_full_disk_while_reads_go_on(gateway: int) -> N
         assert ("Free some space" in caught.value.hint) == isinstance(caught.value, CannotConnectNowError)
         for _ in range(6):
             await trio.sleep(10)
-            await _run(nodes[gateway], "SELECT * FROM t")
+            # A read of the key must wait, because the outcome of its write is open.
+            await _run(nodes[gateway], "SELECT * FROM t WHERE n > 1")
 
     simulate(body)
 

@@ -240,7 +240,7 @@ def test_statements_by_key_use_no_engine(sql: str) -> None:
         await database.run(session, "INSERT INTO t VALUES (1, 1), (2, 2)")
         await database.run(session, sql)
         assert database.runner.stages == []
-        await database.run(session, "SELECT * FROM t")
+        await database.run(session, "SET executor = engine; SELECT * FROM t")
         assert len(database.runner.stages) == 1
 
     with_table(scenario)

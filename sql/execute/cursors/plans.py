@@ -29,7 +29,7 @@ class DeclarePlan:
         self._text = text
         self._options = options
         self._query = query
-        self.is_writing = False
+        self.is_writing: bool = False
         self.is_reading = query.is_reading
 
     async def run(self, execution: Execution) -> Result:

@@ -71,6 +71,7 @@ SELECT 2
 SELECT make_timestamptz(2022, 5, 1, 12, 0, 0, '3');
 ---
 22023 invalid input syntax for type numeric time zone: "3"
+hint: Numeric time zones must have "-" or "+" as first character.
 
 SELECT interval 'P0002-10-15T10:30:20', interval '2 days - 12:34:56', interval '@ 1 hour @ 42 minutes ago', interval '1.5 weeks', date_trunc('year', interval '27 mons 3 days');
 ---
@@ -109,6 +110,7 @@ SELECT to_timestamp('2022 03 Jul', 'YYYY MM Mon');
 SELECT to_date('2005 52 07', 'YYYY IW DD');
 ---
 22007 invalid combination of date conventions
+hint: Do not mix Gregorian and ISO week date conventions in a formatting template.
 
 SELECT to_char(t::timestamp, 'IY IDDD B.C. a.m. SS.FF1 FF4') FROM spelled WHERE id > 6 ORDER BY id;
 ---
