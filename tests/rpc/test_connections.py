@@ -22,7 +22,8 @@ PORT = Address("10.0.0.1", 7432)
 
 def _dispatcher() -> ConnectionDispatcher:
     # These tests open no sessions.
-    return ConnectionDispatcher(RpcServer(Registry()), SessionServer(cast(StatementPort, SimpleNamespace(prepare_in_thread=None)), node_id=1), None)
+    executor = cast(StatementPort, SimpleNamespace(prepare_in_thread=None))
+    return ConnectionDispatcher(RpcServer(Registry()), SessionServer(executor, node_id=1), None)
 
 
 def test_a_busy_node_serves_a_client_that_connected_before_many_silent_ones() -> None:

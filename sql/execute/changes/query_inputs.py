@@ -29,6 +29,8 @@ class ChangeInputs:
         services = self._execution.services
         moments = [await self._moment(use, place) for place in range(len(use.moments))]
         after, until = moments[0], moments[1] if len(moments) > 1 else await self._execution.txn.read_timestamp()
+        if len(moments) == 1 and after is not None and until is not None and (self._text(use, 0) or "").startswith("-"):
+            after = min(after, until)  # the clock has gone on since the statement took its timestamp
         if until is None or (after is not None and after > until):
             raise InvalidParameterError("the second moment must not come before the first")
         required = await self._check_readable(use, until if after is None else after, until)
@@ -78,6 +80,10 @@ class ChangeInputs:
 
     async def _moment(self, use: ChangesInput, place: int) -> Timestamp | None:
         """Return the timestamp that an argument means, as AS OF SYSTEM TIME takes it; None for NULL."""
+        text = self._text(use, place)
+        return None if text is None else await past_timestamp(text, self._execution.services)
+
+    def _text(self, use: ChangesInput, place: int) -> str | None:
         node = use.moments[place]
         value = compile_scalar(node, {})((), self._execution.parameters)
-        return None if value is None else await past_timestamp(format_text(value, type_of(node)), self._execution.services)
+        return None if value is None else format_text(value, type_of(node))

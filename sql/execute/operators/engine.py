@@ -42,6 +42,7 @@ class Trials:
             return None
         trial = run.fork()
         trial.meter = Meter(self._budget)
+        trial.meter.is_heavy = run.meter.is_heavy
         try:
             rows = await collect(self.by_rows, trial)
         except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError):

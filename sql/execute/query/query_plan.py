@@ -27,7 +27,7 @@ from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.sessions.effects import SLEEP
-from dsdb.sql.memory_budget import HeldRows
+from dsdb.sql.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
@@ -35,6 +35,9 @@ from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.worker_thread import mark_if_long, run_in_thread_if_heavy
+
+_LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial"})
+"""Functions that can make very long values of short ones.  The row executor evaluates their queries in a thread."""
 
 
 class CompiledTree:
@@ -64,6 +67,7 @@ class QueryPlan:
         calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
         self._fetching = FETCHING_FUNCTIONS.intersection(call.name for call in calls)
         self.sleeps = any(call.name == SLEEP for call in calls)
+        self._makes_long_values = any(call.name in _LENGTHENING for call in calls)
         self.has_effects = any(map(is_effect, nodes))
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self._trees: dict[tuple[str, bool, bool], CompiledTree] = {}
@@ -90,6 +94,7 @@ class QueryPlan:
         if self._fetching:
             await self.fetch_catalog(execution)
         tree, run = await self.tree(execution), begin_run(execution)
+        run.meter.is_heavy |= self._makes_long_values
         if self.sleeps and is_statement and not self.is_writing:
             if self.is_reading:
                 await execution.check_and_release_catalog()
@@ -99,10 +104,10 @@ class QueryPlan:
         if tree.by_rows is not None:
             found = await gathered(tree.by_rows, run, self.columns)
             if isinstance(found, list):
-                return self._of_rows(found)
+                return await self._counted(found, execution) if self._makes_long_values else self._of_rows(found)
             return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
         if tree.trials is not None and (rows := await tree.trials.rows(run)) is not None:
-            return self._of_rows(rows)
+            return await self._counted(rows, execution) if self._makes_long_values else self._of_rows(rows)
         if is_statement and self.is_reading:
             await execution.check_and_release_catalog()
         assert tree.in_engine is not None, "one of the executors runs it"
@@ -121,6 +126,13 @@ class QueryPlan:
         """Read what the query's functions need of the cluster, because they cannot wait for it themselves."""
         if isinstance(reader := execution.session.caller.reader, StatementReader):
             await reader.fetch(self._fetching)
+
+    async def _counted(self, rows: list[Row], execution: Execution) -> Result:
+        """Return rows that may have long values.  Then they become a table, whose memory counts."""
+        if sum([len(value) for row in rows for value in row if isinstance(value, str | bytes)]) <= FREE_BYTES:
+            return self._of_rows(rows)
+        found = await table_of(self._of_rows(rows), execution)
+        return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
 
     def _of_rows(self, rows: list[Row]) -> Result:
         # A query without columns has one for the engine.
