@@ -17,7 +17,7 @@ from dsdb.sql.types.sql_type import TypeName
 from tests.differential.edges import is_left_out
 from tests.differential.evaluators import REFUSED, STATEMENT_EXPRESSIONS, Answer, ByKey, Cell, Constants, InPostgres, OverRows, Tables
 from tests.differential.every_call import Case, calls, casts, comparisons, edge_rows, text_rows
-from tests.differential.peers import Dsdb, Postgres
+from tests.differential.peers import EXECUTORS, Dsdb, Postgres
 from tests.differential.postgres import run_postgres
 
 _TOLERANCES = {TypeName.REAL: 1e-6, TypeName.DOUBLE: 1e-13, TypeName.DECIMAL: 1e-15}
@@ -28,6 +28,7 @@ class Comparison:
     """All expressions with their values by key, and differences since the last check.  counts: same, refused, left out, different."""
 
     def __init__(self, seed: int) -> None:
+        self._seed = seed
         self.texts = {"edges": edge_rows(seed), "texts": text_rows()}
         self.cases: list[Case] = [*calls(), *comparisons(), *casts()]
         self.counts: Counter[str] = Counter()
@@ -53,7 +54,7 @@ class Comparison:
             self._compare("over rows", case, answer)
 
     def constants(self, cases: Sequence[Case]) -> None:
-        """Compare with statements over constants, which return one row each."""
+        """Compare with statements over constants, which return one row each.  The executors take turns."""
         rng = random.Random(len(cases))
         sound = {case: [key for key, cell in self.answers[case].cells.items() if not cell.sqlstate] for case in cases}
         chosen = [(case, rng.choice(keys)) for case, keys in sound.items() if keys]
@@ -61,8 +62,10 @@ class Comparison:
         try:
             way = Constants(database, self.texts)
             for start in range(0, len(chosen), STATEMENT_EXPRESSIONS):
+                executor = EXECUTORS[(self._seed + start // STATEMENT_EXPRESSIONS) % len(EXECUTORS)]
+                database.use(executor)
                 for case, key, cell in way.run(chosen[start : start + STATEMENT_EXPRESSIONS]):
-                    self._compare("constants", case, Answer(self.answers[case].type, {key: cell}))
+                    self._compare("constants" if executor == "rows" else "over rows", case, Answer(self.answers[case].type, {key: cell}))
         finally:
             database.close()
 

@@ -1,5 +1,7 @@
 """Compares queries between PostgreSQL and an embedded node of dsdb, which has each table in one range and split into many.
 
+Each query runs by rows and by the engine.
+
 python -m tests.differential.compare_queries --minutes 5 [--seed N]
 """
 
@@ -14,7 +16,7 @@ from collections.abc import Iterator
 
 from tests.differential.difference import difference
 from tests.differential.expressions import Expressions
-from tests.differential.peers import Dsdb, Outcome, Peer, Postgres
+from tests.differential.peers import EXECUTORS, Dsdb, Outcome, Peer, Postgres
 from tests.differential.postgres import run_postgres
 from tests.differential.queries import Queries, Query
 from tests.differential.tables import KEYS, ROWS, TABLES, statements
@@ -24,9 +26,13 @@ REFUSED = "0A000"
 
 
 class Differences:
-    """Runs queries on both databases, and collects differences.  counts: same, refused, different."""
+    """Runs queries on both databases, and collects differences.  counts: same, refused, different.
 
-    def __init__(self, postgres: Peer, ours: Peer) -> None:
+    is_sample: a query runs by one executor, which its text determines, instead of both.
+    """
+
+    def __init__(self, postgres: Peer, ours: Dsdb, *, is_sample: bool = False) -> None:
+        self._is_sample = is_sample
         self.postgres = postgres
         self.ours = ours
         self.found: list[str] = []
@@ -34,25 +40,37 @@ class Differences:
 
     def with_postgres(self, query: Query, label: str = "") -> None:
         """Compare with PostgreSQL.  A query that dsdb refuses (0A000) is only counted."""
-        theirs, ours = self.postgres.run(query.over()), self.ours.run(query.over())
-        if ours.sqlstate == REFUSED and theirs.sqlstate != REFUSED:
-            self.counts["refused"] += 1
-            return
-        self._keep(difference(theirs, ours, query.order, is_quotient=True), query.over(), label)
+        theirs = self.postgres.run(query.over())
+        for executor in self._executors(query.text):
+            ours = self.ours.run(query.over())
+            if ours.sqlstate == REFUSED and theirs.sqlstate != REFUSED:
+                self.counts["refused"] += 1
+            else:
+                self._keep(difference(theirs, ours, query.order, is_quotient=True), query.over(), f"{label} {executor}")
 
     def split_and_whole(self, query: Query, label: str = "") -> None:
         """Compare tables of one range with split ones."""
-        whole, split = self.ours.run(query.over()), self.ours.run(query.over("_split"))
-        self._keep(difference(whole, split, query.order), query.over("_split"), f"{label} split")
+        for executor in self._executors(query.text):
+            whole, split = self.ours.run(query.over()), self.ours.run(query.over("_split"))
+            self._keep(difference(whole, split, query.order), query.over("_split"), f"{label} {executor} split")
 
     def two_texts(self, first: str, second: str, label: str = "") -> None:
-        """Compare two equivalent texts, and the first one with PostgreSQL."""
-        outcomes: list[Outcome] = [self.ours.run(first), self.ours.run(second)]
+        """Compare a text by rows with an equivalent one by the engine."""
+        outcomes: list[Outcome] = []
+        for executor, text in zip(EXECUTORS, (first, second)):
+            self.ours.use(executor)
+            outcomes.append(self.ours.run(text))
         if any(outcome.sqlstate == REFUSED for outcome in outcomes):
-            # The point path supports more expressions than the engine.
+            # The row executor supports more expressions than the engine.
             self.counts["refused"] += 1
             return
         self._keep(difference(*outcomes, is_quotient=True), f"{first}\n{second}", f"{label} paths")
+
+    def _executors(self, text: str) -> Iterator[str]:
+        """Switch to each executor that a query runs by."""
+        for executor in [random.Random(text).choice(EXECUTORS)] if self._is_sample else EXECUTORS:
+            self.ours.use(executor)
+            yield executor
 
     def _keep(self, why: str, sql: str, label: str) -> None:
         self.counts["different" if why else "same"] += 1

@@ -6,17 +6,18 @@
     t_over      columnar blocks of an older state, split, with newer changes as rows
     t_buffered  the same blocks, with the changes in an open transaction, which only its session sees
 
-Later the tables with blocks are split too, and folding continues while queries run.
+Later the tables with blocks are split too, and folding continues while queries run.  A seed gives each state its executor.
 """
 
 from __future__ import annotations
 
+import random
 import time
 from collections.abc import Sequence
 
 import msgspec
 
-from tests.differential.peers import Dsdb, Outcome
+from tests.differential.peers import EXECUTORS, Dsdb, Outcome
 from tests.differential.schemas import Table
 
 FOLDED_S = 30.0
@@ -47,7 +48,15 @@ class Conditions:
     def __init__(self, plain: Dsdb, other: Dsdb, tables: Sequence[Table]) -> None:
         self.sessions = {"plain": plain, "open": other}
         self.tables = tables
+        self.executors = dict.fromkeys(self.ALL, "auto")
         self._changes: list[str] = []
+
+    def choose_executors(self, seed: str) -> None:
+        """Give the states their executors for the following queries and changes.  Each executor gets at least one."""
+        rng = random.Random(f"{seed} executors")
+        executors = [*EXECUTORS, *rng.choices(("auto", *EXECUTORS), k=len(self.ALL) - len(EXECUTORS))]
+        rng.shuffle(executors)
+        self.executors = dict(zip(self.ALL, executors))
 
     def prepare(self) -> None:
         """Create and fill all tables.  Raises BrokenError."""
@@ -81,6 +90,7 @@ class Conditions:
         """Run a change on all tables.  Return SQLSTATEs by suffix.  Raises BrokenError."""
         found = {}
         for condition in self.ALL:
+            self.sessions[condition.session].use(self.executors[condition])
             if condition.session == "open":
                 self.run("SAVEPOINT s", "open")
             outcome = self.run(text.replace("@@", condition.suffix), condition.session)
@@ -95,6 +105,7 @@ class Conditions:
         """Run a query on one state of the tables.  Repeat it after temporary errors for up to `patience_s`."""
         deadline = time.monotonic() + patience_s
         while True:
+            self.sessions[condition.session].use(self.executors[condition])
             if condition.session == "open":
                 self.run("SAVEPOINT s", "open")
             outcome = self.run(query.replace("@@", condition.suffix), condition.session)

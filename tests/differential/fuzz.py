@@ -68,6 +68,7 @@ class Round:
         for _ in range(queries):
             self._number += 1
             seed = f"{self.name}.{self._number}"
+            self.conditions.choose_executors(seed)
             self.compare(PlannerQueries(seed, self._columns).make(), seed)
             self.relate(seed)
 
@@ -100,6 +101,7 @@ class Round:
         for _ in range(changes):
             self._number += 1
             seed = f"{self.name}.{self._number}"
+            self.conditions.choose_executors(seed)
             text = _change(random.Random(seed), self.tables)
             states = self.conditions.change(text)
             if self._postgres is not None:
@@ -130,6 +132,7 @@ class Round:
         if not why:
             return
         lines = [f"{label}: {why}", f"    {text}"]
+        lines.append("    executors: " + ", ".join(f"t{each.suffix} {executor}" for each, executor in self.conditions.executors.items()))
         if differs is not None:
             small = shrunk(text.replace("@@", ""), lambda smaller: differs(self._suffixed(smaller)))
             lines.append(f"    smaller: {small}")

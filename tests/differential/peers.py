@@ -28,6 +28,9 @@ SQL_TYPES_BY_OID = {
 }  # fmt: skip
 """PostgreSQL's types by their oid; `regtype` and `unknown` are text in dsdb."""
 
+EXECUTORS = ("rows", "engine")
+"""The values of the setting `executor` that force one.  Left to itself, dsdb would read the small tables of tests by rows."""
+
 
 class Outcome(msgspec.Struct, frozen=True):
     """The outcome of a query: names, types and rows, or the SQLSTATE and message of its error."""
@@ -93,6 +96,10 @@ class Dsdb:
         names = tuple(TypeName.TEXT if type_.name is TypeName.UNKNOWN else type_.name for type_ in types)
         return Outcome(tuple(column.name for column in shape.columns), names, texts)
 
+    def use(self, executor: str) -> None:
+        """Run the following statements by an executor."""
+        self.run(f"SET executor = {executor}")
+
     def close(self) -> None:
         self.connection.close()
 
@@ -107,4 +114,6 @@ def _spelled(value: object, type_: SqlType) -> str | None:
         return None
     if type_.name is TypeName.DECIMAL:
         value = Decimal(str(value))
+    elif type_.is_array and type_.element.name is TypeName.DECIMAL and isinstance(value, list | tuple):
+        value = [None if item is None else Decimal(str(item)) for item in value]
     return format_text(tuple(value) if isinstance(value, list) else value, type_)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Compares dsdb with PostgreSQL 15, split tables with whole ones, and the point path with the engine, on generated queries.
+"""Compares dsdb with PostgreSQL 15, split tables with whole ones, and the row executor with the engine, on generated queries.
 
 `make differential MINUTES=10` runs longer, with other seeds.
 """
@@ -31,9 +31,9 @@ def databases() -> Iterator[Differences]:
     running.__exit__(None, None, None)
 
 
-@pytest.fixture
-def differences(databases: Differences) -> Differences:
-    return Differences(databases.postgres, databases.ours)
+@pytest.fixture(params=["one executor", pytest.param("both executors", marks=pytest.mark.long)])
+def differences(databases: Differences, request: pytest.FixtureRequest) -> Differences:
+    return Differences(databases.postgres, databases.ours, is_sample=request.param == "one executor")
 
 
 def test_generated_queries_return_the_same(differences: Differences) -> None:

@@ -1,4 +1,4 @@
-"""Sessions and their settings: the time zone, the search path, settings of the application, start-up options, and resets."""
+"""Sessions and their settings: the time zone, the search path, settings of the application, start-up options, resets, and the executor."""
 
 from collections.abc import Iterator
 
@@ -59,6 +59,18 @@ def show_settings(draw: Draw) -> str:
 def write_again(draw: Draw) -> Iterator[str]:
     if draw.schema.is_read_only and draw.chance(0.4):
         yield "RESET default_transaction_read_only"
+
+
+@kind(8)
+def choose_executor(draw: Draw) -> Command:
+    return call("executor", draw.pick(draw.life.sessions), draw.one("engine", "engine", "rows", "auto"))
+
+
+@command
+def executor(life: Life, name: str, value: str) -> None:
+    """Set the executor of a session in dsdb alone.  A failed transaction keeps the one that it has."""
+    if name in life.sessions and life.sessions[name].ours.status != "failed":
+        life.ask(f"SET executor = {value}", life.sessions[name].ours)
 
 
 @kind(2)
