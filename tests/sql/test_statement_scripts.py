@@ -2,10 +2,13 @@
 
 A script has prose (`#`), statements that end with `;`, `---`, and the output up to an empty line.  A first line `-- session ann` runs them
 in another session, of that user.  DSDB_REWRITE=1 writes the output anew; read it before you commit.
+
+Scripts also run with each executor forced.  Prose that begins with `# Executors differ:` says why a statement has two answers.
 """
 
 import os
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -65,16 +68,27 @@ def test_script(path: Path) -> None:
     assert output == text
 
 
-@pytest.mark.parametrize(
-    "path", [path for path in SCRIPTS if re.search(r"^(UPDATE|DELETE) .*WHERE", path.read_text(), re.MULTILINE)], ids=lambda path: path.stem
-)
-def test_script_with_the_engine_as_source(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Find the rows to change by the engine, as in large tables."""
-    monkeypatch.setitem(DEFAULT_SETTINGS, "executor", "engine")
+def comparable(script: str) -> list[list[str]]:
+    """Return the lines of the blocks that both executors must answer alike.  Without ORDER BY, they are sorted."""
+    script = re.sub(r"\ndetail: .*", "", script)  # the engine's errors lack their details
+    left_out = re.compile(r"\bEXPLAIN\b|# Executors differ:")
+    blocks = [block for block in script.strip().split("\n\n") if not left_out.search(block.split("\n---\n")[0])]
+    return [block.split("\n") if "ORDER BY" in block else sorted(block.split("\n")) for block in blocks]
+
+
+def forced_runs() -> Iterator[object]:
+    """Yield each script with each executor.  `make test` takes those that find rows to change by the engine, as in large tables."""
+    for path in SCRIPTS:
+        has_changes = re.search(r"^(UPDATE|DELETE) .*WHERE", path.read_text(), re.MULTILINE)
+        yield pytest.param(path, "engine", id=f"{path.stem}-engine", marks=() if has_changes else pytest.mark.long)
+        yield pytest.param(path, "rows", id=f"{path.stem}-rows", marks=pytest.mark.long)
+
+
+@pytest.mark.parametrize(("path", "executor"), list(forced_runs()))
+def test_script_by_one_executor(path: Path, executor: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(DEFAULT_SETTINGS, "executor", executor)
     text = path.read_text()
-    for got, wanted in zip(trio.run(replayed, text).split("\n\n"), text.split("\n\n"), strict=True):
-        # The engine's errors lack their details.
-        assert got in (wanted, wanted.partition("\ndetail: ")[0]) or re.search("EXPLAIN|FOR UPDATE", wanted)
+    assert comparable(trio.run(replayed, text)) == comparable(text)
 
 
 def test_a_large_update_evaluates_its_condition_once_for_each_row(monkeypatch: pytest.MonkeyPatch) -> None:

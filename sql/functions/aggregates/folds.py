@@ -72,8 +72,8 @@ def average(types: Sequence[SqlType], result: SqlType) -> Fold:
 
 
 def extreme(choose: Callable[..., Any]) -> FoldMaker:
-    """Return the maker of min() or max()."""
-    return lambda types, result: of_values(lambda values: choose(values, key=comparison_key(types[0])))
+    """Return the maker of min() or max().  Of equal values, such as 1.0 and 1.00, the last one wins, as in PostgreSQL."""
+    return lambda types, result: of_values(lambda values: choose(reversed(values), key=comparison_key(types[0])))
 
 
 def count(rows: Sequence[Sequence[Any]]) -> int:

@@ -7,10 +7,11 @@ import re
 from collections.abc import Callable, Sequence
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidParameterError, NullNotAllowedError
+from dsdb.sql.functions.aggregates import folds
 from dsdb.sql.functions.casts import CAST_UDFS
 from dsdb.sql.functions.json import access
 from dsdb.sql.functions.python_udfs import define_udf
-from dsdb.sql.functions.registry import FunctionKind, define, type_of_code
+from dsdb.sql.functions.registry import Fold, FoldMaker, FunctionKind, define, type_of_code
 from dsdb.sql.functions.sort_keys import engine_sort_key
 from dsdb.sql.types.json_text import normalised, quoted
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
@@ -83,6 +84,16 @@ def _object_aggregate(arguments: Sequence[str], _: Sequence[SqlType], result: Sq
     return _of_type(f"('{{{{ ' || string_agg({arguments[0]}, ', '{{o}}){{c}} || ' }}}}')", result)
 
 
+def _enclosing(pattern: str, join: Fold) -> FoldMaker:
+    """Return the maker of the fold that joins pieces, and puts them into the brackets of a pattern."""
+
+    def make(_: Sequence[SqlType], result: SqlType) -> Fold:
+        finish: Callable[[str], str] = str if result.name is TypeName.JSON else normalised
+        return lambda rows: finish(pattern % join(rows)) if rows else None
+
+    return make
+
+
 def _define_pieces() -> None:
     define("JSON_STRING(text) -> text", engine=_ENGINE_STRING, evaluate=quoted)
     engine = f"(CASE WHEN {{0}} IN {_NO_NUMBERS} THEN '\"' || {{0}} || '\"' ELSE {{0}} END)"
@@ -100,11 +111,12 @@ def _define_pieces() -> None:
 
 
 def _define_aggregates() -> None:
+    of_items, of_members = _enclosing("[%s]", folds.joined), _enclosing("{ %s }", folds.of_values(", ".join))
     for code in ("json", "jsonb"):
         array = _of_type(_ARRAY_AGGREGATE, type_of_code(code))
-        define(f"{code}_agg(text, text) -> {code}", engine=array, kind=FunctionKind.AGGREGATE, strict=False)
+        define(f"{code}_agg(text, text) -> {code}", engine=array, fold=of_items, kind=FunctionKind.AGGREGATE, strict=False)
         define(f"{code}_agg(text, text, each, text) -> {code}", engine=_distinct_aggregate, kind=FunctionKind.AGGREGATE, strict=False)
-        define(f"{code}_object_agg(text) -> {code}", engine=_object_aggregate, kind=FunctionKind.AGGREGATE, strict=False)
+        define(f"{code}_object_agg(text) -> {code}", engine=_object_aggregate, fold=of_members, kind=FunctionKind.AGGREGATE, strict=False)
 
 
 _define_pieces()

@@ -164,11 +164,15 @@ class Planning:
 
 
 class WithQuery(NamedTuple):
-    """A query of WITH.  inlined: its tree, if it is planned where it is used; else it runs once, and has so many `rows`."""
+    """A query of WITH.  inlined: its tree, if it is planned where it is used; else it runs once, and has so many `rows`.
+
+    streamed: its plan, if that gives its rows directly to its only reader.
+    """
 
     inlined: exp.Expr | None
     rows: float = 1.0
     has_effects: bool = False
+    streamed: Operator | None = None
 
 
 class Scope(msgspec.Struct, frozen=True, kw_only=True):

@@ -35,6 +35,7 @@ SELECT 'inf'::numeric - 'inf', 1 / 'inf'::numeric, ln('inf'::numeric), log(2, 'i
 NaN | 0 | Infinity | Infinity | NaN
 SELECT 1
 
+# Executors differ: the error has other words by rows.
 SELECT w::numeric(10,2) FROM n;
 ---
 22003 cannot convert infinity to numeric

@@ -241,6 +241,7 @@ id
 202
 SELECT 2
 
+# Executors differ: the index decides between rows that tie.
 SELECT id, city FROM users ORDER BY city DESC, age LIMIT 2;
 ---
 id | city
@@ -257,6 +258,7 @@ Limit  (cost=8.00..18.00 rows=2)
 Executor: rows on the gateway, or the engine beyond a cost of 2000
 EXPLAIN
 
+# Executors differ: the index decides between rows that tie.
 SELECT id, city FROM users WHERE city IS NOT NULL ORDER BY city DESC NULLS LAST, age DESC LIMIT 2;
 ---
 id | city

@@ -60,6 +60,27 @@ WITH RECURSIVE a AS (SELECT * FROM b), b AS (SELECT * FROM a) SELECT * FROM a;
 ---
 0A000 mutual recursion between WITH items is not implemented
 
+# A LIMIT ends a recursion.
+
+WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r) SELECT n FROM r WHERE n % 2 = 0 LIMIT 2 OFFSET 1;
+---
+n
+4
+6
+SELECT 2
+
+SELECT k, (WITH RECURSIVE r(n) AS (SELECT k UNION ALL SELECT n + k FROM r WHERE n < 99) SELECT n FROM r LIMIT 1 OFFSET 2) AS third
+FROM (VALUES (1), (5)) AS v(k) ORDER BY k;
+---
+k | third
+1 | 3
+5 | 15
+SELECT 2
+
+SET executor = engine;
+---
+SET
+
 # PostgreSQL stops this one by the LIMIT.
 
 WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL (WITH RECURSIVE q(n) AS (SELECT n FROM r UNION ALL SELECT n FROM q) SELECT n FROM q)) SELECT n FROM r LIMIT 3;
