@@ -17,12 +17,12 @@ from sqlglot import exp
 
 from bench.table import keep
 from bench.tpch_queries import TABLES, queries
+from dsdb.sql.bind.definitions.tables import read_table
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, FIRST_DATABASE_ID, DatabaseDescriptor
-from dsdb.sql.execute.ddl.create_table import read_table
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import parse_statements
 
 NEW_GOAL_MS = 5.0

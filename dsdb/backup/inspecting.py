@@ -20,6 +20,7 @@ from dsdb.backup.restoring import index_writer, unfinished_warning
 from dsdb.backup.row_source import stored_values
 from dsdb.backup.table_files import read_rows
 from dsdb.backup.threads import in_thread
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, FIRST_DATABASE_ID, DatabaseDescriptor
@@ -29,7 +30,6 @@ from dsdb.sql.errors import DataCorruptedError, InvalidDataError, SqlError
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, TEXT

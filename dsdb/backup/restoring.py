@@ -31,6 +31,9 @@ from dsdb.backup.own_session import OwnSession
 from dsdb.backup.placing import Placing, warning
 from dsdb.backup.row_source import RowSource
 from dsdb.backup.threads import in_thread
+from dsdb.sql.bind.definitions.view_text import relation_name
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import current_database
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -50,9 +53,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.copy.ingest import open_ingest
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.ownership import check_changes
-from dsdb.sql.execute.services import Execution, current_database
-from dsdb.sql.execute.show.view_text import relation_name
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.transactions.as_of import moment_of
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.transfer.backup_statements import RestoreStatement

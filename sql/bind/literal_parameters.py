@@ -12,7 +12,7 @@ Invariants:
 - The steps of a run fail if binding its exact text would fail, or would give another type.  The caller then binds the exact text.
 - After `close` the nodes are ordinary parameters.
 
-Not here: the passes over a statement, and the cache (`dsdb.sql.execute.shared_plans`).
+Not here: the passes over a statement, and the cache (`dsdb.sql.bind.statements.shared_plans`).
 """
 
 from collections.abc import Callable, Sequence

@@ -7,9 +7,9 @@ A statement in a transaction is noted when it has run, whether or not the transa
 
 from collections.abc import Collection
 
+from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
 from dsdb.sql.execute.services import AuditSink, Execution
-from dsdb.sql.execute.statement_kinds import catalog_change
 from dsdb.sql.hidden_passwords import without_passwords
 from dsdb.sql.parse.parser import ParsedStatement
 

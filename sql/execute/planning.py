@@ -16,7 +16,12 @@ from typing import Any
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.indexes import bind_create_index
 from dsdb.sql.bind.scalars.session_formats import Formats, formats_of, in_formats, text_parser
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.named_objects import check_named_objects
+from dsdb.sql.bind.statements.shared_plans import make_shared_plan, shared_plan
+from dsdb.sql.bind.statements.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.rights import acting_role
@@ -32,11 +37,10 @@ from dsdb.sql.execute.copy.import_parts import ImportPlan
 from dsdb.sql.execute.cursors.plans import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.execute.ddl.alter.actions import plan_alter
 from dsdb.sql.execute.ddl.alter.comments import plan_comment
-from dsdb.sql.execute.ddl.alter.indexes import DropIndexPlan, ReindexPlan
+from dsdb.sql.execute.ddl.alter.indexes import DropIndexPlan, ReindexPlan, plan_create_index
 from dsdb.sql.execute.ddl.analyze import AnalyzePlan
 from dsdb.sql.execute.ddl.backups import BackupPlan
 from dsdb.sql.execute.ddl.cluster_commands import ClusterCommandPlan, ConfigurePlan
-from dsdb.sql.execute.ddl.indexes import plan_create_index
 from dsdb.sql.execute.ddl.schedules import SchedulePlan
 from dsdb.sql.execute.discard import DiscardPlan
 from dsdb.sql.execute.dml.deferred_constraints import SetConstraintsPlan
@@ -45,13 +49,12 @@ from dsdb.sql.execute.objects.comments import COMMENTED_OBJECTS, plan_object_com
 from dsdb.sql.execute.objects.new_tables import plan_create
 from dsdb.sql.execute.objects.statements import plan_object
 from dsdb.sql.execute.objects.views import RefreshPlan, plan_create_view
-from dsdb.sql.execute.plan_cache import CachedPlan, SizedCache
+from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.prepared.describe import describe_statement
 from dsdb.sql.execute.prepared.prepare import DeallocatePlan, PreparePlan
 from dsdb.sql.execute.query.explain import ExplainPlan
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Parameter, type_of_parameter
-from dsdb.sql.execute.roles.named_objects import check_named_objects
 from dsdb.sql.execute.roles.policies import plan_policy
 from dsdb.sql.execute.roles.session_roles import follow_roles
 from dsdb.sql.execute.roles.statements import plan_role
@@ -59,10 +62,7 @@ from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_creat
 from dsdb.sql.execute.services import Plan
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
 from dsdb.sql.execute.setting_changes import SetPlan
-from dsdb.sql.execute.shared_plans import make_shared_plan, shared_plan
 from dsdb.sql.execute.show.show import ShowPlan, SplitPlan
-from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.execute.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text
 from dsdb.sql.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.parse.alter_statements import AlterStatement
@@ -96,6 +96,7 @@ from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
 from dsdb.sql.parse.writes.parts import writes_in
 from dsdb.sql.plurals import counted
+from dsdb.sql.sized_cache import SizedCache
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, TypeName
 from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
@@ -170,7 +171,7 @@ class StatementPlanner:
         found = self._descriptions.get(key)
         if found is None:
             with in_formats(formats_of(session.settings)):
-                found = describe_statement(exact(statement), StatementBinder(catalog, session, declared, count), _plan_statement)
+                found = describe_statement(exact(statement), session, StatementBinder(catalog, session, declared, count), _plan_statement)
             if isinstance(statement.tree, exp.Expr) and is_cached(statement) and catalog.version >= 0:
                 self._descriptions.keep(key, found, size)
         # A session tells its prepared statements apart by identity.
@@ -224,14 +225,15 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     acting_role(recording, session.user)  # a user without a role is refused once there are roles
     # Many plans keep their binder and bind parts later, perhaps for another session.  By then this one may have another role or zone.
     is_shared = is_cached(statement)
-    binder = StatementBinder(recording, copy(session) if is_shared else session, types, statement.parameters)
+    session = copy(session) if is_shared else session
+    binder = StatementBinder(recording, session, types, statement.parameters)
     plan = _plan_statement(statement, binder)
     if statement.literals is not None and not isinstance(plan, QueryPlan):
         raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
     converters = parameter_converters(types, binder)
     # Schema changes are not cached, and look up most of their names only when they run.
     if is_shared:
-        binder.session.forget_statement()
+        session.forget_statement()
         recording.release_others()
     tables, is_long = recording.named_tables, len(statement.text) > SCANNED_CHARS_MAX
     return CachedPlan(
@@ -285,11 +287,11 @@ def _plan_rows(statement: ParsedStatement, tree: exp.Expr, binder: StatementBind
         return WritePlan(binder.bind_writing(statement))
     match tree:
         case exp.Create() if tree.args.get("kind") == "INDEX":
-            return plan_create_index(tree, binder)
+            return plan_create_index(bind_create_index(tree, binder), binder)
         case exp.Create():
             return plan_create(tree, binder)
         case exp.Query() | exp.Values():
-            return binder.plan_query(tree, as_of=statement.as_of)
+            return QueryPlan(binder.bind_query(tree), as_of=statement.as_of)
     raise FeatureNotSupportedError(f"{tree.key.upper()} is not supported")
 
 

@@ -11,18 +11,17 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 from copy import copy
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 import pyarrow as pa
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, empty_draft
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.catalog.search_path import Names, refuse_system
 from dsdb.sql.cluster_ports import ClusterSteering, ClusterView
-from dsdb.sql.errors import InvalidCatalogNameError, SqlError, WrongObjectTypeError
+from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.result import Notice, Parameter, Result
@@ -427,43 +426,3 @@ class Plan(Protocol):
 
     async def run(self, execution: Execution) -> Result:
         """Run the statement in the attempt's transaction."""
-
-
-def current_database(catalog: Catalog, session: SessionState) -> DatabaseDescriptor:
-    """Return the session's database.  Raises InvalidCatalogNameError if it has been dropped."""
-    database = catalog.database(session.database)
-    if database is None:
-        raise InvalidCatalogNameError(f'database "{session.database}" does not exist')
-    return database
-
-
-def names_of(catalog: Catalog, session: SessionState) -> Names:
-    """Return the names that the session can use.  Raises InvalidCatalogNameError."""
-    database = current_database(catalog, session)
-    names = Names(catalog, database.database_id, database.name, session.search_path)
-    # A session whose role was dropped can still run RESET ROLE.
-    role = catalog.role(session.current_user)
-    return names if role is None or role.is_superuser else names.usable_by(Access(catalog, role.name, role))
-
-
-def find_table(parts: Sequence[str], catalog: Catalog, session: SessionState, *, position: int | None = None) -> TableDescriptor:
-    """Return the table of a dotted name, which may be a materialised view.
-
-    Raises InvalidCatalogNameError, UndefinedTableError; FeatureNotSupportedError for another database than the session's;
-    WrongObjectTypeError for a view; WrongObjectTypeError or InsufficientPrivilegeError for schema `system`, which is read-only.
-    """
-    table = find_table_or_view(parts, catalog, session, position=position)
-    if table.is_view:
-        raise WrongObjectTypeError(f'"{table.name}" is not a table', position=position)
-    return table
-
-
-def find_table_or_view(parts: Sequence[str], catalog: Catalog, session: SessionState, *, position: int | None = None) -> TableDescriptor:
-    """Do the same as `find_table`, but return views too."""
-    refuse_system(parts)
-    return names_of(catalog, session).table(parts, position=position)
-
-
-def table_parts(node: Any) -> tuple[str, ...]:
-    """Return the dotted name of a parsed table node."""
-    return tuple(part.name for part in node.parts)

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
-from dsdb.sql.catalog.search_path import parse_search_path
+from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, parse_search_path
 from dsdb.sql.catalog.temporary import NO_OBJECTS
 from dsdb.sql.errors import UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.client_inputs import NO_INPUTS, StatementInputs
@@ -22,6 +22,7 @@ from dsdb.sql.functions.sessions.catalog_functions import Caller
 from dsdb.sql.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import Transaction
+from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
@@ -179,6 +180,19 @@ class SessionState:
         """Schemas in which names without one are looked for."""
         path = parse_search_path(self.settings["search_path"])
         return tuple([self.current_user if name == "$user" else name for name in path]) if "$user" in path else path
+
+    @property
+    def given_tables(self) -> tuple[GivenTable, ...]:
+        """Tables that the client has sent with the running statement."""
+        return self.inputs.tables
+
+    def is_temporary(self, parts: Sequence[str]) -> bool:
+        """Tell whether a name certainly means a temporary table that the session may write to."""
+        transaction = self.transaction
+        if transaction is not None and (transaction.is_historical or transaction.draft is not None):
+            return False
+        is_first = list(parts[:-1]) == [TEMPORARY_SCHEMA] or (len(parts) == 1 and TEMPORARY_SCHEMA not in self.search_path[1:])
+        return is_first and self.temporary.is_private_table(parts[-1])
 
     def setting(self, name: str, *, has_unit: bool = True) -> str:
         """Return a setting as SHOW prints it, or else as it is stored.  Raises UndefinedObjectError."""

@@ -541,3 +541,8 @@ def _parse_split(words: Words, sql: str) -> SplitAtStatement:
         raise SqlSyntaxError("SPLIT AT takes VALUES (…), (…)", position=rest[0].start + 1)
     rows = tuple(tuple(row.expressions) if isinstance(row, exp.Tuple) else (row.unnest(),) for row in tree.expressions)
     return SplitAtStatement(table=table, rows=rows)
+
+
+def table_parts(node: exp.Table) -> tuple[str, ...]:
+    """Return the dotted name of a parsed table node."""
+    return tuple(part.name for part in node.parts)

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 import trio
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID, TableDescriptor
@@ -13,7 +14,6 @@ from dsdb.sql.execute.ddl.index_comparison import PAGE_ROWS
 from dsdb.sql.execute.ddl.index_correction import correct_index
 from dsdb.sql.execute.ddl.work_parts import OnlineParts
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.keys import Span

@@ -8,7 +8,7 @@ Invariants:
   `at::date`, depend on the session that runs them, as in PostgreSQL.
 - In a query, `*` is expanded, and tables and columns are qualified.
 
-Not here: which expressions a clause allows (`dsdb.sql.execute.ddl.stored_definitions`).
+Not here: which expressions a clause allows (`dsdb.sql.bind.definitions.expressions`).
 """
 
 from collections.abc import Callable, Mapping

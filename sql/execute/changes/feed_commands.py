@@ -5,6 +5,8 @@ from collections.abc import Mapping
 
 import msgspec
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.change_feeds import ChangeFeed, FeedState, change_feed, feed_key, put_feed
 from dsdb.sql.catalog.cluster_settings import ClusterSetting, SettingKind
 from dsdb.sql.catalog.descriptors import TEMPORARY_PREFIX
@@ -20,8 +22,7 @@ from dsdb.sql.execute.changes.kafka_place import check_kafka_client, kafka_place
 from dsdb.sql.execute.changes.shared_directories import directory_warnings
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.administration import check_superuser
-from dsdb.sql.execute.services import Execution, find_table
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.feed_statements import AlterFeedStatement, CreateFeedStatement, DropFeedStatement, FeedStatement
 from dsdb.sql.types.sql_type import INTERVAL
 from dsdb.sql.types.text_format import parse_text

@@ -13,6 +13,7 @@ from contextlib import aclosing
 import pyarrow as pa
 from sqlglot import exp
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_writer, check_default, check_write, find_written
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.cluster_ports import ImportJob
@@ -29,7 +30,6 @@ from dsdb.sql.execute.copy.row_policy import RowPolicy
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.plurals import counted
 from dsdb.sql.rows.client_tables import Columns

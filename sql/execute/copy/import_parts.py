@@ -15,6 +15,7 @@ import msgspec
 import pyarrow as pa
 import trio
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_writer, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
@@ -23,7 +24,6 @@ from dsdb.sql.errors import ObjectNotInStateError, ProgramLimitError, QueryCance
 from dsdb.sql.execute.copy.ingest import open_ingest
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.transfer.import_statement import ImportStatement, ImportVerb
 from dsdb.sql.plurals import counted
 from dsdb.sql.ports import LeafStage, PortError, Transaction, TransactionRetryError

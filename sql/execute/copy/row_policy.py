@@ -5,13 +5,13 @@ from collections.abc import Sequence
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.from_clause import base_source
 from dsdb.sql.bind.queries.whole_query import query_state
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.run import Run, begin_run
 from dsdb.sql.execute.operators.steps import Step, projecting
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.plan.tree.queries import plan_query
 from dsdb.sql.plan.tree.scalars import plan_scalar
 from dsdb.sql.plan.tree.scope import Executor, Options, Planning

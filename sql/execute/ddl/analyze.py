@@ -3,11 +3,12 @@
 Not here: how they are collected (`dsdb.sql.statistics`), shown (`show.statistics_rows`) and used (`dsdb.sql.plan.estimate`).
 """
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.services import Execution, find_table
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
 
 _NOTHING_TO_DO = Notice("VACUUM has nothing to do: old versions of rows are removed in the background")

@@ -3,14 +3,15 @@
 from collections.abc import Awaitable
 from typing import TypeVar
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.cluster_settings import cluster_setting
 from dsdb.sql.cluster_ports import RefusedError
 from dsdb.sql.errors import InvalidParameterError, UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.administration import cancel_session, check_superuser
-from dsdb.sql.execute.services import Execution, find_table
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.show.cluster_rows import cluster_setting_rows, cluster_settings
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.cluster_statements import (
     AlterNodeStatement,
     CancelJobStatement,

@@ -20,11 +20,11 @@ import numpy as np
 import numpy.typing as npt
 import trio
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.ddl.index_fill import read_entries
 from dsdb.sql.execute.services import Services
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.names import quoted_name
 from dsdb.sql.ports import Transaction
 from dsdb.sql.table.table_rows import TableRows

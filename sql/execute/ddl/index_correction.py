@@ -20,13 +20,13 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.execute.ddl.alter.rewrite import error_of_old_row
 from dsdb.sql.execute.ddl.index_fill import read_entries
 from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.services import Services
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.plan.stages import streamed
 from dsdb.sql.ports import LeafStage, SideTable, Transaction
 from dsdb.sql.table.table_rows import Row, TableRows

@@ -19,6 +19,7 @@ from functools import partial
 
 import pyarrow as pa
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.execute.copy.ingest import ENTRIES_GATHERED, GATHER_ROWS, open_blocks
@@ -28,7 +29,6 @@ from dsdb.sql.execute.copy.sorted_runs import Span as KeysBetween
 from dsdb.sql.execute.ddl.alter.rewrite import error_of_old_row
 from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.services import Services
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.ports import LeafStage, Transaction
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.storage.keys import Span

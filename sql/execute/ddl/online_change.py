@@ -21,6 +21,7 @@ from contextlib import suppress
 import msgspec
 import trio
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist
@@ -46,7 +47,6 @@ from dsdb.sql.execute.ddl.work_parts import ChangeGoneError, OnlineParts
 from dsdb.sql.execute.port_failures import to_sql_error
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.ports import PortError
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import MIN_TIMESTAMP

@@ -4,6 +4,8 @@ from datetime import UTC, datetime
 
 import msgspec
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.jobs.backup_schedules import (
     BackupSchedule,
     backup_schedule,
@@ -21,8 +23,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
 )
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.services import Execution, find_table
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.hidden_passwords import without_passwords
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.transfer.backup_statements import BackupStatement

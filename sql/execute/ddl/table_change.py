@@ -14,7 +14,9 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.bind.definitions.expressions import needs_session
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -23,7 +25,6 @@ from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.catalog.transition import Work, has_work, next_step
 from dsdb.sql.errors import FeatureNotSupportedError, NotNullViolationError, UnknownOutcomeError
 from dsdb.sql.execute.ddl.online_change import OnlineChange, begin_change, begin_whole_change, is_cancelled
-from dsdb.sql.execute.ddl.stored_definitions import needs_session
 from dsdb.sql.execute.ddl.table_work import TableWork
 from dsdb.sql.execute.ddl.unfinished_changes import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
 from dsdb.sql.execute.ddl.whole_change import statement_of
@@ -31,7 +32,6 @@ from dsdb.sql.execute.ddl.work_parts import BlockParts
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes, checked
 from dsdb.sql.execute.services import BlockNeededError, Execution, Services
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage import formats
 

@@ -13,6 +13,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_generated, bind_index, bind_writer, compile_default
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.transition import Work, WorkKind
@@ -24,7 +25,6 @@ from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.dml.foreign_keys import check_parents
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.services import Services
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.ports import Transaction
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.references import ChangedKeys

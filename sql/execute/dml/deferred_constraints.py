@@ -1,10 +1,11 @@
 """SET CONSTRAINTS: when the transaction checks its deferrable foreign keys.  COMMIT runs it for all of them, as IMMEDIATE."""
 
+from dsdb.sql.bind.statements.session import current_database
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor
 from dsdb.sql.errors import NoActiveTransactionError, UndefinedObjectError, WrongObjectTypeError
 from dsdb.sql.execute.dml.foreign_keys import check_deferred_keys
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.services import Execution, current_database
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.constraint_words import SetConstraints
 
 _TAG = "SET CONSTRAINTS"

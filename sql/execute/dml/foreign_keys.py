@@ -21,13 +21,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
+from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
 from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.ports import DeadlineExceededError, LeafStage, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch

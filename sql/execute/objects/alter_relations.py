@@ -8,6 +8,8 @@ Not here: tables (`dsdb.sql.execute.ddl.alter`).
 
 import msgspec
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.bind.writes.simple_views import check_options
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -26,8 +28,6 @@ from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.removal import kind_of
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.owners import give, new_owner_id
-from dsdb.sql.execute.services import names_of
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.object_statements import RelationKind
 from dsdb.sql.parse.tables.alter_actions import Rename, SetLogged, SetOwner, SetParameters, SetRowSecurity, SetSchema, StorageAction

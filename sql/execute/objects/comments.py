@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
+from dsdb.sql.bind.statements.session import current_database, find_table, names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TypeComment
 from dsdb.sql.catalog.rights import Access
@@ -17,7 +18,6 @@ from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError,
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.type_owners import check_owns_type
-from dsdb.sql.execute.services import current_database, find_table, names_of
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.table_statements import CommentStatement
 

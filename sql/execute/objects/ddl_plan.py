@@ -10,13 +10,13 @@ Not here: changes of one table that take several steps (`table_change`).
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
+from dsdb.sql.bind.statements.effects import must_be_alone
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.execute.ddl.unfinished_changes import busy_table, wait_idle
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import checked
 from dsdb.sql.execute.services import BlockNeededError, Execution
-from dsdb.sql.execute.statement_kinds import must_be_alone
 
 Edit: TypeAlias = Callable[[CatalogEditor], Awaitable[tuple[Notice, ...]]]
 """Changes the catalogue, and returns notices."""

@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
@@ -11,8 +13,7 @@ from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.removal import Removal, kind_of
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.ownership import check_may_drop
-from dsdb.sql.execute.services import Execution, names_of
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.object_statements import DropStatement, RelationKind
 
 

@@ -14,6 +14,9 @@ from collections.abc import Callable
 
 import msgspec
 
+from dsdb.sql.bind.definitions.named_types import check_indexes, replace_idle, with_type_ids
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
@@ -24,14 +27,12 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
 )
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.objects.named_types import check_indexes, replace_idle, with_type_ids
 from dsdb.sql.execute.objects.removal import Removal
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.owners import new_owner_id
 from dsdb.sql.execute.roles.ownership import checked
 from dsdb.sql.execute.roles.type_owners import FORMAT_OF_TYPE_OWNERS, check_may_drop_type, check_may_place_type, check_owns_type, give_types
-from dsdb.sql.execute.services import Execution, names_of
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.object_statements import AddLabel, AlterTypeStatement, CreateTypeStatement, DropTypeStatement, MoveType, RenameLabel
 from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.types.enum_labels import EnumLabels, numbered

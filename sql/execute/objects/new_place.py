@@ -4,37 +4,15 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.tables import TablePlan
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TEMPORARY_PREFIX, SchemaDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, Names
-from dsdb.sql.errors import DuplicateTableError, InvalidTableDefinitionError
-from dsdb.sql.execute.ddl.create_table import TablePlan
+from dsdb.sql.errors import DuplicateTableError
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.services import names_of
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.types.sql_type import SqlType, TypeName
-
-
-def check_storable(name: str, type_: SqlType) -> None:
-    """Raise InvalidTableDefinitionError if no column of a table or view can have the type."""
-    if type_.name is TypeName.RECORD:
-        raise InvalidTableDefinitionError(f'column "{name}" has pseudo-type record')
-
-
-def checked_parts(parts: Sequence[str], binder: StatementBinder, *, is_temporary: bool) -> tuple[str, ...]:
-    """Return the name of a new relation with the schema of temporary objects if it is one.
-
-    Raises InvalidTableDefinitionError, InvalidSchemaNameError, FeatureNotSupportedError.
-    """
-    if not is_temporary:
-        binder.names.new_place(parts)
-        return tuple(parts)
-    binder.names.check_database(parts)
-    if len(parts) > 1 and parts[-2] != TEMPORARY_SCHEMA:
-        raise InvalidTableDefinitionError("cannot create temporary relation in non-temporary schema")
-    return TEMPORARY_SCHEMA, parts[-1]
 
 
 async def names_for_new(parts: Sequence[str], editor: CatalogEditor, session: SessionState) -> Names:

@@ -13,23 +13,23 @@ import msgspec
 import pyarrow as pa
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.like_clause import LikeSource, expand_like, with_copies
+from dsdb.sql.bind.definitions.tables import TablePlan, check_storable, checked_parts, read_table
 from dsdb.sql.bind.queries.state import refuse_clauses
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_writer
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, SqlSyntaxError
 from dsdb.sql.execute.copy.ingest import write_new
-from dsdb.sql.execute.ddl.create_table import TablePlan, read_table
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.objects.like_clause import LikeSource, expand_like, with_copies
-from dsdb.sql.execute.objects.new_place import add_own_sequences, check_storable, checked_parts, names_for_new, new_place
+from dsdb.sql.execute.objects.new_place import add_own_sequences, names_for_new, new_place
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes
-from dsdb.sql.execute.services import Execution, table_parts
-from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.parse.parser import position_of
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.parse.parser import position_of, table_parts
 from dsdb.sql.parse.tables.storage_clauses import UNLOGGED, parameters_of
 from dsdb.sql.parse.temporary_words import temporary_of
 from dsdb.sql.types.sql_type import TEXT, TypeName, stored_type
@@ -122,7 +122,7 @@ class CreateTableAsPlan:
         self._if_not_exists = if_not_exists
         self._on_commit = on_commit
         self._has_data = has_data
-        self._query = binder.plan_query(node.expression)
+        self._query = QueryPlan(binder.bind_query(node.expression))
         schema = node.this
         names = [part.name for part in schema.expressions] if isinstance(schema, exp.Schema) else []
         if len(names) > len(self._query.columns):

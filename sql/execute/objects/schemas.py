@@ -2,6 +2,8 @@
 
 import msgspec
 
+from dsdb.sql.bind.definitions.named_types import migrate_types
+from dsdb.sql.bind.statements.session import current_database, names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor, SchemaDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
@@ -16,12 +18,11 @@ from dsdb.sql.errors import (
     ReservedNameError,
 )
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.objects.named_types import migrate_types
 from dsdb.sql.execute.objects.removal import Removal
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import PRESENT_USER
 from dsdb.sql.execute.roles.owners import give, new_owner_id
-from dsdb.sql.execute.services import Execution, current_database, names_of
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.object_statements import (
     CreateDatabaseStatement,

@@ -2,6 +2,7 @@
 
 from typing import assert_never
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.drop import plan_drop
 from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type, plan_drop_type
@@ -14,7 +15,6 @@ from dsdb.sql.execute.objects.schemas import (
     plan_rename_schema,
 )
 from dsdb.sql.execute.objects.truncate import plan_truncate
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.object_statements import (
     AlterTypeStatement,
     CreateDatabaseStatement,

@@ -2,6 +2,8 @@
 
 import msgspec
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
@@ -10,8 +12,7 @@ from dsdb.sql.catalog.transition import completed
 from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.services import Execution, find_table
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.object_statements import TruncateStatement
 
 

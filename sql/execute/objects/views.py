@@ -11,6 +11,10 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.tables import checked_parts, read_table
+from dsdb.sql.bind.definitions.views import ViewDefinition, read_view
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.bind.writes.simple_views import check_options
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -25,15 +29,13 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError, with_new_indexes
-from dsdb.sql.execute.ddl.create_table import read_table
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
-from dsdb.sql.execute.objects.new_place import add_own_sequences, checked_parts, names_for_new, new_place
+from dsdb.sql.execute.objects.new_place import add_own_sequences, names_for_new, new_place
 from dsdb.sql.execute.objects.new_tables import fill_table, untyped_columns
-from dsdb.sql.execute.objects.view_definition import ViewDefinition, read_view
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes
-from dsdb.sql.execute.services import Execution, names_of
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
 
 _replace = msgspec.structs.replace
@@ -128,7 +130,7 @@ class CreateMaterializedPlan:
     def __init__(self, statement: CreateViewStatement, binder: StatementBinder) -> None:
         self._statement = statement
         self._binder = binder
-        self._query = binder.plan_query(statement.query.copy()) if statement.has_data else None
+        self._query = QueryPlan(binder.bind_query(statement.query.copy())) if statement.has_data else None
 
     async def run(self, execution: Execution) -> Result:
         """Create the view, and store its rows."""
@@ -205,7 +207,7 @@ class RefreshPlan:
         self._check(view, binder.names)
         # The rows must not depend on who refreshes them.
         binder = binder.with_current_user(binder.access.of_role(view.owner_id).role.name)
-        query = binder.plan_view(view)
+        query = QueryPlan(binder.bind_view(view))
         found = await query.snapshot_table(execution) if self._statement.has_data else None
         editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
         editor.replace_table(view, _replace(with_new_indexes(view), version=view.version + 1, is_populated=found is not None))

@@ -6,11 +6,11 @@
 Not here: the statements that SHOW prints and dumps contain (`execute.show.definitions`).
 """
 
+from dsdb.sql.bind.definitions.table_text import constraints_of, foreign_key_text, index_text, key_text
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.printer import expression_text, parse_query
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, TableDescriptor
 from dsdb.sql.execute.pg_catalog.shown import Index, Relation, Shown
-from dsdb.sql.execute.show.definitions import constraints_of, foreign_key_text, index_text, key_text
 from dsdb.sql.names import quoted_name
 
 

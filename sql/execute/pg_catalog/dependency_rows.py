@@ -11,6 +11,7 @@ Invariants:
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import (
     default_oid,
@@ -27,7 +28,6 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant
 from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.catalog.system_tables import is_virtual
-from dsdb.sql.execute.ddl.alter.stored_expressions import columns_in
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows, parent_index
 from dsdb.sql.execute.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
 from dsdb.sql.execute.sequences.show_sequences import owner_of

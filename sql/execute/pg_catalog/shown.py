@@ -10,6 +10,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.bind.statements.session import current_database, names_of
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.catalog import Catalog
@@ -39,7 +40,7 @@ from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
-from dsdb.sql.execute.services import Execution, current_database, names_of
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.names import quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType, TypeName, array_of

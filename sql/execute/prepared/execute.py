@@ -19,6 +19,8 @@ from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
@@ -30,8 +32,6 @@ from dsdb.sql.execute.planning import parameter_converters
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import PreparedStatement, SessionState
-from dsdb.sql.execute.statement_binder import StatementBinder
-from dsdb.sql.execute.text_cache import exact
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement, position_of
 from dsdb.sql.parse.session.prepared import ExecuteStatement

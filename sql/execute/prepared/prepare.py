@@ -10,6 +10,7 @@ from collections.abc import Callable
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.errors import (
     DuplicatePreparedStatementError,
     IndeterminateTypeError,
@@ -19,7 +20,6 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.execute.session_state import PreparedStatement
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import ParsedStatement, PrepareStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement
 from dsdb.sql.parse.writes.parts import WRITES, writes_in
@@ -85,7 +85,7 @@ def columns_of(statement: ParsedStatement, binder: StatementBinder) -> tuple[Res
     tree = statement.tree
     if not isinstance(tree, exp.Query | exp.Values) and not (isinstance(tree, WRITES) and tree.args.get("returning")):
         return None
-    return binder.bind_writing(statement).columns if writes_in(tree) else binder.plan_query(tree).columns
+    return binder.bind_writing(statement).columns if writes_in(tree) else binder.bind_query(tree).columns
 
 
 class DeallocatePlan:

@@ -5,6 +5,7 @@ Not here: giving them to new objects (`ownership`).
 
 import msgspec
 
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.rights import Access, role_ids
 from dsdb.sql.catalog.roles import DefaultGrant, Grant, Right
@@ -12,7 +13,7 @@ from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import role_id_of
-from dsdb.sql.execute.services import Execution, names_of
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement
 
 

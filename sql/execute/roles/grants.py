@@ -12,6 +12,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.grants.chains import grantable, supported
@@ -28,7 +29,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.services import Execution, names_of
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.roles.grant_statements import RIGHTS_OF, GrantedKind, GrantStatement
 

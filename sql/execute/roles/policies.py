@@ -12,10 +12,14 @@ from typing import assert_never
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.policies import independent_condition
+from dsdb.sql.bind.definitions.queries import row_scope, stored_query
 from dsdb.sql.bind.queries.from_clause import base_source
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.queries.state import Clause
 from dsdb.sql.bind.queries.whole_query import query_state
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -24,12 +28,8 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
-from dsdb.sql.execute.objects.stored_queries import row_scope, stored_query
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import role_id_of
-from dsdb.sql.execute.roles.policy_definition import independent_condition
-from dsdb.sql.execute.services import find_table
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.roles.policy_statements import (
     AlterPolicyStatement,
     CreatePolicyStatement,

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import PUBLIC_ID
@@ -10,7 +11,7 @@ from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.pg_catalog.functions_table import function_oid
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import role_id_of
-from dsdb.sql.execute.services import Execution, names_of
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.roles.rights_of_everyone import EveryoneRightsStatement
 

@@ -8,17 +8,19 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.sequences import check_within, new_sequence, with_options
+from dsdb.sql.bind.definitions.tables import checked_parts
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import ObjectNotInStateError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
-from dsdb.sql.execute.objects.new_place import checked_parts, names_for_new, new_place, placed_sequence
+from dsdb.sql.execute.objects.new_place import names_for_new, new_place, placed_sequence
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.sequences.options import check_within, new_sequence, with_options
 from dsdb.sql.execute.sequences.show_sequences import position_of_sequence
-from dsdb.sql.execute.services import Execution, names_of
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.sequence_options import SequenceOptions
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
 

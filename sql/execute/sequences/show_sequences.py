@@ -1,11 +1,12 @@
 """SHOW SEQUENCES."""
 
+from dsdb.sql.bind.definitions.sequences import options_text
+from dsdb.sql.bind.statements.session import current_database
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.sequence_owners import owning_column
-from dsdb.sql.execute.sequences.options import options_text
-from dsdb.sql.execute.services import Execution, current_database
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.names import quoted_name
 from dsdb.sql.ports import Transaction
 from dsdb.sql.table.table_rows import Row

@@ -21,8 +21,6 @@ from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.errors import CannotConnectNowError, NumericOutOfRangeError, SerializationError, UnknownOutcomeError
 from dsdb.sql.ports import AmbiguousCommitError, RangeUnavailableError, Transaction, TransactionRetryError
 
-OWNED_CACHE = 256
-"""Block size for SERIAL, IDENTITY and row id columns."""
 ATTEMPTS_MAX = 50
 _RETRY_PAUSE_S = 0.002
 

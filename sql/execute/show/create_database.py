@@ -13,6 +13,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.sequence_text import create_sequence_text, declared_sequence, separate_sequences
+from dsdb.sql.bind.definitions.table_text import comment_texts, constraints_of, create_table_text, index_texts, is_later, type_name
+from dsdb.sql.bind.definitions.view_text import create_view_text, relation_name
+from dsdb.sql.bind.statements.session import current_database
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
@@ -20,11 +24,8 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.execute.sequences.show_sequences import owner_of, position_of_sequence
-from dsdb.sql.execute.services import Execution, current_database
-from dsdb.sql.execute.show.column_sequences import create_sequence_text, declared_sequence, separate_sequences
-from dsdb.sql.execute.show.definitions import comment_texts, constraints_of, create_table_text, index_texts, is_later, type_name
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.show.rights_text import default_rights_texts, policy_texts, rights_texts
-from dsdb.sql.execute.show.view_text import create_view_text, relation_name
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.ports import Transaction
 from dsdb.sql.table.table_rows import Row

@@ -7,6 +7,8 @@ Invariants:
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
+from dsdb.sql.bind.definitions.used_columns import columns_in
+from dsdb.sql.bind.statements.session import current_database, names_of
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.bind.writes.simple_views import writable_columns
@@ -27,9 +29,8 @@ from dsdb.sql.catalog.rights import EVERY_RIGHT, role_ids
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
-from dsdb.sql.execute.ddl.alter.stored_expressions import columns_in
 from dsdb.sql.execute.sequences.show_sequences import owner_of, type_of_sequence
-from dsdb.sql.execute.services import Execution, current_database, names_of
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.type_ids import short_name

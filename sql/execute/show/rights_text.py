@@ -6,12 +6,12 @@ Not here: roles, which belong to the cluster.
 from collections.abc import Iterator, Sequence
 from typing import TypeAlias
 
+from dsdb.sql.bind.definitions.view_text import relation_name
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
-from dsdb.sql.execute.show.view_text import relation_name
 from dsdb.sql.names import quoted_name, quoted_text
 
 _DEFAULT = DatabaseDescriptor(database_id=0, name="")

@@ -2,7 +2,10 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 
+from dsdb.sql.bind.definitions.table_text import constraints_of, create_index_text, create_table_text
 from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
+from dsdb.sql.bind.statements.session import current_database, find_table, find_table_or_view
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -15,16 +18,14 @@ from dsdb.sql.execute.ddl.index_comparison import compare_indexes
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.sequences.show_sequences import SEQUENCE_COLUMNS, sequence_rows
-from dsdb.sql.execute.services import Execution, current_database, find_table, find_table_or_view
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.setting_kinds import OWN_SETTING, SETTINGS, SPELLINGS
 from dsdb.sql.execute.show.cluster_rows import job_rows
 from dsdb.sql.execute.show.create_database import STATEMENT_COLUMNS, statement_rows
-from dsdb.sql.execute.show.definitions import constraints_of, create_index_text, create_table_text
 from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
 from dsdb.sql.execute.show.key_text import bound_text
 from dsdb.sql.execute.show.statistics_rows import statistics_of_table
 from dsdb.sql.execute.show.system_rows import node_rows, replicas_text
-from dsdb.sql.execute.statement_binder import Compiled, StatementBinder
 from dsdb.sql.parse.parser import SplitAtStatement
 from dsdb.sql.parse.session.settings import ShowStatement
 from dsdb.sql.plurals import counted

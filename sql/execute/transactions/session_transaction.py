@@ -21,6 +21,8 @@ from collections.abc import Sequence
 
 import trio
 
+from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, must_be_alone
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -48,9 +50,8 @@ from dsdb.sql.execute.port_failures import (
     to_sql_error,
 )
 from dsdb.sql.execute.result import Notice, Parameter, Result
-from dsdb.sql.execute.services import Execution, Plan, Services, names_of
+from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.statement_kinds import catalog_change, check_reads_only, must_be_alone
 from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.closed_tables import closed_tables
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction, TransactionJob

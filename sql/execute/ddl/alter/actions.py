@@ -15,6 +15,8 @@ from typing import assert_never
 
 from sqlglot import exp
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.transition import Work, WorkKind
 from dsdb.sql.errors import CheckViolationError, NotNullViolationError, UndefinedTableError, WrongObjectTypeError
@@ -51,8 +53,7 @@ from dsdb.sql.execute.ddl.work_parts import BlockParts
 from dsdb.sql.execute.objects.alter_relations import is_for_relations, plan_alter_relation
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.services import Execution, find_table
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.tables.alter_actions import (
     AddElement,

@@ -5,13 +5,13 @@ from collections.abc import Mapping
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.errors import UndefinedColumnError
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.statement_binder import StatementBinder
 
 
 class Alteration:

@@ -8,6 +8,10 @@ converted    everything else, and each change with USING
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.constraints import check_key_types
+from dsdb.sql.bind.definitions.expressions import check_immutable, key_type
+from dsdb.sql.bind.definitions.sequences import column_sequence, retyped
+from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -17,11 +21,7 @@ from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import check_no_view_uses
-from dsdb.sql.execute.ddl.alter.stored_expressions import columns_in
-from dsdb.sql.execute.ddl.constraints import check_key_types
-from dsdb.sql.execute.ddl.stored_definitions import check_immutable, key_type
 from dsdb.sql.execute.roles.policies import compile_condition
-from dsdb.sql.execute.sequences.options import column_sequence, retyped
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.tables.alter_actions import SetType

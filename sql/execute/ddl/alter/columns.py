@@ -10,6 +10,11 @@ Invariants:
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.constraints import add_constraint, is_same_key, primary_key_name
+from dsdb.sql.bind.definitions.expressions import is_volatile, stored_expression
+from dsdb.sql.bind.definitions.sequences import column_sequence
+from dsdb.sql.bind.definitions.tables import TablePlan, read_additions
+from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, uses_column
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
@@ -25,13 +30,8 @@ from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import CASCADE_HINT, drop_foreign_key, drop_key_users, drop_sequence_users, drop_views
 from dsdb.sql.execute.ddl.alter.primary_key import add_primary_key, drop_primary_key
 from dsdb.sql.execute.ddl.alter.renames import free_hidden_name
-from dsdb.sql.execute.ddl.alter.stored_expressions import check_uses_column, columns_in, uses_column
-from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key, primary_key_name
-from dsdb.sql.execute.ddl.create_table import TablePlan, read_additions
-from dsdb.sql.execute.ddl.stored_definitions import is_volatile, stored_expression
 from dsdb.sql.execute.objects.new_place import add_own_sequences
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.sequences.options import column_sequence
 from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
 from dsdb.sql.parse.tables.alter_actions import AddElement, DropColumn, SetDefault, SetNotNull
 from dsdb.storage.encoding.row_codec import encode_datum

@@ -5,13 +5,13 @@ Not here: comments on other objects (`objects.comments`).
 
 import msgspec
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table_or_view
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import UndefinedColumnError, UndefinedObjectError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.execute.ddl.alter.indexes import named_index
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
-from dsdb.sql.execute.services import find_table_or_view
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.table_statements import CommentStatement
 
 _replace = msgspec.structs.replace

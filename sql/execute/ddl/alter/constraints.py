@@ -1,6 +1,6 @@
 """Actions of ALTER TABLE on constraints: DROP, VALIDATE, ALTER, and ADD … USING INDEX.
 
-Not here: reading the definition of a new constraint (`dsdb.sql.execute.ddl.constraints`).
+Not here: reading the definition of a new constraint (`dsdb.sql.bind.definitions.constraints`).
 """
 
 import msgspec

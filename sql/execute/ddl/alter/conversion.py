@@ -8,13 +8,13 @@ Not here: columns that other parts of the table need, such as indexes, policies 
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.expressions import is_volatile, stored_expression
+from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, uses_column
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.ddl.alter.stored_expressions import check_uses_column, columns_in, uses_column
-from dsdb.sql.execute.ddl.stored_definitions import is_volatile, stored_expression
 
 _replace = msgspec.structs.replace
 

@@ -4,14 +4,14 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, GroupingError, SqlError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.objects.removal import PolicyOf, Removal, policies_of, views_of
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.services import names_of
-from dsdb.sql.execute.statement_binder import StatementBinder
 
 _replace = msgspec.structs.replace
 CASCADE_HINT = "Use DROP ... CASCADE to drop the dependent objects too."
@@ -114,7 +114,7 @@ def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> 
 
 def _is_ungrouped(view: TableDescriptor, binder: StatementBinder) -> bool:
     try:
-        binder.plan_view(view)
+        binder.bind_view(view)
     except SqlError as error:
         return isinstance(error, GroupingError)
     return False

@@ -2,6 +2,7 @@
 
 import msgspec
 
+from dsdb.sql.bind.definitions.sequences import column_sequence, with_options
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import IdentityKind, SequenceDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError
@@ -9,7 +10,6 @@ from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import drop_sequence_users
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.sequences.definitions import alter_sequence
-from dsdb.sql.execute.sequences.options import column_sequence, with_options
 from dsdb.sql.execute.sequences.show_sequences import position_of_sequence
 from dsdb.sql.parse.sequence_options import SequenceOptions
 from dsdb.sql.parse.tables.alter_actions import AddIdentity, DropGenerated, SetIdentity

@@ -1,10 +1,13 @@
-"""DROP INDEX, REINDEX, and ALTER INDEX."""
+"""CREATE INDEX, DROP INDEX, REINDEX, and ALTER INDEX."""
 
 from collections.abc import Sequence
 from functools import partial
 
 import msgspec
 
+from dsdb.sql.bind.definitions.indexes import CreateIndex
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table, names_of
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
@@ -24,8 +27,7 @@ from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
 from dsdb.sql.execute.ddl.alter.storage import with_index_parameters
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.services import Execution, find_table, names_of
-from dsdb.sql.execute.statement_binder import StatementBinder
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.table_statements import DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.tables.alter_actions import KeepAsItIs, Rename, SetParameters
@@ -34,6 +36,21 @@ from dsdb.sql.parse.word_reader import TableName
 _replace = msgspec.structs.replace
 _NEW_SUFFIX = "_ccnew"
 """End of an index's name while REINDEX fills it, as in PostgreSQL."""
+
+
+def plan_create_index(index: CreateIndex, binder: StatementBinder) -> TableChangePlan:
+    """Plan CREATE INDEX."""
+
+    async def edit(editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
+        table = find_table(index.table, editor.catalog, binder.session)
+        name = index.name_for(table, editor.catalog, binder)
+        if not editor.catalog.is_relation(schema_of(table), name):
+            return TableChange(table, index.added_to(table, name, binder), tuple(map(Notice, index.notices)))
+        if not index.if_not_exists:
+            raise DuplicateTableError(f'relation "{name}" already exists')
+        return (Notice(f'relation "{name}" already exists, skipping', DuplicateTableError.sqlstate),)
+
+    return TableChangePlan("CREATE INDEX", edit, binder)
 
 
 class DropIndexPlan:

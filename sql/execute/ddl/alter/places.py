@@ -2,11 +2,11 @@
 
 import msgspec
 
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.errors import DuplicateTableError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.services import names_of
 from dsdb.sql.parse.tables.alter_actions import SetSchema
 
 _replace = msgspec.structs.replace

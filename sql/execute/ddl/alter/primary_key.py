@@ -7,14 +7,14 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.constraints import is_relation
+from dsdb.sql.bind.definitions.sequences import column_sequence
+from dsdb.sql.bind.definitions.tables import ROW_ID
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, IndexColumn, IndexDescriptor
 from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.errors import DuplicateTableError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.ddl.constraints import is_relation
-from dsdb.sql.execute.ddl.create_table import ROW_ID
-from dsdb.sql.execute.sequences.options import column_sequence
 from dsdb.sql.types.sql_type import BIGINT
 
 _replace = msgspec.structs.replace

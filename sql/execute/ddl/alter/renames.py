@@ -9,11 +9,11 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.used_columns import with_renamed_column, with_renamed_table
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import DuplicateColumnError, DuplicateObjectError, DuplicateTableError, UndefinedObjectError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.ddl.alter.stored_expressions import with_renamed_column, with_renamed_table
 from dsdb.sql.parse.tables.alter_actions import Rename
 
 _replace = msgspec.structs.replace

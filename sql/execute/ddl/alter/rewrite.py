@@ -17,6 +17,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, hidden_name
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_writer
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
@@ -25,9 +26,9 @@ from dsdb.sql.errors import CheckViolationError, NotNullViolationError, SqlError
 from dsdb.sql.execute.copy.ingest import write_new
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.dml.whole_rows import WholeRows
+from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.services import BlockNeededError, Execution
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.types.sql_type import stored_type
 
 _replace = msgspec.structs.replace
@@ -65,7 +66,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     table_node = exp.table_(exp.to_identifier(old.name, quoted=True), db=exp.to_identifier(schema, quoted=True))
     table_node.meta[SHOWS_HIDDEN] = True
     select.set("from_", exp.From(this=table_node))
-    query = binder.for_catalog(execution.catalog).as_root().plan_query(select)
+    query = QueryPlan(binder.for_catalog(execution.catalog).as_root().bind_query(select))
     types = [stored_type(column.type) for column in query.columns]
     found = await query.table(execution)
     execution.note_job_rows(found.num_rows)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.tables import checked_compression
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import method_of
 from dsdb.sql.catalog.options.storage_parameters import OF_COLUMNS, OF_INDEXES, OF_TABLES, Known, with_parameters, without_parameters
@@ -18,7 +19,6 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.ddl.create_table import checked_compression
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.parse.tables.alter_actions import ClusterOn, SetColumnStorage, SetLogged, SetParameters, SetReplicaIdentity, SetStatistics
 from dsdb.sql.types.type_ids import entry_of

@@ -4,10 +4,11 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.execute.sequences.value_blocks import OWNED_CACHE
 from dsdb.sql.parse.sequence_options import SequenceOptions
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
+OWNED_CACHE = 256
+"""Block size for SERIAL, IDENTITY and row id columns."""
 _LIMITS = {"smallint": 2**15, "integer": 2**31, "bigint": 2**63}
 _TYPES = {**{name: name for name in _LIMITS}, "int": "integer", "int2": "smallint", "int4": "integer", "int8": "bigint"}
 _OF_COLUMNS = {TypeName.SMALLINT: "smallint", TypeName.INT: "integer"}

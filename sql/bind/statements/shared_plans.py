@@ -12,30 +12,44 @@ Invariants:
 Not here: how the binder notes what it needs (`dsdb.sql.bind.literal_parameters`).
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
-from typing import TypeAlias
+from typing import TypeAlias, TypeVar
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.literal_parameters import SLOT, VALUE, LiteralParameters, UnfitLiteralError, read_literals, take_steps
+from dsdb.sql.bind.literal_parameters import SLOT, VALUE, LiteralParameters, Step, UnfitLiteralError, read_literals, take_steps
+from dsdb.sql.bind.statements.text_cache import exact
+from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError, StatementTooComplexError
-from dsdb.sql.execute.plan_cache import CachedPlan
-from dsdb.sql.execute.text_cache import exact
 from dsdb.sql.fingerprint import Literals, literal_nodes
 from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
+from dsdb.storage.datum import Datum
 
 PASSES_MAX = 6
 """Passes of the binder over one statement.  Most forms take two at first, and one later."""
 _STAND_IN = 10**40
 """Numbers from here on stand in for literals.  No scanned number is so long."""
 
-Planner: TypeAlias = Callable[[ParsedStatement], CachedPlan]
+
+class SharedPlan(msgspec.Struct, frozen=True, kw_only=True):
+    """What this module knows of a cached plan.
+
+    dependencies: the catalogue's answers that it relies on; steps, literals: its conversions, and what they give for one statement.
+    """
+
+    dependencies: RecordingCatalog
+    steps: tuple[Step, ...] = ()
+    literals: Sequence[Datum] = ()
 
 
-def shared_plan(literals: Literals, find: Callable[[object], CachedPlan | None]) -> CachedPlan | None:
+P = TypeVar("P", bound=SharedPlan)
+Planner: TypeAlias = Callable[[ParsedStatement], P]
+
+
+def shared_plan(literals: Literals, find: Callable[[object], P | None]) -> P | None:
     """Return the plan of a form with the values of some literals; None if there is none that fits.  find: returns the plan of a key."""
     needs = literals.form.needs
     try:
@@ -46,7 +60,7 @@ def shared_plan(literals: Literals, find: Callable[[object], CachedPlan | None])
         return None
 
 
-def make_shared_plan(statement: ParsedStatement, literals: Literals, plan: Planner) -> tuple[object, CachedPlan]:
+def make_shared_plan(statement: ParsedStatement, literals: Literals, plan: Planner[P]) -> tuple[object, P]:
     """Plan a statement that has literals.  Return the plan after its key, which is None if it only serves the exact text.
 
     Raises SqlErrors about the statement.
@@ -62,7 +76,7 @@ def make_shared_plan(statement: ParsedStatement, literals: Literals, plan: Plann
     return None, made
 
 
-def _bind_in_passes(statement: ParsedStatement, literals: Literals, plan: Planner) -> tuple[object, CachedPlan]:
+def _bind_in_passes(statement: ParsedStatement, literals: Literals, plan: Planner[P]) -> tuple[object, P]:
     form = literals.form
     statement = msgspec.structs.replace(statement, tree=parse_general(literals.source)[literals.index].tree)
     # The first pass over a new form has the values, to find the literals that are no expressions.
@@ -86,7 +100,7 @@ def _bind_in_passes(statement: ParsedStatement, literals: Literals, plan: Planne
     raise StatementTooComplexError("each pass of the binder needs more literals")
 
 
-def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralParameters, plan: Planner, *, hides_values: bool) -> CachedPlan:
+def _bind_once(statement: ParsedStatement, needs: bytes, parameters: LiteralParameters, plan: Planner[P], *, hides_values: bool) -> P:
     literals = statement.literals
     assert literals is not None, statement
     assert isinstance(statement.tree, exp.Expr), "only queries and writes have forms"

@@ -15,8 +15,8 @@ from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import Environment
 from dsdb.sql.bind.queries.whole_query import query_state
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedColumnError, UndefinedTableError
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import parse_expression
 
 _REWRITTEN = frozenset({"kind", "expressions", "from_", "joins", "where", "distinct"})

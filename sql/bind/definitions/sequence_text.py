@@ -4,11 +4,11 @@ GENERATED … AS IDENTITY, serial                                   the column's
 CREATE SEQUENCE ▸ DEFAULT nextval(…) ▸ ALTER SEQUENCE … OWNED BY    all others, as pg_dump writes them
 """
 
+from dsdb.sql.bind.definitions.sequences import options_text
+from dsdb.sql.bind.definitions.view_text import relation_name
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
-from dsdb.sql.execute.sequences.options import options_text
-from dsdb.sql.execute.show.view_text import relation_name
 from dsdb.sql.names import quoted_name
 from dsdb.sql.types.sql_type import TypeName
 

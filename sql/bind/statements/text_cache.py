@@ -14,11 +14,11 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.plan_cache import SizedCache
-from dsdb.sql.execute.statement_kinds import catalog_change
 from dsdb.sql.fingerprint import LITERALS_MAX, SCANNED_CHARS_MAX, Fingerprint, Form, Literals, joined, literal_nodes, offsets_of, scan
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, parse_statements
+from dsdb.sql.sized_cache import SizedCache
 
 TEXTS_MAX = 2_048
 TEXTS_BYTES_MAX = 32 << 20

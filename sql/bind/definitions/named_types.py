@@ -15,8 +15,12 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.expressions import enums_by_label
+from dsdb.sql.bind.definitions.queries import bind_alone, row_scope
 from dsdb.sql.bind.queries.references import named_tables
 from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.bind.stored.object_names import used_types
 from dsdb.sql.bind.stored.printer import parse_query
 from dsdb.sql.bind.stored.reading import stored_tree
@@ -28,10 +32,6 @@ from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA, StoredText, Use, texts_of, with_texts
 from dsdb.sql.errors import DependentObjectsError, ObjectInUseError
-from dsdb.sql.execute.ddl.stored_definitions import enums_by_label
-from dsdb.sql.execute.objects.stored_queries import bind_alone, row_scope
-from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.types.enum_labels import EnumLabels
 
@@ -77,7 +77,7 @@ def replace_idle(editor: CatalogEditor, old: TableDescriptor, new: TableDescript
     editor.replace_table(old, _replace(new, version=old.version + 1))
 
 
-def migrate_types(types: Sequence[EnumLabels], editor: CatalogEditor, session: SessionState) -> None:
+def migrate_types(types: Sequence[EnumLabels], editor: CatalogEditor, session: Session) -> None:
     """Migrate all texts of the session's database that name some types.  Raises SqlErrors."""
     binder = StatementBinder(editor.catalog, session, (), 0)
     for table in editor.catalog.relations(binder.database.database_id) if types else ():

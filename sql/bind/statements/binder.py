@@ -1,4 +1,4 @@
-"""Binds the parts of a statement for the plans: names to tables, expressions to compiled functions, queries to plans and rows.
+"""Binds the parts of a statement for the plans: names to tables, expressions to compiled functions, queries to bound queries.
 
 Invariants:
 - One StatementBinder binds one statement.  The first context that needs a parameter's type decides it.
@@ -20,6 +20,7 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, Formats, formats_of, in_formats
 from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.bind.statements.session import Session, current_database, names_of
 from dsdb.sql.bind.stored.reading import stored_tree, view_query
 from dsdb.sql.bind.writes.assignments import assigned
 from dsdb.sql.bind.writes.statement import bind_writing
@@ -30,9 +31,6 @@ from dsdb.sql.catalog.roles import ROOT, Right
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError
-from dsdb.sql.execute.query.query_plan import QueryPlan
-from dsdb.sql.execute.services import current_database, names_of
-from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.names import name_parts
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.rows.client_tables import by_key
@@ -48,7 +46,7 @@ SERIAL_SEQUENCE = "pg_get_serial_sequence"
 class StatementBinder:
     """Binds the parts of one statement."""
 
-    def __init__(self, catalog: Catalog, session: SessionState, declared: Sequence[SqlType], parameter_count: int) -> None:
+    def __init__(self, catalog: Catalog, session: Session, declared: Sequence[SqlType], parameter_count: int) -> None:
         self.catalog = catalog
         self.session = session
         self.database: DatabaseDescriptor = current_database(catalog, session)
@@ -62,7 +60,7 @@ class StatementBinder:
         self.context = BindContext(
             parameters=self.parameter_types,
             parameter_count=parameter_count,
-            given=by_key(session.inputs.tables),
+            given=by_key(session.given_tables),
             search_path=self.names.path,
             has_schema=lambda name: name in VIRTUAL_SCHEMAS or self.names.schema_id(name) is not None,
             settings=self._session_values,
@@ -208,22 +206,22 @@ class StatementBinder:
         """Return the type of a bound expression."""
         return type_of(bound)
 
-    def plan_query(self, node: exp.Expr, *, as_of: str | None = None) -> QueryPlan:
-        """Plan a query."""
+    def bind_query(self, node: exp.Expr) -> WholeQuery:
+        """Bind a query."""
         with self.formats():
-            return QueryPlan(bind_whole_query(node, self.catalog, self.database.database_id, self.context), as_of=as_of)
+            return bind_whole_query(node, self.catalog, self.database.database_id, self.context)
 
     def bind_writing(self, statement: ParsedStatement) -> WholeQuery:
         """Bind a statement that changes rows."""
         with self.formats():
             return bind_writing(statement, query_state(self.catalog, self.database.database_id, self.context), self)
 
-    def plan_view(self, view: TableDescriptor) -> QueryPlan:
-        """Plan the query of a materialised view."""
+    def bind_view(self, view: TableDescriptor) -> WholeQuery:
+        """Bind the query of a materialised view."""
         with self.formats():
             context = self.context.within("this clause")
             context.access = None if self.context.access is None else self.context.access.of_role(view.owner_id)
-            return QueryPlan(bind_whole_query(view_query(view, self.names), self.catalog, self.database.database_id, context))
+            return bind_whole_query(view_query(view, self.names), self.catalog, self.database.database_id, context)
 
 
 def array_text(names: Sequence[str]) -> str:

@@ -1,13 +1,10 @@
 """Classifies parsed statements before they are planned: does one write, does it change the catalogue, must it run alone?"""
 
-from collections.abc import Sequence
-
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.row_locks import lock_words
-from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
+from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.errors import ReadOnlyTransactionError
-from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.cluster_statements import AlterNodeStatement, CancelJobStatement, ScatterStatement, SetClusterStatement
 from dsdb.sql.parse.copy_statement import CopyStatement
@@ -25,7 +22,7 @@ from dsdb.sql.parse.object_statements import (
     RenameSchemaStatement,
     TruncateStatement,
 )
-from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, SplitAtStatement
+from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, SplitAtStatement, table_parts
 from dsdb.sql.parse.range_statements import ConfigureStatement
 from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement
 from dsdb.sql.parse.roles.policy_statements import (
@@ -158,7 +155,7 @@ def writes_rows(statement: ParsedStatement) -> bool:
     return bool(writes_in(_performed(statement).tree))
 
 
-def check_reads_only(statement: ParsedStatement, session: SessionState) -> None:
+def check_reads_only(statement: ParsedStatement, session: Session) -> None:
     """Raise ReadOnlyTransactionError for a statement that writes, other than to the rows of a temporary table."""
     tree = _performed(statement).tree
     if isinstance(tree, DeclareStatement):
@@ -166,9 +163,9 @@ def check_reads_only(statement: ParsedStatement, session: SessionState) -> None:
     name = catalog_change(statement)
     for write in writes_in(tree):
         target = write.this.this if isinstance(write.this, exp.Schema) else write.this
-        if not isinstance(target, exp.Table) or not _is_temporary([part.name for part in target.parts], session):
+        if not isinstance(target, exp.Table) or not session.is_temporary(table_parts(target)):
             name = tree.key.upper() if isinstance(tree, WRITES) else "SELECT"
-    if name is None and isinstance(tree, CopyStatement) and not _is_temporary(tree.table, session):
+    if name is None and isinstance(tree, CopyStatement) and not session.is_temporary(tree.table):
         name = "COPY FROM"
     if name is None and isinstance(tree, ImportStatement):
         name = "IMPORT"
@@ -179,12 +176,3 @@ def check_reads_only(statement: ParsedStatement, session: SessionState) -> None:
         name = f"{calls[0]}()" if calls else None
     if name is not None:
         raise ReadOnlyTransactionError(f"cannot execute {name} in a read-only transaction")
-
-
-def _is_temporary(parts: Sequence[str], session: SessionState) -> bool:
-    """Tell whether a name certainly means a temporary table that the session may write to."""
-    transaction = session.transaction
-    if transaction is not None and (transaction.is_historical or transaction.draft is not None):
-        return False
-    is_first = list(parts[:-1]) == [TEMPORARY_SCHEMA] or (len(parts) == 1 and TEMPORARY_SCHEMA not in session.search_path[1:])
-    return is_first and session.temporary.is_private_table(parts[-1])

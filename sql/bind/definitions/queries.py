@@ -1,6 +1,6 @@
 """Stores the query of a view, or the condition of a policy: its text, and the tables and columns that its names mean now.
 
-    SELECT * FROM t    ─▶  SELECT t.a, t.b FROM public.t    references: t = table 57 with columns 1 (a), 2 (b)
+SELECT * FROM t    ─▶  SELECT t.a, t.b FROM public.t    references: t = table 57 with columns 1 (a), 2 (b)
 """
 
 from collections.abc import Mapping
@@ -9,6 +9,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.expressions import text_to_store
 from dsdb.sql.bind.queries.change_functions import ChangesSource
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.reads import used_columns
@@ -17,6 +18,7 @@ from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState
 from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.scalars.coerce import coerce_condition
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import parse_query
@@ -25,8 +27,6 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.ddl.stored_definitions import text_to_store
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.rows.client_tables import is_given
 

@@ -11,7 +11,12 @@ from functools import partial
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.constraints import is_relation
+from dsdb.sql.bind.definitions.default_names import default_name, index_words
+from dsdb.sql.bind.definitions.sequences import options_text
+from dsdb.sql.bind.definitions.table_text import constraints_of, shown_indexes, type_name
 from dsdb.sql.bind.queries.output_names import output_name
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.object_names import resolve_types
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
@@ -19,14 +24,8 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, Tabl
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.errors import SqlSyntaxError
-from dsdb.sql.execute.ddl.constraints import is_relation
-from dsdb.sql.execute.ddl.default_names import default_name, index_words
-from dsdb.sql.execute.sequences.options import options_text
-from dsdb.sql.execute.services import table_parts
-from dsdb.sql.execute.show.definitions import constraints_of, shown_indexes, type_name
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.names import quoted_name, quoted_text
-from dsdb.sql.parse.parser import parse_expression, parse_statements, position_of
+from dsdb.sql.parse.parser import parse_expression, parse_statements, position_of, table_parts
 
 _replace = msgspec.structs.replace
 _OPTIONS = frozenset({"comments", "compression", "constraints", "defaults", "generated", "identity", "indexes", "statistics", "storage"})

@@ -12,13 +12,13 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import InsufficientPrivilegeError
-from dsdb.sql.execute.services import table_parts
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
 from dsdb.sql.parse.object_statements import AlterTypeStatement, DropStatement, DropTypeStatement, TruncateStatement
+from dsdb.sql.parse.parser import table_parts
 from dsdb.sql.parse.roles.grant_statements import GrantedKind, GrantStatement
 from dsdb.sql.parse.roles.policy_statements import PolicyStatement
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement

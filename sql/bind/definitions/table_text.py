@@ -11,6 +11,9 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
+from dsdb.sql.bind.definitions.sequence_text import SERIALS, create_sequence_text, declared_sequence, separate_sequences
+from dsdb.sql.bind.definitions.sequences import options_text
+from dsdb.sql.bind.definitions.view_text import create_view_text, relation_name
 from dsdb.sql.bind.stored.showing import Display, display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
@@ -24,9 +27,6 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.sequence_owners import has_default_name
-from dsdb.sql.execute.sequences.options import options_text
-from dsdb.sql.execute.show.column_sequences import SERIALS, create_sequence_text, declared_sequence, separate_sequences
-from dsdb.sql.execute.show.view_text import create_view_text, relation_name
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
 

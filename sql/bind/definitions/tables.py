@@ -12,7 +12,12 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.constraints import add_constraint, is_same_key, primary_key_name
+from dsdb.sql.bind.definitions.expressions import stored_expression
+from dsdb.sql.bind.definitions.indexes import read_storage
+from dsdb.sql.bind.definitions.sequences import column_sequence
 from dsdb.sql.bind.queries.state import refuse_clauses
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
     ColumnDescriptor,
@@ -22,6 +27,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     DuplicateColumnError,
@@ -33,17 +39,12 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     UndefinedColumnError,
 )
-from dsdb.sql.execute.ddl.constraints import add_constraint, is_same_key, primary_key_name
-from dsdb.sql.execute.ddl.indexes import read_storage
-from dsdb.sql.execute.ddl.stored_definitions import stored_expression
-from dsdb.sql.execute.sequences.options import column_sequence
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.limits import COLUMNS_MAX
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.sequence_options import SequenceOptions, identity_options
 from dsdb.sql.parse.tables.storage_clauses import COMPRESSION, parameters_of
 from dsdb.sql.parse.word_reader import DESCENDING
-from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
+from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType, TypeName
 from dsdb.sql.types.type_ids import entry_of
 
 ROW_ID = "rowid"
@@ -361,4 +362,21 @@ def read_additions(table: TableDescriptor, elements: Sequence[exp.Expr], binder:
     return _Reader(table.name, binder, table).read(elements)
 
 
-__all__ = ["TablePlan", "checked_compression", "read_additions", "read_table"]
+def check_storable(name: str, type_: SqlType) -> None:
+    """Raise InvalidTableDefinitionError if no column of a table or view can have the type."""
+    if type_.name is TypeName.RECORD:
+        raise InvalidTableDefinitionError(f'column "{name}" has pseudo-type record')
+
+
+def checked_parts(parts: Sequence[str], binder: StatementBinder, *, is_temporary: bool) -> tuple[str, ...]:
+    """Return the name of a new relation with the schema of temporary objects if it is one.
+
+    Raises InvalidTableDefinitionError, InvalidSchemaNameError, FeatureNotSupportedError.
+    """
+    if not is_temporary:
+        binder.names.new_place(parts)
+        return tuple(parts)
+    binder.names.check_database(parts)
+    if len(parts) > 1 and parts[-2] != TEMPORARY_SCHEMA:
+        raise InvalidTableDefinitionError("cannot create temporary relation in non-temporary schema")
+    return TEMPORARY_SCHEMA, parts[-1]

@@ -12,11 +12,16 @@ Not here: PRIMARY KEY and NOT NULL (`create_table`), and enforcing constraints (
 """
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.definitions.default_names import default_name
+from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.queries.state import refuse_clauses
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table, names_of
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -45,14 +50,22 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     WrongObjectTypeError,
 )
-from dsdb.sql.execute.ddl.default_names import default_name
-from dsdb.sql.execute.ddl.stored_definitions import stored_expression
-from dsdb.sql.execute.services import find_table, names_of, table_parts
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.parser import position_of, table_parts
 from dsdb.sql.parse.tables.storage_clauses import DELETE_COLUMNS, parameters_of
 from dsdb.sql.types.sql_type import SqlType, TypeName
+
+
+class ColumnName(NamedTuple):
+    """A column that a definition names.  position: in the text, for errors."""
+
+    name: str
+    position: int | None = None
+
+
+def column_names(nodes: Sequence[exp.Expr]) -> tuple[ColumnName, ...]:
+    """Read a list of columns."""
+    return tuple([ColumnName(node.name, position_of(node)) for node in nodes])
 
 
 def add_constraint(

@@ -6,7 +6,7 @@
 An expression is immutable if dsdb computes the same value in every session and at any time.  That includes some that PostgreSQL calls
 stable because of settings which dsdb lacks, such as concat(a, b) and the cast of a DATE to text.
 
-Not here: how a text is made (`dsdb.sql.bind.stored.writing`), and views and policies (`dsdb.sql.execute.objects.stored_queries`).
+Not here: how a text is made (`dsdb.sql.bind.stored.writing`), and views and policies (`dsdb.sql.bind.definitions.queries`).
 """
 
 from collections.abc import Mapping
@@ -17,13 +17,13 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, type_of
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.bind.stored.writing import Bind, resolved, stored_text
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, StoredText, Use, texts_of
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, UndefinedParameterError
-from dsdb.sql.execute.statement_binder import StatementBinder
 from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, Volatility
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.parse.parser import position_of

@@ -1,0 +1,217 @@
+"""Binds CREATE INDEX.  Its columns are looked up again in each version of the table that gets the index.
+
+Invariants:
+- Each clause is either used or refused.
+- An index has a name that no other relation of its schema has.
+"""
+
+import re
+from collections.abc import Sequence
+from functools import partial
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.definitions.constraints import ColumnName, column_names
+from dsdb.sql.bind.definitions.default_names import default_name, index_words
+from dsdb.sql.bind.definitions.expressions import key_type, stored_expression
+from dsdb.sql.bind.queries.output_names import output_name
+from dsdb.sql.bind.queries.state import refuse_clauses
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import find_table
+from dsdb.sql.catalog.catalog import Catalog, schema_of
+from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
+from dsdb.sql.catalog.options.operator_classes import checked_class, key_types, method_of
+from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
+from dsdb.sql.catalog.stored.corrected_functions import newly_filled
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.errors import (
+    FeatureNotSupportedError,
+    InvalidParameterError,
+    UndefinedColumnError,
+)
+from dsdb.sql.parse.missing_syntax import NULLS_DISTINCT
+from dsdb.sql.parse.parser import position_of, table_parts
+from dsdb.sql.parse.tables.storage_clauses import StorageParameter, parameters_of
+from dsdb.sql.parse.word_reader import TableName
+from dsdb.sql.table.key_buckets import BUCKETS_MAX
+
+BUCKETS_DEFAULT = 8
+"""Buckets of USING HASH without a number."""
+
+
+_BRIN = "brin"
+"""PostgreSQL's small indexes of block ranges.  A B-tree serves the same queries."""
+_METHOD_HINTS = {
+    "gin": "Leave the index out: all queries work without it. Values in a document or an array can be indexed one by one, as in "
+    "CREATE INDEX ON t ((doc->>'id')).",
+}
+
+
+class IndexKey(msgspec.Struct, frozen=True, kw_only=True):
+    """A key of a new index.  value: a column or an expression; operator_class: empty for the default one."""
+
+    value: exp.Expr
+    is_descending: bool
+    has_other_nulls: bool
+    operator_class: str
+
+
+class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
+    """CREATE INDEX.  name: empty for a default one; included: the columns of INCLUDE; buckets, parameters: as in `IndexDescriptor`."""
+
+    name: str
+    table: TableName
+    keys: tuple[IndexKey, ...]
+    included: tuple[ColumnName, ...]
+    predicate: exp.Expr | None
+    method: str
+    buckets: int
+    parameters: tuple[str, ...]
+    is_unique: bool
+    nulls_distinct: bool
+    if_not_exists: bool
+
+    @property
+    def notices(self) -> list[str]:
+        """Where the index differs from the statement.  It serves the same queries, but for ORDER BY with NULLs at the other end."""
+        has_other_nulls = any(key.has_other_nulls for key in self.keys)
+        found = ["indexes have NULLs last in ascending columns, and first in descending ones"] if has_other_nulls else []
+        return [*found, 'substituting access method "btree" for "brin"'] if self.method == _BRIN else found
+
+    def name_for(self, table: TableDescriptor, catalog: Catalog, binder: StatementBinder) -> str:
+        """Check the keys, and return the name of the index.  A default one has the names that a query would give them."""
+        keys, expressions = _bound_keys(self.keys, table, binder)
+        types = {expression.column_id: expression.type.name for expression in expressions}
+        names = [output_name(given.value, types.get(key.column_id)) for given, key in zip(self.keys, keys)]
+        words = index_words([*names, *(column.name for column in self.included)])
+        return self.name or default_name(table.name, words, "idx", partial(catalog.is_relation, schema_of(table)))
+
+    def added_to(self, table: TableDescriptor, name: str, binder: StatementBinder) -> TableDescriptor:
+        """Return a version of the table with the index.  Raises SqlErrors."""
+        keys, expressions = _bound_keys(self.keys, table, binder)
+        new = IndexDescriptor(
+            index_id=table.next_index_id,
+            name=name,
+            columns=keys,
+            unique=self.is_unique,
+            stored=tuple([_column_id(table, column) for column in self.included]),
+            expressions=expressions,
+            predicate=None if self.predicate is None else stored_expression(self.predicate, Use.INDEX_PREDICATE, table, binder),
+            state=IndexState.PUBLIC,
+            buckets=self.buckets,
+            nulls_distinct=self.nulls_distinct,
+            parameters=self.parameters,
+            other_nulls=tuple([at for at, key in enumerate(self.keys) if key.has_other_nulls]),
+        )
+        types = key_types(table, new)
+        classes = [key.operator_class and checked_class(key.operator_class, method_of(new), type_) for key, type_ in zip(self.keys, types)]
+        new = newly_filled(msgspec.structs.replace(new, operator_classes=tuple(classes) if any(classes) else ()))
+        return msgspec.structs.replace(
+            table,
+            indexes=(*table.indexes, new),
+            next_index_id=table.next_index_id + 1,
+            next_column_id=table.next_column_id + len(expressions),
+        )
+
+
+def bind_create_index(node: exp.Create, binder: StatementBinder) -> CreateIndex:
+    """Bind CREATE INDEX.  Raises SqlErrors."""
+    refuse_clauses(node, "this", "kind", "exists", "unique", "concurrently")
+    index: exp.Index = node.this
+    parameters: exp.IndexParameters = index.args["params"]
+    refuse_clauses(parameters, "columns", "include", "where", "using", "with_storage")
+    buckets, stored_parameters = read_storage(parameters, parameters_of(node))
+    parts, method, where = table_parts(index.args["table"]), _method(parameters), parameters.args.get("where")
+    find_table(parts, binder.catalog, binder.session, position=position_of(index.args["table"]))
+    return CreateIndex(
+        name=index.name,
+        table=parts,
+        keys=tuple([_read_key(part, method) for part in parameters.args["columns"]]),
+        included=column_names(parameters.args.get("include") or ()),
+        predicate=None if where is None else where.this,
+        method=method,
+        buckets=buckets,
+        parameters=stored_parameters,
+        is_unique=bool(node.args.get("unique")),
+        nulls_distinct=_null_treatment(parameters),
+        if_not_exists=bool(node.args.get("exists")),
+    )
+
+
+def _method(parameters: exp.IndexParameters) -> str:
+    """Return the access method that USING names.  Raises FeatureNotSupportedError."""
+    using = parameters.args.get("using")
+    method: str = "btree" if using is None else using.name.lower()
+    if method not in OF_INDEXES:
+        hint = _METHOD_HINTS.get(method)
+        raise FeatureNotSupportedError(f'access method "{method}" is not supported', hint=hint, position=position_of(using))
+    return method
+
+
+def read_storage(parameters: exp.IndexParameters, given: Sequence[StorageParameter]) -> tuple[int, tuple[str, ...]]:
+    """Read USING and WITH.  Return the buckets of a hash index, else 0, and the other parameters.
+
+    Raises FeatureNotSupportedError, InvalidParameterError.
+    """
+    method = _method(parameters)
+    count = BUCKETS_DEFAULT if method == "hash" else 0
+    for value in [value or "" for name, value in given if name == "buckets"]:
+        if method != "hash":
+            raise InvalidParameterError('unrecognized parameter "buckets"', hint="Hash indexes have the parameter buckets.")
+        if not re.fullmatch("[0-9]{1,9}", value) or not 2 <= int(value) <= BUCKETS_MAX:
+            raise InvalidParameterError(f"buckets must be a number from 2 to {BUCKETS_MAX}")
+        count = int(value)
+    others = with_parameters((), [each for each in given if each.name != "buckets"], OF_INDEXES[method])
+    return count, () if method == _BRIN else others
+
+
+def _null_treatment(parameters: exp.IndexParameters) -> bool:
+    """Return whether NULLs are distinct, which the parser writes as a storage parameter."""
+    given = [option for option in parameters.args.get("with_storage") or [] if option.name == NULLS_DISTINCT]
+    return not given or given[0].args["value"].name == "1"
+
+
+def _read_key(part: exp.Expr, method: str) -> IndexKey:
+    node, order = (part.this, part.args) if isinstance(part, exp.Ordered) else (part, {})
+    name = node.args["expression"].name if isinstance(node, exp.Opclass) else ""
+    return IndexKey(
+        value=_without_order(node),
+        is_descending=bool(order.get("desc")),
+        has_other_nulls=bool(order.get("nulls_first")) != bool(order.get("desc")),
+        operator_class=re.sub("_(minmax|minmax_multi|bloom)_ops$", "_ops", name) if method == _BRIN else name,
+    )
+
+
+def _without_order(node: exp.Expr) -> exp.Expr:
+    """Return the key of an index without operator class and collation.  All texts are ordered by code point."""
+    if isinstance(node, exp.Opclass):
+        node = node.this
+    if isinstance(node, exp.Paren) and isinstance(node.unnest(), exp.Column):
+        node = node.unnest()
+    is_plain = isinstance(node, exp.Collate) and node.args["expression"].name in ("C", "POSIX", "default")
+    return node.this if is_plain else node
+
+
+def _bound_keys(
+    given: Sequence[IndexKey], table: TableDescriptor, binder: StatementBinder
+) -> tuple[tuple[IndexColumn, ...], tuple[IndexExpression, ...]]:
+    keys: list[IndexColumn] = []
+    expressions: list[IndexExpression] = []
+    for key in given:
+        node, descending = key.value, key.is_descending
+        if isinstance(node, exp.Column):
+            keys.append(IndexColumn(_column_id(table, *column_names([node])), descending))
+            continue
+        text = stored_expression(node, Use.INDEX_KEY, table, binder)
+        column_id = table.next_column_id + len(expressions)
+        expressions.append(IndexExpression(column_id, text, key_type(text, table, binder)))
+        keys.append(IndexColumn(column_id, descending))
+    return tuple(keys), tuple(expressions)
+
+
+def _column_id(table: TableDescriptor, node: ColumnName) -> int:
+    column = table.column(node.name)
+    if column is None or column.hidden:
+        raise UndefinedColumnError(f'column "{node.name}" does not exist', position=node.position)
+    return column.column_id

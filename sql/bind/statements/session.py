@@ -1,0 +1,74 @@
+"""The session as the binder sees it, and the names that it can use."""
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol
+
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.search_path import Names, refuse_system
+from dsdb.sql.errors import InvalidCatalogNameError, WrongObjectTypeError
+from dsdb.sql.rows.client_tables import GivenTable
+
+
+class Session(Protocol):
+    """The parts of `SessionState` that decide what a statement means."""
+
+    database: str
+    user: str
+    product: str
+    now: int
+
+    @property
+    def current_user(self) -> str:
+        """Name of the role whose rights count."""
+
+    @property
+    def search_path(self) -> tuple[str, ...]:
+        """Schemas in which names without one are looked for."""
+
+    @property
+    def settings(self) -> Mapping[str, str]:
+        """The values of all settings."""
+
+    @property
+    def given_tables(self) -> tuple[GivenTable, ...]:
+        """Tables that the client has sent with the statement."""
+
+    def is_temporary(self, parts: Sequence[str]) -> bool:
+        """Tell whether a name certainly means a temporary table that the session may write to."""
+
+
+def current_database(catalog: Catalog, session: Session) -> DatabaseDescriptor:
+    """Return the session's database.  Raises InvalidCatalogNameError if it has been dropped."""
+    database = catalog.database(session.database)
+    if database is None:
+        raise InvalidCatalogNameError(f'database "{session.database}" does not exist')
+    return database
+
+
+def names_of(catalog: Catalog, session: Session) -> Names:
+    """Return the names that the session can use.  Raises InvalidCatalogNameError."""
+    database = current_database(catalog, session)
+    names = Names(catalog, database.database_id, database.name, session.search_path)
+    # A session whose role was dropped can still run RESET ROLE.
+    role = catalog.role(session.current_user)
+    return names if role is None or role.is_superuser else names.usable_by(Access(catalog, role.name, role))
+
+
+def find_table(parts: Sequence[str], catalog: Catalog, session: Session, *, position: int | None = None) -> TableDescriptor:
+    """Return the table of a dotted name, which may be a materialised view.
+
+    Raises InvalidCatalogNameError, UndefinedTableError; FeatureNotSupportedError for another database than the session's;
+    WrongObjectTypeError for a view; WrongObjectTypeError or InsufficientPrivilegeError for schema `system`, which is read-only.
+    """
+    table = find_table_or_view(parts, catalog, session, position=position)
+    if table.is_view:
+        raise WrongObjectTypeError(f'"{table.name}" is not a table', position=position)
+    return table
+
+
+def find_table_or_view(parts: Sequence[str], catalog: Catalog, session: Session, *, position: int | None = None) -> TableDescriptor:
+    """Do the same as `find_table`, but return views too."""
+    refuse_system(parts)
+    return names_of(catalog, session).table(parts, position=position)

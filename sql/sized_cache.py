@@ -1,0 +1,35 @@
+"""A cache that is limited by the estimated size of its values, and evicts the oldest first."""
+
+from typing import Generic, TypeVar
+
+V = TypeVar("V")
+
+
+class SizedCache(Generic[V]):
+    """A cache with limits for entries and bytes.  Not thread-safe."""
+
+    def __init__(self, *, bytes_max: int, entries_max: int) -> None:
+        self._bytes_max = bytes_max
+        self._entries_max = entries_max
+        self._values: dict[object, V] = {}
+        self._sizes: dict[object, int] = {}
+        self.size = 0
+        """Sum of the estimated sizes, in bytes."""
+        self.get = self._values.get
+
+    def __len__(self) -> int:
+        return len(self._values)
+
+    def keep(self, key: object, value: V, size: int) -> None:
+        """Store a value of `size` bytes under a key.  A value larger than a quarter of the cache is not stored."""
+        self._drop(key)
+        if size > self._bytes_max // 4:
+            return
+        while len(self._values) >= self._entries_max or self.size + size > self._bytes_max:
+            self._drop(next(iter(self._values)))
+        self._values[key], self._sizes[key] = value, size
+        self.size += size
+
+    def _drop(self, key: object) -> None:
+        if self._values.pop(key, None) is not None:
+            self.size -= self._sizes.pop(key)
