@@ -198,7 +198,9 @@ class HeldRows(list[RowT]):
 
     __slots__ = ("_holding", "_size", "_what")
 
-    def __init__(self, what: str) -> None:
+    def __init__(self, what: str, first: Sequence[RowT] = ()) -> None:
+        """first: at most UNCOUNTED_ROWS rows."""
+        self.extend(first)
         self._what = what
         self._size = 0
         self._holding: Holding | None = None

@@ -1,6 +1,6 @@
 """Runs the heavy synchronous work of statements in worker threads, so that it does not block the event loop.
 
-    mark_statement(is_heavy=…)  ▸  await run_in_thread_if_heavy(print, tree, parameters)  ▸  …
+    mark_statement(is_heavy)  ▸  await run_in_thread_if_heavy(print, tree, parameters)  ▸  …
 
 A statement is heavy if it has many or large values, or a long text.  Its conditions then take long to print, to estimate and to evaluate.
 Light statements do the same work at once, because a thread would cost more than it saves.
@@ -43,20 +43,16 @@ def are_heavy(values: Sequence[Any]) -> bool:
     return len(values) > VALUES_MAX
 
 
-def mark_statement(*, is_heavy: bool) -> None:
-    """Set whether the statement that the current task runs is heavy."""
-    _is_heavy.set(is_heavy)
+mark_statement: Callable[[bool], object] = _is_heavy.set
+"""Sets whether the statement that the current task runs is heavy."""
+is_statement_heavy: Callable[[], bool] = _is_heavy.get
+"""Tells that."""
 
 
 def mark_if_long(text: str) -> None:
     """Make the current task's statement heavy if its text is long, before work that grows with the text."""
     if len(text) > SYNCHRONOUS_CHARS_MAX:
         _is_heavy.set(True)
-
-
-def is_statement_heavy() -> bool:
-    """Tell whether the statement that the current task runs is heavy."""
-    return _is_heavy.get()
 
 
 async def run_in_thread_if_heavy(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> T:

@@ -383,6 +383,7 @@ class NodeParts:
             steering=self.steering,
             statistics=self.statistics.source,
             now=lambda: self._clock.wall_ms() * 1000,
+            clock=self._clock.now,
             latest_issued=lambda: self.oracle.latest,
             time_line=lambda: self.oracle.line,
             follower_read_ts=self.store.follower_read_ts,
@@ -391,11 +392,10 @@ class NodeParts:
             audit=self.audit,
         )
         self.executor = StatementExecutor(services)
-        leads = partial(self.store.holds_lease, SYSTEM_RANGE)
+        leads, limits = partial(self.store.holds_lease, SYSTEM_RANGE), limits_of_node(self._config.query_bytes)
         self.schema_changes = SchemaChanges(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)
         self.change_feeds = ChangeFeeds(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)
         self.schedules = BackupSchedules(services, self.executor, self._clock, leads, self.tasks, self.events)
-        limits = limits_of_node(self._config.query_bytes)
         version, roles = f"dsdb {__version__}", NodeRoles(self.leases, self.transactions, lambda: self.activity, self._clock)
         self.sessions = SessionServer(
             self.executor, node_id=self.identity.node_id, server_version=version, limits=limits, roles=roles, audit=self.audit

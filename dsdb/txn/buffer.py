@@ -27,7 +27,7 @@ from dsdb.sql.errors import ProgramLimitError
 from dsdb.storage.keys import Span
 
 BUFFER_BYTES_MAX = 16 * 1024 * 1024
-"""Limit for keys and values, including replaced ones.  A single row must be smaller, too."""
+"""Limit for keys and values, including replaced ones.  They count against `BUFFER_BYTES_MAX`.  A single row must be smaller, too."""
 
 
 class Overlay(msgspec.Struct, frozen=True, array_like=True):
@@ -77,48 +77,43 @@ class Layer(msgspec.Struct, frozen=True):
     writes: dict[bytes, Write]
 
 
-class WriteBuffer:
+class WriteBuffer(msgspec.Struct, eq=False):
     """The buffered writes of one transaction."""
 
-    def __init__(self) -> None:
-        self._writes: dict[bytes, Write] = {}
-        self._journal: list[tuple[bytes, Write | None, int]] = []
-        """Key, replaced write and sequence of each write, oldest first."""
-        self._sorted: list[bytes] | None = None
-        """The keys in order, once they were needed."""
-        self._bytes = 0
-        """Keys and values of all writes, including replaced ones."""
-        self._sequence = 1
-        """Sequence of the next write."""
-        self.marks: list[Mark] = []
-        """The marks of open readers."""
+    by_key: dict[bytes, Write] = {}
+    """The latest write of each key.  Others only read it."""
+    _journal: list[tuple[bytes, Write | None, int]] = []
+    """Key, replaced write and sequence of each write, oldest first."""
+    _sorted: list[bytes] | None = None
+    """The keys in order, once they were needed."""
+    size_bytes: int = 0
+    """Keys and values of all writes, including replaced ones."""
+    _sequence: int = 1
+    """Sequence of the next write."""
+    marks: list[Mark] = []
+    """The marks of open readers."""
 
     def __len__(self) -> int:
-        return len(self._writes)
-
-    @property
-    def size_bytes(self) -> int:
-        """The bytes that count against `BUFFER_BYTES_MAX`."""
-        return self._bytes
+        return len(self.by_key)
 
     def get(self, key: bytes, mark: Mark | None = None) -> Write | None:
         """Return the write of a key, now or at a mark; None if there is none."""
         if mark is not None and key in mark.before:
             return mark.before[key]
-        return self._writes.get(key)
+        return self.by_key.get(key)
 
     def writes(self) -> tuple[Write, ...]:
         """Return all writes, in the order in which their keys were first written."""
-        return tuple(self._writes.values())
+        return tuple(self.by_key.values())
 
     def put(self, key: bytes, value: bytes | None, *, must_be_absent: bool = False) -> None:
         """Buffer a write; value None deletes.  Raises ProgramLimitError.
 
         A key that is already in the buffer keeps its own `must_be_absent`.
         """
-        previous = self._writes.get(key)
+        previous = self.by_key.get(key)
         size = _size(key, value)
-        if self._bytes + size > BUFFER_BYTES_MAX:
+        if self.size_bytes + size > BUFFER_BYTES_MAX:
             raise ProgramLimitError(
                 f"a row, or one batch of writes, is larger than {BUFFER_BYTES_MAX // 2**20} MiB",
                 hint="Write smaller rows, or fewer of them at a time.",
@@ -130,20 +125,20 @@ class WriteBuffer:
         for mark in self.marks:
             mark.before.setdefault(key, previous)
         self._journal.append((key, previous, self._sequence))
-        self._writes[key] = Write(key, value, must_be_absent)
-        self._bytes += size
+        self.by_key[key] = Write(key, value, must_be_absent)
+        self.size_bytes += size
 
     def overlay(self, spans: Sequence[Span], mark: Mark | None = None) -> Overlay:
         """Return a copy of the writes in disjoint, ascending spans, now or at a mark."""
-        if not self._writes and mark is None:
+        if not self.by_key and mark is None:
             return NO_WRITES
         if self._sorted is None:
-            self._sorted = sorted(self._writes)
+            self._sorted = sorted(self.by_key)
         keys: list[bytes] = []
         for span in spans:
             keys += self._sorted[bisect_left(self._sorted, span.start) : bisect_left(self._sorted, span.end)]
         if mark is None:
-            return Overlay(tuple(keys), tuple([self._writes[key].value for key in keys]))
+            return Overlay(tuple(keys), tuple([self.by_key[key].value for key in keys]))
         writes = [write for key in keys if (write := self.get(key, mark)) is not None]
         return Overlay(tuple([write.key for write in writes]), tuple([write.value for write in writes]), mark.sequence)
 
@@ -163,18 +158,18 @@ class WriteBuffer:
         """Discard the writes after a savepoint."""
         while self._journal and self._journal[-1][2] > savepoint:
             key, replaced, _ = self._journal.pop()
-            self._bytes -= _size(key, self._writes[key].value)
+            self.size_bytes -= _size(key, self.by_key[key].value)
             if replaced is None:
-                del self._writes[key]
+                del self.by_key[key]
                 self._sorted = None
             else:
-                self._writes[key] = replaced
+                self.by_key[key] = replaced
 
     def layers(self, marks: Sequence[int]) -> list[Layer]:
         """Return all writes for a flush, divided at the savepoints `marks` (ascending)."""
         first = self._journal[0][2] if self._journal else self._sequence
         ends = [mark for mark in marks if first <= mark < self._sequence]
-        layers = [Layer(self._sequence, dict(self._writes))]
+        layers = [Layer(self._sequence, dict(self.by_key))]
         if not ends:
             return layers
         # Undo the journal from the end to find the writes that stood at each savepoint.
@@ -199,12 +194,12 @@ class WriteBuffer:
 
     def clear(self) -> int:
         """Empty the buffer, and return the highest sequence that it had."""
-        self._writes.clear()
+        self.by_key.clear()
         self._journal.clear()
         for mark in self.marks:
             mark.before.clear()
         self._sorted = None
-        self._bytes = 0
+        self.size_bytes = 0
         return self.savepoint()
 
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+import msgspec
+
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import AttemptId, NodeId
 from dsdb.oracle import OracleClient
@@ -12,7 +14,7 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.row_locks import LockHeartbeats
 from dsdb.txn.sender import PATIENCE_S, Sender
-from dsdb.txn.transaction import KvTransaction
+from dsdb.txn.transaction import KvTransaction, TxnServices
 
 PATIENCE_AGAIN_S = 5.0
 """Least patience of a repeated attempt, however long earlier ones took.  It exceeds the time of any fail-over."""
@@ -51,12 +53,24 @@ class TransactionFactory:
         self._router = router
         self._oracle = oracle
         self._attempts = attempts
-        self._cleaner = cleaner
-        self._heartbeats = heartbeats
         self.counters = counters
-        self.limits = limits or TxnLimits()
-        self._worker = worker
-        self._has_older_nodes = has_older_nodes
+        self._services = TxnServices(
+            counters=counters,
+            cleaner=cleaner,
+            heartbeats=heartbeats,
+            limits=limits or TxnLimits(),
+            worker=worker,
+            has_older_nodes=has_older_nodes,
+        )
+
+    @property
+    def limits(self) -> TxnLimits:
+        """The limits of transactions that begin from now on."""
+        return self._services.limits
+
+    @limits.setter
+    def limits(self, limits: TxnLimits) -> None:
+        self._services = msgspec.structs.replace(self._services, limits=limits)
 
     def begin(self, *, read_ts: Timestamp | None = None, start_ts: Timestamp | None = None, spent_s: float = 0.0) -> KvTransaction:
         """Begin a transaction.  It costs nothing until it reads or commits.
@@ -64,20 +78,8 @@ class TransactionFactory:
         read_ts: read the past at this timestamp, and write nothing.  start_ts: age of the transaction, if this repeats an earlier attempt.
         spent_s: time that earlier attempts took; it reduces the patience of this one.
         """
-        sender = Sender(self._router, self._oracle, patience_s=max(PATIENCE_S - spent_s, PATIENCE_AGAIN_S))
-        attempt = self._attempts.make()
-        return KvTransaction(
-            sender,
-            attempt,
-            self.counters,
-            self._cleaner,
-            self._heartbeats,
-            past=read_ts,
-            start_ts=start_ts,
-            limits=self.limits,
-            worker=self._worker,
-            has_older_nodes=self._has_older_nodes,
-        )
+        sender = Sender(self._router, self._oracle, max(PATIENCE_S - spent_s, PATIENCE_AGAIN_S) if spent_s else PATIENCE_S)
+        return KvTransaction(self._services, sender, self._attempts.make(), read_ts, start_ts)
 
     async def fresh_timestamp(self) -> Timestamp:
         """Take a timestamp from the oracle.  Raises RangeUnavailableError."""

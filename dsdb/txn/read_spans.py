@@ -9,6 +9,8 @@ Sans-I/O.
 
 from collections.abc import Iterable, Sequence
 
+import msgspec
+
 from dsdb.storage.keys import Span, key_after, point_span
 
 SPANS_MAX = 10_000
@@ -17,14 +19,13 @@ CONDENSED_FROM = 4
 """Spans examined for each span of the result; some milliseconds for 1,000."""
 
 
-class ReadSpans:
+class ReadSpans(msgspec.Struct, eq=False):
     """What one transaction has read."""
 
-    def __init__(self) -> None:
-        self._spans: list[Span] = []
-        self._keys: list[bytes] = []
-        """Single keys that are not among the spans yet.  Most transactions only read, and never need their spans."""
-        self._is_merged = True
+    _spans: list[Span] = []
+    _keys: list[bytes] = []
+    """Single keys that are not among the spans yet.  Most transactions only read, and never need their spans."""
+    _is_merged: bool = True
 
     def add(self, span: Span) -> None:
         """Add a span."""

@@ -37,29 +37,25 @@ CUTS_MAX = 10
 class Sender:
     """One for each transaction, and for each background job."""
 
-    def __init__(self, router: Router, oracle: OracleClient, *, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, router: Router, oracle: OracleClient, patience_s: float = PATIENCE_S) -> None:
         self.router = router
         self.oracle = oracle
         self.now = router.clock.now
         """This node's monotonic clock, in seconds."""
-        self._patience_s = self._patience_most_s = patience_s
+        self.patience_s = self._patience_most_s = patience_s
+        """Remaining time for a range that does not answer."""
         self._called_at = self.now()
         """End of the last call."""
         self._rounds = 0
         """Rounds in progress.  Only a round as a whole costs patience, not its calls."""
 
-    @property
-    def patience_s(self) -> float:
-        """Remaining time for a range that does not answer."""
-        return self._patience_s
-
     def begin(self, key: bytes, make: Callable[[RangeDescriptor], Request]) -> FirstTry | None:
         """Begin a `send` of a round without waiting; see `Router.begin`."""
-        return self.router.begin(key, make, self._patience_s)
+        return self.router.begin(key, make, self.patience_s)
 
     def begin_by_range(self, groups: Groups[P], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]) -> list[FirstTry | None]:
         """Begin the requests of `send_by_range` for a few items without waiting."""
-        return [self.router.begin_at(entry, ask(entry.desc, group), self._patience_s) for entry, group in groups]
+        return [self.router.begin_at(entry, ask(entry.desc, group), self.patience_s) for entry, group in groups]
 
     def count_wait(self, began: float) -> None:
         """Count a wait that has just ended as a call."""
@@ -70,10 +66,10 @@ class Sender:
     ) -> Reply:
         """Send a request to the range that holds `key`; see `Router.send`.  Raises KvError."""
         if self._rounds:
-            return await self.router.send(key, make, deadline_s=self._patience_s, copies=copies, first=first)
+            return await self.router.send(key, make, deadline_s=self.patience_s, copies=copies, first=first)
         began = self._begin(None if first is None else first.began)
         try:
-            return await self.router.send(key, make, deadline_s=self._patience_s, copies=copies, first=first)
+            return await self.router.send(key, make, deadline_s=self.patience_s, copies=copies, first=first)
         finally:
             self._lose_patience(began)
 
@@ -82,7 +78,7 @@ class Sender:
         began = self._begin()
         try:
             while True:
-                ts = await self.oracle.fresh(timeout_s=self._patience_s)
+                ts = await self.oracle.fresh(timeout_s=self.patience_s)
                 if ts > above:
                     return ts
         finally:
@@ -202,7 +198,7 @@ class Sender:
         """Start a call, and return the time.  began: of a call that is under way already."""
         began = self.now() if began is None else began
         if not self._rounds:
-            self._patience_s = min(self._patience_s + began - self._called_at, self._patience_most_s)
+            self.patience_s = min(self.patience_s + began - self._called_at, self._patience_most_s)
         return began
 
     def _lose_patience(self, began: float) -> None:
@@ -211,7 +207,7 @@ class Sender:
         self._called_at = self.now()
         slow_s = self._called_at - began - PATIENCE_LEAST_S
         if slow_s > 0:
-            self._patience_s = max(self._patience_s - slow_s, PATIENCE_LEAST_S)
+            self.patience_s = max(self.patience_s - slow_s, PATIENCE_LEAST_S)
 
 
 def _request_of(

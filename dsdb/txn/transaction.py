@@ -18,7 +18,11 @@ Invariants:
 
 import contextlib
 import operator
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
+from itertools import compress
+from typing import Any
+
+import msgspec
 
 from dsdb.env.disk import Offload
 from dsdb.kv.errors import BelowThreshold, KvError
@@ -26,7 +30,7 @@ from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockWait, NewerReply
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError, SqlError
-from dsdb.sql.memory_budget import Holding
+from dsdb.sql.memory_budget import FREE_BYTES, Holding
 from dsdb.sql.ports import PortError, RowWait, TransactionRetryError, TransactionState, VersionBatch
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span, key_after, point_span
@@ -66,62 +70,59 @@ MANY_WRITES = 1_024
 """With at least so many writes, a commit first waits until this node has resolved its own large transactions."""
 
 
-class KvTransaction:
+class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
+    """What the transactions of a node share.  worker: a thread for long computations; without one they run on the event loop."""
+
+    counters: TxnCounters
+    cleaner: TxnCleaner
+    heartbeats: LockHeartbeats
+    limits: TxnLimits
+    worker: Offload | None
+    has_older_nodes: Callable[[], bool]
+
+
+class KvTransaction(msgspec.Struct, eq=False):
     """One attempt of one transaction; implements `dsdb.sql.ports.Transaction`."""
 
-    def __init__(
-        self,
-        sender: Sender,
-        attempt: AttemptId,
-        counters: TxnCounters,
-        cleaner: TxnCleaner,
-        heartbeats: LockHeartbeats,
-        *,
-        past: Timestamp | None = None,
-        start_ts: Timestamp | None = None,
-        limits: TxnLimits | None = None,
-        worker: Offload | None = None,
-        has_older_nodes: Callable[[], bool] = lambda: False,
-    ) -> None:
-        """Create an attempt.
-
-        past: timestamp of a read-only transaction that reads the past.  start_ts: age of the transaction, from its first attempt.
-        """
-        self.attempt = attempt
-        self._sender = sender
-        self._counters = counters
-        self._cleaner = cleaner
-        self._past = past
-        self._read_ts: Timestamp | None = None
-        self._read_at_s = 0.0
-        """Time at which read_ts was taken, by this node's clock."""
-        self._reads = ReadSpans()
-        self._value_cache = ValueCache()
-        """Values of single keys that were read.  They stay valid when the read timestamp moves, because the move refreshes all reads."""
-        self._buffer = WriteBuffer()
-        self._holding = Holding()
-        """Memory of the buffer."""
-        self._limits = limits or TxnLimits()
-        self._worker = worker
-        self._has_older_nodes = has_older_nodes
-        self._heartbeats = heartbeats
-        self._flushed: FlushedWrites | None = None
-        """Intents laid before the commit, if any."""
-        self._marks: list[int] = []
-        """Sequences of open savepoints, ascending.  Flushed intents keep the writes that a rollback to them needs."""
-        self._undo_to: int | None = None
-        """Savepoint to which flushed writes were rolled back, while their intents still have to be overwritten."""
-        self._undo_sequence = 0
-        """Sequence of the intents that overwrite them.  It is taken at the rollback, so that all later writes have a higher one."""
-        self._is_undo_lossy = False
-        """The savepoint `_undo_to` was not kept, so the writes before it are unknown, and the transaction can only be rolled back."""
-        self._is_committing = False
-        self._locks = TxnLocks(heartbeats, sender, attempt, start_ts)
+    _services: TxnServices
+    _sender: Sender
+    attempt: AttemptId
+    _past: Timestamp | None
+    """Timestamp of a read-only transaction that reads the past."""
+    _start_ts: Timestamp | None
+    """Age of the transaction, from its first attempt."""
+    _reads: ReadSpans = msgspec.field(default_factory=ReadSpans)
+    _value_cache: ValueCache = msgspec.field(default_factory=ValueCache)
+    """Values of single keys that were read.  They stay valid when the read timestamp moves, because the move refreshes all reads."""
+    _buffer: WriteBuffer = msgspec.field(default_factory=WriteBuffer)
+    _flushed: FlushedWrites | None = None
+    """Intents laid before the commit, if any."""
+    _read_ts: Timestamp | None = None
+    _read_at_s: float = 0.0
+    """Time at which read_ts was taken, by this node's clock."""
+    _holding: Holding | None = None
+    """Memory of the buffer, once that is large."""
+    _locks: TxnLocks | None = None
+    """Row locks, from the first lock or flush on."""
+    _marks: Sequence[int] = ()
+    """Sequences of open savepoints, ascending.  Flushed intents keep the writes that a rollback to them needs."""
+    _undo_to: int | None = None
+    """Savepoint to which flushed writes were rolled back, while their intents still have to be overwritten."""
+    _undo_sequence: int = 0
+    """Sequence of the intents that overwrite them.  It is taken at the rollback, so that all later writes have a higher one."""
+    _is_undo_lossy: bool = False
+    """The savepoint `_undo_to` was not kept, so the writes before it are unknown, and the transaction can only be rolled back."""
+    _is_committing: bool = False
 
     @property
     def start_ts(self) -> Timestamp | None:
         """The age of the transaction, for locks and intents: the first timestamp of its first attempt."""
-        return self._locks.start_ts or self._read_ts
+        return (self._start_ts if self._locks is None else self._locks.start_ts) or self._read_ts
+
+    def _own_locks(self) -> TxnLocks:
+        if self._locks is None:
+            self._locks = TxnLocks(self._services.heartbeats, self._sender, self.attempt, self._start_ts)
+        return self._locks
 
     @property
     def owner(self) -> AttemptId | None:
@@ -167,16 +168,17 @@ class KvTransaction:
         await self._unpack(spans)
         return await self.read_timestamp()
 
-    async def get(self, keys: Sequence[bytes], mark: Mark | None = None) -> list[bytes | None]:
+    def get(self, keys: Sequence[bytes], mark: Mark | None = None) -> Coroutine[Any, Any, list[bytes | None]]:
         """Read values by key.  mark: see only the writes up to it."""
+        written = self._buffer.by_key
+        if self._flushed is None and (not written or (mark is None and written.keys().isdisjoint(keys))):
+            return self._get_stored(keys, mark)
+        return self._get_with_writes(keys, mark)
+
+    async def _get_with_writes(self, keys: Sequence[bytes], mark: Mark | None) -> list[bytes | None]:
         if self._flushed is not None:
             await self._undo_flushed()
             await self._unpack_at(keys)
-        if not self._buffer:
-            return await self._get_stored(keys, mark)
-        if len(keys) == 1:
-            write = self._buffer.get(keys[0], mark)
-            return await self._get_stored(keys, mark) if write is None else [write.value]
         own = {key: write for key in keys if (write := self._buffer.get(key, mark)) is not None}
         below = iter(await self._get_stored([key for key in keys if key not in own], mark))
         return [own[key].value if key in own else next(below) for key in keys]
@@ -187,15 +189,16 @@ class KvTransaction:
         """Lock keys, then read them.  Keys that this transaction has written need no lock."""
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
-        await self._undo_flushed()
-        await self._unpack_at(keys)
+        if self._flushed is not None:
+            await self._undo_flushed()
+            await self._unpack_at(keys)
         found: dict[bytes, tuple[bool, bytes | None]] = {}
         rest = sorted({key for key in keys if self._buffer.get(key) is None})
         until = None if timeout_s is None else self._sender.now() + timeout_s
         moves = 0
         try:
             while rest:
-                count, reply = await self._locks.read(rest, self._read_ts, LockWait(wait.value), until)
+                count, reply = await self._own_locks().read(rest, self._read_ts, LockWait(wait.value), until)
                 if isinstance(reply, NewerReply):
                     moves += 1
                     if moves > MOVES_MAX:
@@ -206,10 +209,9 @@ class KvTransaction:
                     self._set_read_ts(reply.ts)
                 group, rest = rest[:count], rest[count:]
                 found.update(zip(group, zip(reply.locked, reply.values)))
-                self._reads.add_keys(key for key, is_locked in zip(group, reply.locked) if is_locked)
-                for key, is_locked, value in zip(group, reply.locked, reply.values):
-                    if is_locked:
-                        self._value_cache.keep(key, value)
+                locked = list(compress(group, reply.locked))
+                self._reads.add_keys(locked)
+                self._value_cache.keep(locked, compress(reply.values, reply.locked))
         except KvError as error:
             raise self.port_error(error) from error
         return [found[key] if (own := self._buffer.get(key)) is None else (True, own.value) for key in keys]
@@ -234,7 +236,7 @@ class KvTransaction:
         """Move read_ts above a timestamp, after a refresh of all earlier reads (rules 5 and 7).  Raises KvError."""
         ts = await self._sender.fresh(above=above)
         if self._read_ts is not None:
-            await refresh(self._sender, self._counters, self._plan(None, has_writes=False), self._reads.merged(), ts)
+            await refresh(self._sender, self._services.counters, self._plan(None, has_writes=False), self._reads.merged(), ts)
         self._set_read_ts(ts)
 
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
@@ -309,7 +311,7 @@ class KvTransaction:
         """
         mark = self._buffer.savepoint()
         if is_kept:
-            self._marks.append(mark)
+            self._marks = [*self._marks, mark]
         return mark
 
     def release(self, savepoint: int) -> None:
@@ -330,7 +332,7 @@ class KvTransaction:
         return TransactionState(
             attempt=self.attempt,
             read_timestamp=self._read_ts,
-            writes=len(self._buffer) + (0 if flushed is None else flushed.writes),
+            writes=len(self._buffer.by_key) + (0 if flushed is None else flushed.writes),
             bytes=self._buffer.size_bytes + (0 if flushed is None else flushed.bytes),
             is_committing=self._is_committing,
         )
@@ -342,8 +344,9 @@ class KvTransaction:
     def give_up(self) -> None:
         """Discard the writes.  Locks are released, and flushed intents removed, in the background."""
         self._buffer.clear()
-        self._holding.close()
-        self._locks.end()
+        self._free_memory()
+        if self._locks is not None:
+            self._locks.end()
         if self._flushed is not None:
             self._flushed.abort_later()
 
@@ -352,8 +355,17 @@ class KvTransaction:
     @property
     def is_full(self) -> bool:
         """The buffer is so large, or its node so short of memory, that it should be flushed before more writes."""
-        keys, size = len(self._buffer), self._buffer.size_bytes
-        return size >= self._limits.flush_bytes or keys >= self._limits.flush_keys or not self._holding.cover(size + keys * WRITE_BYTES)
+        keys, size, limits = len(self._buffer.by_key), self._buffer.size_bytes, self._services.limits
+        if size >= limits.flush_bytes or keys >= limits.flush_keys:
+            return True
+        if size + keys * WRITE_BYTES <= FREE_BYTES:
+            return False
+        self._holding = self._holding or Holding()
+        return not self._holding.cover(size + keys * WRITE_BYTES)
+
+    def _free_memory(self) -> None:
+        if self._holding is not None:
+            self._holding.close()
 
     @property
     def has_flushed(self) -> bool:
@@ -370,14 +382,14 @@ class KvTransaction:
 
         Otherwise the leaseholders would resolve the same intents a second time, within the time limit of the request.
         """
-        if len(self._buffer) >= MANY_WRITES:
-            await self._cleaner.wait_for_large(write.key for write in self._buffer.writes())
+        if len(self._buffer.by_key) >= MANY_WRITES:
+            await self._services.cleaner.wait_for_large(write.key for write in self._buffer.writes())
 
     async def _flush(self) -> None:
         await self._undo_flushed()
-        if not self._buffer:
+        if not self._buffer.by_key:
             return
-        if self._buffer.marks and self._has_older_nodes():
+        if self._buffer.marks and self._services.has_older_nodes():
             # They would ignore the mark of a read, and return the newest writes.
             raise FeatureNotSupportedError("this statement cannot write so many rows until all nodes run the new version of dsdb")
         # A prewrite finds rows in blocks for keys that must be absent, so only the other keys need unpacking.
@@ -388,21 +400,22 @@ class KvTransaction:
             layers = self._buffer.layers(marks)
             if self._flushed is None:
                 self._flushed = await self._new_flushed_writes(next(iter(layers[0].writes)))
-                self._locks.has_laid = True
+                self._own_locks().has_laid = True
             await self._flushed.flush(layers, marks, ts)
         except KvError as error:
             raise self.port_error(error) from error
         # From now on, reads must find these writes in the ranges.
         self._value_cache.clear()
         self._buffer.clear()
-        self._holding.close()
+        self._free_memory()
 
     async def _new_flushed_writes(self, anchor: bytes) -> FlushedWrites:
         sender = self._sender
         first_ts = await sender.fresh() if sender.now() - self._read_at_s > FIRST_TS_AGE_MAX_S else self._read_ts
         assert first_ts is not None
         meta = TxnMeta(self.attempt, anchor, first_ts, self.start_ts or first_ts)
-        return FlushedWrites(sender.router, sender.oracle, self._counters, self._cleaner, self._heartbeats, self._limits, meta)
+        shared = self._services
+        return FlushedWrites(sender.router, sender.oracle, shared.counters, shared.cleaner, shared.heartbeats, shared.limits, meta)
 
     async def _undo_flushed(self) -> None:
         """Overwrite flushed writes that were rolled back.  Raises PortError."""
@@ -427,7 +440,7 @@ class KvTransaction:
 
     def block_writer(self, layout: RowLayout) -> BlockWriter | None:
         """Return a writer that lays many rows at once, as columnar blocks.  None while a reader is open: its scans could not pass them."""
-        return None if self._buffer.marks else BlockWriter(layout, self._begin_blocks, self.port_error, self._worker)
+        return None if self._buffer.marks else BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:
@@ -436,7 +449,7 @@ class KvTransaction:
         ts = await self.read_timestamp()
         if self._flushed is None:
             self._flushed = await self._new_flushed_writes(first_key)
-            self._locks.has_laid = True
+            self._own_locks().has_laid = True
         await self._flushed.register_span(Span(first_key, key_after(last_key)))
         self._value_cache.clear()
         return BlockPlace(self._flushed, ts, self._buffer.savepoint())
@@ -463,18 +476,20 @@ class KvTransaction:
         Cancellation: waits for the outcome, within the transaction's patience, because a commit that may have taken effect must not be
         reported as cancelled.
         """
-        if not self._buffer and self._flushed is None:
-            self._locks.end()
+        if not self._buffer.by_key and self._flushed is None:
+            if self._locks is not None:
+                self._locks.end()
             ts = await self.read_timestamp()
             if deadline is not None and ts >= deadline and self._past is None:
                 raise deadline_exceeded()
             return ts
-        await self.wait_for_large()
+        if len(self._buffer.by_key) >= MANY_WRITES:
+            await self.wait_for_large()
         if self._flushed is None:
             return await self._begin_commit(deadline).finish()
         self._is_committing = True
         try:
-            committed_at = await finish_commit(self._commit_flushed(deadline), self._counters)
+            committed_at = await finish_commit(self._commit_flushed(deadline), self._services.counters)
         except BaseException:
             self._end_commit(False)
             raise
@@ -484,13 +499,13 @@ class KvTransaction:
 
     def _begin_commit(self, deadline: Timestamp | None) -> BufferedCommit:
         self._is_committing = True
-        commit = BufferedCommit(self._sender, self._counters, self._cleaner, self._end_commit)
+        commit = BufferedCommit(self._sender, self._services.counters, self._services.cleaner, self._end_commit)
         commit.begin(self._plan(deadline))
         return commit
 
     def _end_commit(self, is_committed: bool) -> None:
         self._is_committing = not is_committed
-        if self._locks.keys:
+        if self._locks is not None and self._locks.keys:
             # The outcome itself releases the locks in the ranges that were written.
             self._locks.end([write.key for write in self._buffer.writes()] if is_committed else ())
 
@@ -503,7 +518,7 @@ class KvTransaction:
             reads=self._reads.merged(),
             deadline=deadline,
             start_ts=self.start_ts,
-            holds_locks=self._locks.holds_any,
+            holds_locks=self._locks is not None and self._locks.holds_any,
         )
 
     async def _commit_flushed(self, deadline: Timestamp | None) -> Timestamp:
@@ -514,7 +529,7 @@ class KvTransaction:
         except BaseException:
             flushed.abort_later()
             raise
-        return await FlushedCommit(flushed, self._counters, self._plan(deadline, has_writes=False)).run()
+        return await FlushedCommit(flushed, self._services.counters, self._plan(deadline, has_writes=False)).run()
 
     # ---- Reads, range by range ----
 
@@ -523,7 +538,7 @@ class KvTransaction:
             return []
         # The cache has the newest flushed writes, which a reader at a mark may not see.
         if self._value_cache and (mark is None or self._flushed is None) and self.has_read(keys):
-            return [self._value_cache[key] for key in keys]
+            return list(map(self._value_cache.__getitem__, keys))
         sequence, reply = None if mark is None else mark.sequence, None
         try:
             if self._past is None and len(keys) <= FEW_ITEMS and (len(keys) == 1 or all(map(operator.lt, keys, keys[1:]))):
@@ -542,8 +557,7 @@ class KvTransaction:
         if mark is not None and self._flushed is not None:
             self._value_cache.clear()
         elif len(keys) <= CACHED_KEYS_MAX:
-            for key, value in zip(keys, values):
-                self._value_cache.keep(key, value)
+            self._value_cache.keep(keys, values)
         return values
 
     def _set_read_ts(self, ts: Timestamp) -> None:

@@ -1,5 +1,7 @@
 """The values that a transaction has last read by key.  Statements often read a row and change it next."""
 
+from collections.abc import Iterable
+
 CACHED_KEYS_MAX = 256
 """Keys whose values are kept, the latest ones."""
 CACHED_BYTES_MAX = 4096
@@ -11,9 +13,10 @@ class ValueCache(dict[bytes, bytes | None]):
 
     __slots__ = ()
 
-    def keep(self, key: bytes, value: bytes | None) -> None:
-        """Add a value unless it is large, and drop the oldest one if the cache is full."""
-        if value is None or len(value) <= CACHED_BYTES_MAX:
-            if len(self) >= CACHED_KEYS_MAX:
-                del self[next(iter(self))]
-            self[key] = value
+    def keep(self, keys: Iterable[bytes], values: Iterable[bytes | None]) -> None:
+        """Add the values that are not large, and drop the oldest ones if the cache is full."""
+        for key, value in zip(keys, values):
+            if value is None or len(value) <= CACHED_BYTES_MAX:
+                self[key] = value
+        while len(self) > CACHED_KEYS_MAX:
+            del self[next(iter(self))]

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from dsdb.sql.bind.scalars.session_formats import in_formats
+from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.audited import note_failure, note_statement
@@ -30,27 +30,26 @@ async def run_attempt(
     statement: ParsedStatement,
     parameters: Sequence[Parameter],
     now: int,
-    finish: Callable[[Execution, Plan], Awaitable[None]],
+    finish: Callable[[Execution, Plan], Awaitable[None] | None] | None,
 ) -> tuple[CachedPlan, Result]:
     """Run a statement once.  Return its plan and its result.
 
-    now: the value of now(); finish: runs after the plan while the catalogue is still held, for instance to commit.
+    now: the value of now(); finish: gives the work, if any, that follows the plan while the catalogue is still held, such as the commit.
 
     Raises DeadlineExceededError if the catalogue's lease must be renewed first; FencedTableError, TransactionRetryError, PortError,
     SqlErrors.
     """
     catalog, session, audit = execution.catalog, execution.session, execution.services.audit
-    session.now, session.reads_past = now, is_of_past(session, statement)
-    execution.text, arrays = statement.text, None
+    session.now, session.reads_past, execution.text, arrays = now, is_of_past(session, statement), statement.text, None
     try:
-        cached = await planner.plan_in_thread(session, statement, parameters, catalog)
-        plan = cached.plan
+        cached = planner.known_plan(session, statement, parameters, catalog)
+        cached = cached or await planner.plan_in_thread(session, statement, parameters, catalog)
         if catalog.fences:
             check_unfenced(cached.tables, catalog, execution.txn)
         if cached.tables and session.reads_past:
             await check_rows_stayed(cached.tables, execution, cached.dependencies.read_columns)
         is_heavy, number = cached.is_long or are_heavy(list(map(value_of_parameter, parameters))), session.caller.number
-        mark_statement(is_heavy=is_heavy)
+        mark_statement(is_heavy)
         session.caller.reader = StatementReader(execution)
         if is_heavy:
             execution.parameters = await run_in_thread(cached.values, parameters, now, number)
@@ -58,29 +57,29 @@ async def run_attempt(
         else:
             execution.parameters = cached.values(parameters, now, number)
         # Some plans choose casts while they run, for instance when they see the types of the client's rows.
-        with in_formats(session.settings.formats):
+        formats = enter_formats(session.settings.formats)
+        try:
             if session.next_runs and execution.is_in_block and may_run_together(statement, execution.services):
                 result = await NextRuns(cached, execution, (now, number)).run()
             else:
-                result = await plan.run(execution)
+                result = await cached.plan.run(execution)
                 if execution.unchecked_keys:
                     await enforce_foreign_keys(execution)
+        finally:
+            leave_formats(formats)
         if execution.is_in_block and execution.txn.is_full:
             await execution.flush()
         if catalog.fences:
             check_unfenced(cached.tables, catalog, execution.txn)
-        await finish(execution, plan)
+        if finish is not None and (finishing := finish(execution, cached.plan)) is not None:
+            await finishing
         if audit is not None and audit.is_on:
             note_statement(audit, execution, statement, cached.tables)
     except UnknownLayoutError as error:
         await _retry_unknown_layout(error, execution, catalog)
         raise
     except SqlError as error:
-        if await _is_of_old_catalog(error, execution, catalog):
-            raise DeadlineExceededError("the catalogue's lease has run out") from error
-        finish_error(error, execution.catalog, execution.access)
-        if audit is not None and audit.is_on:
-            note_failure(audit, execution, statement, error)
+        await _fail(error, execution, statement)
         raise
     finally:
         if arrays is not None:
@@ -93,7 +92,18 @@ async def run_attempt(
         # A schema change waits until no statement holds an older version.
         execution.release_catalog()
         session.caller.reader = None
-    return cached, _for_client(result, execution, catalog)
+    is_plain = result.batches is None and not result.notices and not execution.notices
+    return cached, result if is_plain else _for_client(result, execution, catalog)
+
+
+async def _fail(error: SqlError, execution: Execution, statement: ParsedStatement) -> None:
+    """Complete an error for the client, and audit it.  Raises DeadlineExceededError if the statement must be repeated instead."""
+    if await _is_of_old_catalog(error, execution, execution.held):
+        raise DeadlineExceededError("the catalogue's lease has run out") from error
+    finish_error(error, execution.catalog, execution.access)
+    audit = execution.services.audit
+    if audit is not None and audit.is_on:
+        note_failure(audit, execution, statement, error)
 
 
 async def _retry_unknown_layout(error: UnknownLayoutError, execution: Execution, catalog: Catalog) -> None:

@@ -17,7 +17,7 @@ Not here: time limits and cancellation, which the session handles.
 """
 
 import re
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 
 import trio
 
@@ -46,7 +46,7 @@ from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX, SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
-from dsdb.sql.ports import FREE_SPACE_HINT, DeadlineExceededError, PortError, Transaction, TransactionLateError, TransactionRetryError
+from dsdb.sql.ports import FREE_SPACE_HINT, DeadlineExceededError, PortError, TransactionLateError, TransactionRetryError
 from dsdb.sql.scanner import masked
 from dsdb.sql.transaction_status import Begin
 from dsdb.sql.types.sql_type import SqlType
@@ -127,17 +127,24 @@ class StatementExecutor:
         """Run a statement in transactions of its own until one succeeds."""
         past = None if statement.as_of is None else await self._past(session, statement.as_of)
         start_ts: Timestamp | None = None
-        attempt, spent_s, needs_block = 0, 0.0, False
+        services, attempt, spent_s, needs_block = self._services, 0, 0.0, False
         while attempt < ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX:
-            txn, began = None, trio.current_time()
+            began = services.clock()
+            # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
+            txn = services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s)
             try:
-                # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
-                txn = self._services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s)
-                return await self._attempt(session, statement, parameters, txn)
+                catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
+                session.statement_txn, execution = txn, Execution(services, session, catalog, catalog, txn)
+                try:
+                    return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
+                except (TransactionRetryError, DeadlineExceededError):
+                    raise
+                except (PortError, CorruptionError) as error:
+                    raise to_sql_error(error, catalog, execution.access) from error
             except BlockNeededError:
                 needs_block = True
             except (TransactionRetryError, DeadlineExceededError, FencedTableError) as error:
-                spent_s += trio.current_time() - began if isinstance(error, TransactionLateError) else 0.0
+                spent_s += services.clock() - began if isinstance(error, TransactionLateError) else 0.0
                 if isinstance(error, FencedTableError):
                     await self._services.catalogs.wait_unfenced(error.table_id)
                 elif isinstance(error, DeadlineExceededError):
@@ -147,7 +154,7 @@ class StatementExecutor:
                 attempt += not isinstance(error, FencedTableError)
             if needs_block:
                 return await self._transactions.run_alone(session, statement, parameters)
-            start_ts = None if txn is None else txn.start_ts
+            start_ts = txn.start_ts
         raise SerializationError(
             f"could not serialize access: {tables_in([statement])} changed by others at each of {attempt} attempts",
             hint="Run the statement again.",
@@ -232,34 +239,19 @@ class StatementExecutor:
             self._services.catalogs.release(catalog)
             raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
 
-    async def _attempt(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], txn: Transaction
-    ) -> Result:
-        services = self._services
-        catalog = services.catalogs.acquire_nowait() or await services.catalogs.acquire()
-        session.statement_txn = txn
-        catalog = session.temporary.shown_in(catalog)
-        execution = Execution(services, session, catalog, txn, ())
-        try:
-            _, result = await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit)
-        except (TransactionRetryError, DeadlineExceededError):
-            raise
-        except (PortError, CorruptionError) as error:
-            raise to_sql_error(error, catalog, execution.access) from error
-        return result
+
+def _commit(execution: Execution, plan: Plan) -> Awaitable[None] | None:
+    """End a statement's transaction within its catalogue's lease."""
+    return _commit_writes(execution) if plan.is_writing else execution.check_lease() if plan.is_reading else None
 
 
-async def _commit(execution: Execution, plan: Plan) -> None:
-    """Commit a statement's writes before the end of its catalogue's lease."""
-    if plan.is_writing:
-        await execution.txn.wait_for_large()
-        if execution.txn.has_flushed:
-            # It has run for long, so the lease may have expired, or expire soon.
-            await execution.services.catalogs.renew()
-        await execution.txn.commit(deadline=execution.catalog.lease_expiration)
-        execution.session.note_commit()
-    elif plan.is_reading:
-        await execution.check_lease()
+async def _commit_writes(execution: Execution) -> None:
+    await execution.txn.wait_for_large()
+    if execution.txn.has_flushed:
+        # It has run for long, so the lease may have expired, or expire soon.
+        await execution.services.catalogs.renew()
+    await execution.txn.commit(deadline=execution.catalog.lease_expiration)
+    execution.session.note_commit()
 
 
 __all__ = ["ATTEMPTS_MAX", "StatementExecutor"]

@@ -136,11 +136,7 @@ class StatementPlanner:
     async def plan_in_thread(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan:
-        """Do the same as `plan`, but plan a long text in a worker thread."""
-        follow_roles(session, statement, catalog)
-        cached = self._known_plan(session, statement, parameters, catalog)
-        if cached is not None:
-            return cached
+        """Plan a statement that has no `known_plan`, a long text in a worker thread.  Raises SqlErrors about the statement."""
         parsed = statement.text if statement.literals is None else statement.literals.source
         if statement.rows is not None or len(parsed) <= SYNCHRONOUS_CHARS_MAX:
             return self._store_plan(statement, *_keyed_plan(session, statement, parameters, catalog))
@@ -148,8 +144,7 @@ class StatementPlanner:
 
     def plan(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
         """Return the plan of a statement for a version of the catalogue.  Raises SqlErrors about the statement."""
-        follow_roles(session, statement, catalog)
-        cached = self._known_plan(session, statement, parameters, catalog)
+        cached = self.known_plan(session, statement, parameters, catalog)
         return cached or self._store_plan(statement, *_keyed_plan(session, statement, parameters, catalog))
 
     def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> PreparedStatement:
@@ -177,9 +172,12 @@ class StatementPlanner:
         # A session tells its prepared statements apart by identity.
         return msgspec.structs.replace(found, statement=statement)
 
-    def _known_plan(
+    def known_plan(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan | None:
+        """Return the cached plan of a statement, if there is one.  Raises InvalidAuthorizationError."""
+        if session.settings.roles_version != catalog.version:
+            follow_roles(session, statement, catalog)
         context = _context_of(session, parameters)
         shared = statement.literals and shared_plan(statement.literals, lambda key: self._cached_plan((key, context), catalog))
         return shared or self._cached_plan((statement.text, context), catalog)

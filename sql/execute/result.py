@@ -42,7 +42,7 @@ class Notice(msgspec.Struct, frozen=True, array_like=True):
         return self.message
 
 
-class Result:
+class Result(msgspec.Struct, eq=False):
     """The result of one statement.
 
     tag: the command tag, spelled as in PostgreSQL (`SELECT 2`, `INSERT 0 3`, `CREATE TABLE`), without the number for streamed rows.
@@ -51,28 +51,15 @@ class Result:
     is_binary: whether PostgreSQL's clients get the values in binary form, as from a BINARY cursor.
     """
 
-    __slots__ = ("batches", "columns", "is_binary", "notices", "row_count", "rows", "runs", "tag")
-
-    def __init__(
-        self,
-        tag: str,
-        *,
-        columns: tuple[ResultColumn, ...] = (),
-        rows: list[Row] | None = None,
-        batches: AsyncIterator[pa.RecordBatch] | None = None,
-        row_count: int | None = None,
-        notices: tuple[Notice, ...] = (),
-        is_binary: bool = False,
-    ) -> None:
-        self.runs = 1
-        """Runs of the statement that this is the result of: its own, and the first ones of the session's `next_runs`."""
-        self.tag = tag
-        self.columns = columns
-        self.rows = rows
-        self.batches = batches
-        self.row_count = row_count
-        self.notices = notices
-        self.is_binary = is_binary
+    tag: str
+    columns: tuple[ResultColumn, ...] = ()
+    rows: list[Row] | None = None
+    batches: AsyncIterator[pa.RecordBatch] | None = None
+    row_count: int | None = None
+    notices: tuple[Notice, ...] = ()
+    is_binary: bool = False
+    runs: int = 1
+    """Runs of the statement that this is the result of: its own, and the first ones of the session's `next_runs`."""
 
     @property
     def has_rows(self) -> bool:

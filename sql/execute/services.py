@@ -13,7 +13,9 @@ from copy import copy
 from functools import partial
 from typing import Protocol, TypeVar
 
+import msgspec
 import pyarrow as pa
+import trio
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -147,6 +149,7 @@ class Services:
         steering: ClusterSteering,
         statistics: StatisticsSource,
         now: Callable[[], int],
+        clock: Callable[[], float] = trio.current_time,
         audit: AuditSink | None = None,
         latest_issued: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP,
         time_line: Callable[[], TimeLine | None] = lambda: None,
@@ -165,6 +168,8 @@ class Services:
         self.audit = audit
         self.now = now
         """Wall clock in microseconds since the epoch, for now() only."""
+        self.clock = clock
+        """Monotonic clock in seconds."""
         self.latest_issued = latest_issued
         """Highest timestamp that this node knows to be issued."""
         self.time_line = time_line
@@ -193,76 +198,42 @@ class BlockNeededError(Exception):
     """The statement must run in a transaction block, because it changes the catalogue and many rows."""
 
 
-class Execution:
+class Execution(msgspec.Struct, eq=False):
     """One attempt at a statement."""
 
-    __slots__ = (
-        "_held",
-        "catalog",
-        "draft",
-        "explain_stages",
-        "has_locked",
-        "holds_catalog",
-        "is_alone",
-        "is_in_block",
-        "may_wait",
-        "next_parameters",
-        "notices",
-        "own_sequences",
-        "parameters",
-        "services",
-        "session",
-        "text",
-        "txn",
-        "unchecked_keys",
-        "written",
-    )
-
-    def __init__(
-        self,
-        services: Services,
-        session: SessionState,
-        catalog: Catalog,
-        txn: Transaction,
-        parameters: Sequence[Datum],
-        *,
-        is_in_block: bool = False,
-        holds_catalog: bool = True,
-        draft: CatalogDraft | None = None,
-        own_sequences: OwnSequences | None = None,
-    ) -> None:
-        self.services = services
-        self.session = session
-        self.catalog = catalog
-        self.txn = txn
-        self.parameters = parameters
-        """Parameters of the statement, then the statement values (`bind.binder.STATEMENT_VALUES`)."""
-        self.next_parameters: Sequence[Sequence[Datum]] = ()
-        """Parameters of the next runs of this statement, which the client has sent already."""
-        self.is_in_block = is_in_block
-        """Whether the transaction goes on after the statement."""
-        self.is_alone = False
-        """Whether a block was begun for the statement alone."""
-        self.may_wait = True
-        """Whether it waits for rows that others have locked, or fails."""
-        self.text = ""
-        """Text of the statement."""
-        self.has_locked = False
-        """Whether the statement has locked rows."""
-        self._held = catalog
-        self.holds_catalog = holds_catalog
-        """Whether the version of the catalogue is still held, which delays schema changes."""
-        self.draft = draft
-        """Schema changes of the open transaction, including those of this statement."""
-        self.own_sequences = own_sequences
-        self.notices: list[Notice] = []
-        """Messages for the client."""
-        self.unchecked_keys: ChangedKeys | None = None
-        """What the statement has changed about foreign keys, and not yet checked; None if no foreign key concerns its tables."""
-        self.explain_stages: Callable[[EngineQuery, Execution], Awaitable[Result]] | None = None
-        """Under EXPLAIN ANALYZE: runs the queries of the engine, and notes what they did."""
-        self.written: set[int] = set()
-        """Ids of the tables whose rows the statement has changed."""
+    services: Services
+    session: SessionState
+    catalog: Catalog
+    held: Catalog
+    """The version of the catalogue that the statement began with.  `catalog` also has its schema changes."""
+    txn: Transaction
+    parameters: Sequence[Datum] = ()
+    """Parameters of the statement, then the statement values (`bind.binder.STATEMENT_VALUES`)."""
+    next_parameters: Sequence[Sequence[Datum]] = ()
+    """Parameters of the next runs of this statement, which the client has sent already."""
+    is_in_block: bool = False
+    """Whether the transaction goes on after the statement."""
+    is_alone: bool = False
+    """Whether a block was begun for the statement alone."""
+    may_wait: bool = True
+    """Whether it waits for rows that others have locked, or fails."""
+    text: str = ""
+    """Text of the statement."""
+    has_locked: bool = False
+    """Whether the statement has locked rows."""
+    holds_catalog: bool = True
+    """Whether the version of the catalogue is still held, which delays schema changes."""
+    draft: CatalogDraft | None = None
+    """Schema changes of the open transaction, including those of this statement."""
+    own_sequences: OwnSequences | None = None
+    notices: list[Notice] = []
+    """Messages for the client."""
+    unchecked_keys: ChangedKeys | None = None
+    """What the statement has changed about foreign keys, and not yet checked; None if no foreign key concerns its tables."""
+    explain_stages: "Callable[[EngineQuery, Execution], Awaitable[Result]] | None" = None
+    """Under EXPLAIN ANALYZE: runs the queries of the engine, and notes what they did."""
+    written: set[int] = set()
+    """Ids of the tables whose rows the statement has changed."""
 
     @property
     def access(self) -> Access:
@@ -307,7 +278,7 @@ class Execution:
         """
         if not self.holds_catalog:
             return await waiting
-        catalogs, catalog = self.services.catalogs, self._held
+        catalogs, catalog = self.services.catalogs, self.held
         catalogs.release(catalog)
         is_present = False
         try:
@@ -400,18 +371,18 @@ class Execution:
     def may_use_indexes(self) -> bool:
         """Tell whether indexes have all entries at the read timestamp: not if it is older than the catalogue's version."""
         read_ts = self.txn.read_ts
-        return read_ts is None or read_ts >= self._held.known_from
+        return read_ts is None or read_ts >= self.held.known_from
 
     async def check_lease(self) -> None:
         """Raise DeadlineExceededError if the transaction reads after the end of the catalogue's lease."""
-        if await self.txn.read_timestamp() > self._held.lease_expiration:
+        if await self.txn.read_timestamp() > self.held.lease_expiration:
             raise DeadlineExceededError("the statement reads after the end of the catalogue's lease")
 
     def release_catalog(self) -> None:
         """Release the catalogue: at the end of the statement, or before a schema change that would wait for it."""
         if self.holds_catalog:
             self.holds_catalog = False
-            self.services.catalogs.release(self._held)
+            self.services.catalogs.release(self.held)
 
 
 class Plan(Protocol):

@@ -102,6 +102,7 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     access: gives the spans, of the index if there is one.  is_covering: the rows are the entries of the index, and the table is not read.
     conditions: those that the spans do not decide.  is_ordered: the rows must come in key order, also if they lie in several spans.
     share: of the rows that are expected to pass the conditions.  lock: lock the rows at its keys as they are read.
+    wanted: positions of the columns that the statement uses; the others may be NULL.
     is_for_write: the locks only make a write queue behind others (`Execution.get_for_update`).
     """
 
@@ -109,6 +110,7 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     table: TableDescriptor
     access: KeyAccess
     conditions: tuple[exp.Expr, ...]
+    wanted: frozenset[int]
     share: float = 1.0
     index: IndexPath | None = None
     is_covering: bool = False

@@ -21,6 +21,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import has_value, type_of
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
+from dsdb.sql.bind.scalars.inlining import row_maker
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.ports import ColumnBound
@@ -168,10 +169,10 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
         is_plain = self.listed is None and rows.buckets is None and not rows.has_padded_key
         if not self.is_point or not is_plain or any(isinstance(value, Items) for value in values):
             return of_spans
-        encode, start = rows.key_codec.encode, rows.prefix
+        encode, start, values_of = rows.key_codec.encode, rows.prefix, row_maker(values)
 
         def of_one_row(parameters: Sequence[Datum]) -> list[bytes]:
-            key = tuple([value((), parameters) for value in values])
+            key = values_of((), parameters)
             try:
                 return [] if None in key else [encode(key, start)]
             except ValueRangeError:
@@ -179,7 +180,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
 
         def of_one_column(parameters: Sequence[Datum]) -> list[bytes]:
             try:
-                return sorted({encode((found,), start) for value in values if (found := value((), parameters)) is not None})
+                return sorted({encode((found,), start) for found in values_of((), parameters) if found is not None})
             except ValueRangeError:
                 return of_spans(parameters)
 
@@ -199,9 +200,11 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
             return [point_span(codec.encode(prefix, start))]
         if not self.lower and not self.upper:
             return [codec.span_between(prefix, None, None, start) if self.is_present else codec.span_of_prefix(prefix, start)]
-        column_type = rows.key_columns()[len(prefix)].type
-        spans = [codec.span_between(prefix, limit.bound(parameters, column_type), None, start) for limit in self.lower]
-        spans += [codec.span_between(prefix, None, limit.bound(parameters, column_type), start) for limit in self.upper]
+        column_type = rows.table.columns[rows.key_positions[len(prefix)]].type
+        # One call takes a lower and an upper bound together.
+        lower = [limit.bound(parameters, column_type) for limit in self.lower]
+        upper = [limit.bound(parameters, column_type) for limit in self.upper]
+        spans = [codec.span_between(prefix, low, high, start) for low, high in itertools.zip_longest(lower, upper)]
         narrowed = spans[0]
         for span in spans[1:]:
             narrowed = narrowed.clipped(span)

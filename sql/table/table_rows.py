@@ -12,7 +12,7 @@ Invariants:
 - The bytes depend only on the descriptor, so they are the same on every node.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import reduce
 from operator import itemgetter
 from typing import TypeAlias
@@ -86,6 +86,12 @@ class TableRows:
     def has_padded_key(self) -> bool:
         """Whether the key contains a CHAR column, whose padding does not count.  Only `key`, `keys` and `key_of` can encode such keys."""
         return bool(self._char_positions)
+
+    def decoder(self, wanted: Collection[int]) -> Callable[[bytes], Row]:
+        """Return a function like `decode`, which may leave NULL in the columns at other positions than the wanted ones."""
+        if self.table.layouts:
+            return self.decode
+        return self._codec.decoder([at if at in wanted else None for at in range(len(self.layout.columns))])
 
     def scan(
         self,

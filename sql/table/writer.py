@@ -219,7 +219,7 @@ class TableWriter:
         if self.references is not None:
             self.references.note_updated(changes, statement.changed_keys)
         txn = statement.txn
-        moving = self._indexes_of(positions)
+        moving = self._indexes_of(positions) if self.secondary else []
         if not self.moves_keys(positions):
             for part in slices(changes, self._width):
                 for old, new in part:

@@ -69,8 +69,9 @@ class RowCodec:
         self.shape = HeadShape(layout.layout_id, layout.columns)
         self._positions = {column.column_id: position for position, column in enumerate(layout.columns)}
         self._encode = _compile_encoder(self.shape)
-        self._decode = _compile_decoder(self.shape, range(len(layout.columns)))
-        self._decoders: dict[tuple[int, ...], Callable[[bytes], tuple[Datum, ...]]] = {}
+        self._decoders: dict[tuple[int | None, ...], Callable[[bytes], tuple[Datum, ...]]] = {}
+        self.decode = self.decoder(range(len(layout.columns)))
+        """Decodes all columns.  Raises CorruptionError."""
 
     def encode(self, values: Sequence[Datum]) -> bytes:
         """Encode a row from one datum for each column.  Raises ValueRangeError, which names the position and the value."""
@@ -91,19 +92,19 @@ class RowCodec:
                 return kind(f"column {position + 1} cannot hold {value!r} as {_spelled(column)}: {error}")
         return ValueRangeError("a row above 4 GiB")
 
-    def decode(self, value: bytes) -> tuple[Datum, ...]:
-        """Decode all columns.  Raises CorruptionError."""
-        return _checked(self._decode, value, self.shape)
-
-    def decode_columns(self, value: bytes, positions: Sequence[int]) -> tuple[Datum, ...]:
-        """Decode the columns at some positions of the layout.  Raises CorruptionError."""
+    def decoder(self, positions: Sequence[int | None]) -> Callable[[bytes], tuple[Datum, ...]]:
+        """Return a function that decodes the columns at some positions of the layout, and gives NULL for None.  It raises as `decode`."""
         key = tuple(positions)
         decoder = self._decoders.get(key)
         if decoder is None:
             if len(self._decoders) >= _DECODERS_MAX:
                 self._decoders.clear()
             decoder = self._decoders[key] = _compile_decoder(self.shape, key)
-        return _checked(decoder, value, self.shape)
+        return decoder
+
+    def decode_columns(self, value: bytes, positions: Sequence[int]) -> tuple[Datum, ...]:
+        """Decode the columns at some positions of the layout.  Raises CorruptionError."""
+        return self.decoder(positions)(value)
 
     def position_of(self, column: LayoutColumn) -> int | None:
         """Return the position of a column, by its id; None if the layout lacks it.  Raises ValueRangeError if the kinds differ."""
@@ -197,25 +198,23 @@ def _decode_one_by_one(
 def _row_reader(codec: RowCodec, target: Sequence[LayoutColumn], defaults: Mapping[int, Datum]) -> Callable[[bytes], tuple[Datum, ...]]:
     """Return a function that decodes the columns of `target` from a row value."""
     positions = [codec.position_of(column) for column in target]
-    present = [position for position in positions if position is not None]
-    if len(present) == len(positions):
-        return lambda value: codec.decode_columns(value, present)
+    decode = codec.decoder(positions)
+    filled = [(at, defaults[each.column_id]) for at, each in enumerate(target) if positions[at] is None and each.column_id in defaults]
 
     def read(value: bytes) -> tuple[Datum, ...]:
-        decoded = iter(codec.decode_columns(value, present))
-        return tuple(defaults.get(column.column_id) if position is None else next(decoded) for column, position in zip(target, positions))
+        row = list(decode(value))
+        for at, default in filled:
+            row[at] = default
+        return tuple(row)
 
-    return read
+    return read if filled else decode
 
 
-def _checked(decoder: Callable[[bytes], tuple[Datum, ...]], value: bytes, shape: HeadShape) -> tuple[Datum, ...]:
-    try:
-        return decoder(value)
-    except (struct.error, ValueError, ArithmeticError) as error:
-        head = value[:LAYOUT_ID_BYTES]
-        is_other = len(head) == LAYOUT_ID_BYTES and int.from_bytes(head, "little") != shape.layout_id
-        kind = UnknownLayoutError if is_other else CorruptionError
-        raise kind(f"not a row of layout {shape.layout_id}: {value[:64].hex()} ({len(value)} bytes): {error}") from error
+def _corruption(shape: HeadShape, value: bytes, error: Exception) -> CorruptionError:
+    head = value[:LAYOUT_ID_BYTES]
+    is_other = len(head) == LAYOUT_ID_BYTES and int.from_bytes(head, "little") != shape.layout_id
+    kind = UnknownLayoutError if is_other else CorruptionError
+    return kind(f"not a row of layout {shape.layout_id}: {value[:64].hex()} ({len(value)} bytes): {error}")
 
 
 def _spelled(column: LayoutColumn) -> str:
@@ -271,7 +270,7 @@ def _encoder_body(shape: HeadShape, nullable: bool) -> list[str]:
 # ---- Compiled decoders ------------------------------------------------------------------------------------------------------------
 
 
-def _compile_decoder(shape: HeadShape, positions: Sequence[int]) -> Callable[[bytes], tuple[Datum, ...]]:
+def _compile_decoder(shape: HeadShape, positions: Sequence[int | None]) -> Callable[[bytes], tuple[Datum, ...]]:
     """Compile `decode(value)`: one struct unpack of the head, a check of the tail's length, and one expression for each wanted column."""
     names, ends = ["layout_id", "nulls"], []
     for position, column in enumerate(shape.columns):
@@ -289,20 +288,24 @@ def _compile_decoder(shape: HeadShape, positions: Sequence[int]) -> Callable[[by
             raw = f"value[{previous}:head + e{position}]"
             terms[position] = f"array{position}({raw})" if column.element is not None else tail_value(column, raw)
             previous = f"head + e{position}"
-    plain = "".join(f"{terms[position]}, " for position in positions)
-    nullable = "".join(f"None if bits & {1 << position} else {terms[position]}, " for position in positions)
+    plain = "".join("None, " if at is None else f"{terms[at]}, " for at in positions)
+    nullable = "".join("None, " if at is None else f"None if bits & {1 << at} else {terms[at]}, " for at in positions)
     check = f"{' <= '.join(['0', *ends])} == len(value) - head" if ends else "len(value) == head"
     source = f"""
 def decode(value):
-    {", ".join(names + ends)} = unpack(value)
-    if layout_id != {shape.layout_id} or not {check}:
-        fail("layout or length")
-    if nulls == no_nulls:
-        return ({plain})
-    bits = from_bytes(nulls, "little")
-    return ({nullable})
+    try:
+        {", ".join(names + ends)} = unpack(value)
+        if layout_id != {shape.layout_id} or not {check}:
+            fail("layout or length")
+        if nulls == no_nulls:
+            return ({plain})
+        bits = from_bytes(nulls, "little")
+        return ({nullable})
+    except malformed as error:
+        raise corruption(value, error) from error
 """
     scope = {**DECODER_SCOPE, **_array_functions(shape, array_decoder)}
     scope |= {"unpack": shape.struct.unpack_from, "head": shape.head_bytes, "no_nulls": bytes(shape.bitmap_bytes)}
+    scope |= {"malformed": (struct.error, ValueError, ArithmeticError), "corruption": functools.partial(_corruption, shape)}
     exec(source, scope)
     return cast(Callable[[bytes], tuple[Datum, ...]], scope["decode"])

@@ -8,9 +8,10 @@ import pytest
 import trio
 
 from dsdb.sql.bind.literal_parameters import VALUE
+from dsdb.sql.bind.statements import text_cache
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute import planning, text_cache
+from dsdb.sql.execute import planning
 from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.result import Parameter
@@ -195,7 +196,7 @@ def plan_for_other_literals_first(monkeypatch: pytest.MonkeyPatch) -> None:
                     planner.plan(session, other[statement.literals.index], parameters, catalog)
                 except SqlError:
                     pass
-        return await plan(planner, session, statement, parameters, catalog)
+        return planner.known_plan(session, statement, parameters, catalog) or await plan(planner, session, statement, parameters, catalog)
 
     monkeypatch.setattr(text_cache.TextCache, "keep", keep_template)
     monkeypatch.setattr(StatementPlanner, "plan_in_thread", plan_second)

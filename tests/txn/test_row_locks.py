@@ -10,7 +10,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.execute.executor import StatementExecutor
+from dsdb.sql.execute.attempt import run_attempt
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.ports import RangeUnavailableError
 from dsdb.txn import KvTransaction
@@ -30,13 +30,12 @@ def directory(tmp_path: Path) -> Iterator[Path]:
 def attempts(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The text of each attempt of an autocommit statement."""
     tried: list[str] = []
-    run = StatementExecutor._attempt
 
-    async def counted(executor, session, statement, parameters, txn):  # type: ignore[no-untyped-def]
+    async def counted(planner, execution, statement, *others):  # type: ignore[no-untyped-def]
         tried.append(statement.text)
-        return await run(executor, session, statement, parameters, txn)
+        return await run_attempt(planner, execution, statement, *others)
 
-    monkeypatch.setattr(StatementExecutor, "_attempt", counted)
+    monkeypatch.setattr("dsdb.sql.execute.executor.run_attempt", counted)
     return tried
 
 

@@ -12,19 +12,17 @@ Not supported: aggregates, window functions, sub-queries, and functions that onl
 
 import operator
 from collections.abc import Callable, Mapping, Sequence, Set
-from typing import Any, TypeAlias
+from typing import Any
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant_of, has_value, type_of
 from dsdb.sql.bind.rewriting import is_volatile
+from dsdb.sql.bind.scalars.inlining import Evaluator, column, constant, parameter, row_maker, strict_one, strict_two
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import cast_function, comparison_key
 from dsdb.storage.datum import Datum
-
-Evaluator: TypeAlias = Callable[[Sequence[Any], Sequence[Any]], Any]
-"""(row, parameters) → datum."""
 
 
 def compile_scalar(bound: exp.Expr, columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], Datum]:
@@ -35,6 +33,11 @@ def compile_scalar(bound: exp.Expr, columns: Mapping[str, int]) -> Callable[[Seq
     Raises: KeyError if `columns` lacks a column.
     """
     return _compile(bound, columns)
+
+
+def compile_row(scalars: Sequence[exp.Expr], columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], tuple[Datum, ...]]:
+    """Do the same as `compile_scalar` for several expressions.  The function returns their values."""
+    return row_maker([_compile(bound, columns) for bound in scalars])
 
 
 def is_evaluable(bound: exp.Expr) -> bool:
@@ -57,21 +60,10 @@ def is_fixed(bound: exp.Expr) -> bool:
 
 def _compile(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     if has_value(node):
-        value = constant_of(node)
-        return lambda row, parameters: value
+        return constant(constant_of(node))
     if call_of(node) is not None:
         return _compile_call(node, columns)
     return _COMPILERS[type(node)](node, columns)
-
-
-def _compile_column(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    index = columns[node.name]
-    return lambda row, parameters: row[index]
-
-
-def _compile_parameter(node: exp.Expr, _: Mapping[str, int]) -> Evaluator:
-    index = node.meta["parameter"] - 1
-    return lambda row, parameters: parameters[index]
 
 
 def _compile_call(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
@@ -84,34 +76,19 @@ def _compile_call(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     if overload.typed:
         function = function([type_of(argument) for argument in arguments], type_of(node))
     evaluators = [_compile(argument, columns) for argument in arguments]
+    if overload.strict and len(evaluators) == 1:
+        return strict_one(function, evaluators[0])
+    if overload.strict and len(evaluators) == 2:
+        return strict_two(function, evaluators[0], evaluators[1])
+    values_of = row_maker(evaluators)
     if not overload.strict:
-        return lambda row, parameters: function(*[evaluate(row, parameters) for evaluate in evaluators])
-    if len(evaluators) == 1:
-        return _strict_one(function, evaluators[0])
-    if len(evaluators) == 2:
-        return _strict_two(function, evaluators[0], evaluators[1])
+        return lambda row, parameters: function(*values_of(row, parameters))
 
     def strict(row: Sequence[Any], parameters: Sequence[Any]) -> Any:
-        values = [evaluate(row, parameters) for evaluate in evaluators]
+        values = values_of(row, parameters)
         return None if None in values else function(*values)
 
     return strict
-
-
-def _strict_one(function: Callable[[Any], Any], operand: Evaluator) -> Evaluator:
-    def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> Any:
-        value = operand(row, parameters)
-        return None if value is None else function(value)
-
-    return evaluate
-
-
-def _strict_two(function: Callable[[Any, Any], Any], left: Evaluator, right: Evaluator) -> Evaluator:
-    def evaluate(row: Sequence[Any], parameters: Sequence[Any]) -> Any:
-        one, other = left(row, parameters), right(row, parameters)
-        return None if one is None or other is None else function(one, other)
-
-    return evaluate
 
 
 def _compile_connector(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
@@ -132,7 +109,7 @@ def _compile_connector(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
 
 
 def _compile_not(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
-    return _strict_one(operator.not_, _compile(node.this, columns))
+    return strict_one(operator.not_, _compile(node.this, columns))
 
 
 _OPERATORS: dict[type[exp.Expr], Callable[[Any, Any], bool]] = {
@@ -147,7 +124,7 @@ _OPERATORS: dict[type[exp.Expr], Callable[[Any, Any], bool]] = {
 
 def _keyed(node: exp.Expr, columns: Mapping[str, int], key: Callable[[Any], Any] | None) -> Evaluator:
     evaluate = _compile(node, columns)
-    return evaluate if key is None else _strict_one(key, evaluate)
+    return evaluate if key is None else strict_one(key, evaluate)
 
 
 def _pair_key(left: exp.Expr, right: exp.Expr) -> Callable[[Any], Any] | None:
@@ -157,7 +134,7 @@ def _pair_key(left: exp.Expr, right: exp.Expr) -> Callable[[Any], Any] | None:
 def _compile_comparison(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     left, right = node.this, node.args["expression"]
     key = _pair_key(left, right)
-    return _strict_two(_OPERATORS[type(node)], _keyed(left, columns, key), _keyed(right, columns, key))
+    return strict_two(_OPERATORS[type(node)], _keyed(left, columns, key), _keyed(right, columns, key))
 
 
 def _compile_null_safe(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
@@ -254,12 +231,12 @@ def _compile_coalesce(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
 def _compile_cast(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     operand = _compile(node.this, columns)
     function = cast_function(type_of(node.this), type_of(node), explicit=bool(node.meta.get("explicit")))
-    return operand if function is None else _strict_one(function, operand)
+    return operand if function is None else strict_one(function, operand)
 
 
 _COMPILERS: dict[type[exp.Expr], Callable[[exp.Expr, Mapping[str, int]], Evaluator]] = {
-    exp.Column: _compile_column,
-    exp.Parameter: _compile_parameter,
+    exp.Column: lambda node, columns: column(columns[node.name]),
+    exp.Parameter: lambda node, _: parameter(node.meta["parameter"] - 1),
     exp.And: _compile_connector,
     exp.Or: _compile_connector,
     exp.Not: _compile_not,

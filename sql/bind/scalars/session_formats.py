@@ -14,7 +14,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, TypeAlias
@@ -36,10 +36,9 @@ from dsdb.storage.datum import Datum
 DEFAULT_FORMATS = ("UTC", "hex")
 Formats: TypeAlias = tuple[str, str]
 """Values of the settings timezone and bytea_output."""
-_UNCHANGED = nullcontext()
 _formats: ContextVar[Formats] = ContextVar("session formats", default=DEFAULT_FORMATS)
-_zone: ContextVar[TimeZone] = ContextVar("session time zone", default=UTC)
-_is_escaped: ContextVar[bool] = ContextVar("whether BYTEA is escaped as text", default=False)
+enter_formats, leave_formats = _formats.set, _formats.reset
+"""Do as `in_formats`, for a caller that runs for each statement.  The second takes the result of the first."""
 
 
 def formats_of(settings: Mapping[str, str]) -> Formats:
@@ -47,27 +46,28 @@ def formats_of(settings: Mapping[str, str]) -> Formats:
     return settings["timezone"], settings["bytea_output"]
 
 
-def in_formats(formats: Formats) -> AbstractContextManager[None]:
-    """Bind with a session's formats."""
-    return _UNCHANGED if _formats.get() == formats else _changed_to(formats)
-
-
 @contextmanager
-def _changed_to(formats: Formats) -> Iterator[None]:
-    zone, output = formats
-    tokens = _zone.set(UTC if zone == "UTC" else time_zone(f":{zone}")), _is_escaped.set(output == "escape")
-    token = _formats.set(formats)
+def in_formats(formats: Formats) -> Iterator[None]:
+    """Bind with a session's formats."""
+    token = enter_formats(formats)
     try:
         yield
     finally:
-        _formats.reset(token)
-        _zone.reset(tokens[0])
-        _is_escaped.reset(tokens[1])
+        leave_formats(token)
+
+
+def _zone() -> TimeZone:
+    name = _formats.get()[0]
+    return UTC if name == "UTC" else time_zone(f":{name}")
+
+
+def _is_escaped() -> bool:
+    return _formats.get()[1] == "escape"
 
 
 def escape(node: exp.Expr) -> exp.Expr:
     """Convert a BYTEA node to text with escapes, if that is the session's format."""
-    if not _is_escaped.get():
+    if not _is_escaped():
         return node
     if is_constant(node):
         data = constant_of(node)
@@ -77,7 +77,7 @@ def escape(node: exp.Expr) -> exp.Expr:
 
 def session_zone() -> TimeZone | None:
     """Return the time zone to bind in, None if it is UTC."""
-    zone = _zone.get()
+    zone = _zone()
     return None if zone.is_utc else zone
 
 
@@ -128,7 +128,7 @@ def _escaped_to(fit: Callable[[str], Any], data: bytes) -> Any:
 def assignment_function(source: SqlType, target: SqlType) -> Callable[[Any], Any] | None:
     """Return the function that casts a value for an assignment, in the present zone; None if the value does not change."""
     zone = session_zone()
-    if _is_escaped.get() and source.name is TypeName.BYTEA and target.is_text:
+    if _is_escaped() and source.name is TypeName.BYTEA and target.is_text:
         fit = cast_function(TEXT, target, explicit=False)
         return escaped if fit is None else partial(_escaped_to, fit)
     way = None if zone is None else _way_through_zone(source, target)
@@ -194,7 +194,7 @@ ZONE_FIELDS = frozenset({"timezone", "timezone_hour", "timezone_minute"})
 
 def zone_field(field: str, moment: exp.Expr, make: MakeCall) -> exp.Expr:
     """Return the call that computes one of ZONE_FIELDS for a TIMESTAMPTZ node."""
-    return make("ZONE_FIELD", [constant(field, TEXT), _name(_zone.get()), moment])
+    return make("ZONE_FIELD", [constant(field, TEXT), _name(_zone()), moment])
 
 
 def call_in_zone(key: str, arguments: Sequence[exp.Expr], zone: TimeZone, make: MakeCall) -> exp.Expr | None:

@@ -16,7 +16,8 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import from_items
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
+from dsdb.sql.bind.scalars.inlining import column, constant, row_maker
 from dsdb.sql.bind.writes.bound_write import Write, write_node_of, write_of
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.execute.dml.new_rows import NumberedColumn
@@ -35,13 +36,11 @@ class _KeyedWrite:
     def __init__(self, write: Write, scalars: Sequence[exp.Expr], outputs: Sequence[exp.Expr]) -> None:
         action, positions = write.actions[0], positions_of(write.names)
         self.write = write
-        values = [(position, scalars[number]) for position, number in zip(action.positions, action.values)]
-        values = [(at, value) for at, value in values if write.command != INSERT or not isinstance(value, exp.Null)]
-        self._values = [(position, compile_scalar(value, positions)) for position, value in values]
-        self._outputs = [compile_scalar(output, positions) for output in outputs]
-
-    def _returned(self, rows: Sequence[Row], parameters: Sequence[Datum]) -> list[Row]:
-        return [tuple([output(row, parameters) for output in self._outputs]) for row in rows]
+        assigned = {position: compile_scalar(scalars[number], positions) for position, number in zip(action.positions, action.values)}
+        others = (lambda _: constant(None)) if write.command == INSERT else column
+        self._new_row = row_maker([assigned.get(at) or others(at) for at in range(len(write.names))])
+        """Returns the row with its assigned values, for the old row and the parameters."""
+        self._returned = compile_row(outputs, positions) if outputs else None
 
 
 class RowInsert(_KeyedWrite):
@@ -50,19 +49,18 @@ class RowInsert(_KeyedWrite):
     def __init__(self, write: Write, scalars: Sequence[exp.Expr], outputs: Sequence[exp.Expr]) -> None:
         super().__init__(write, scalars, outputs)
         self._numbered = [NumberedColumn(each, write) for each in write.actions[0].numbered]
-        self._nulls: Row = (None,) * len(write.names)
 
     async def run(self, execution: Execution) -> tuple[int, list[Row]]:
         """Insert the row.  Return the number of rows, and those of RETURNING."""
-        write, parameters, row = self.write, execution.parameters, list(self._nulls)
-        for position, value in self._values:
-            row[position] = value((), parameters)
+        write, parameters = self.write, execution.parameters
+        row: Sequence[Datum] = self._new_row((), parameters)
         for numbered in self._numbered:
-            await numbered.fill((row,), 0, execution)
+            row = filled = list(row)
+            await numbered.fill((filled,), 0, execution)
         rows = (write.rules.completed(row, parameters),)
         await write.writer.insert(rows, execution, set())
         execution.note_changed(write.target.table, 1)
-        return 1, self._returned(rows, parameters) if self._outputs else []
+        return 1, [] if self._returned is None else [self._returned(rows[0], parameters)]
 
 
 class KeyedChange(_KeyedWrite):
@@ -84,10 +82,7 @@ class KeyedChange(_KeyedWrite):
         """Return the new version of a row; None if it is deleted.  Raises SqlErrors."""
         if self.write.command == DELETE:
             return None
-        row = list(old)
-        for position, value in self._values:
-            row[position] = value(old, parameters)
-        return self.write.rules.completed(row, parameters)
+        return self.write.rules.completed(self._new_row(old, parameters), parameters)
 
     def store(self, changes: Sequence[tuple[Row, Any]], execution: Execution) -> Awaitable[None]:
         """Write pairs of an old row and what `changed` has made of it, in order."""
@@ -103,14 +98,13 @@ class KeyedChange(_KeyedWrite):
         stored = await execution.get_for_update(self.keys(parameters))
         changes: list[tuple[Row, Row | None]] = []
         for part in slices(stored, len(self.write.names)):
-            rows = [target.rows.decode(value) for value in part if value is not None]
-            for holds in self.filters:
-                rows = [row for row in rows if holds(row, parameters) is True]
-            changes += [(row, self.changed(row, parameters)) for row in rows]
+            for row in map(target.rows.decode, filter(None, part)):
+                if not self.filters or all(holds(row, parameters) is True for holds in self.filters):
+                    changes.append((row, self.changed(row, parameters)))
             await pause(part)
         await self.store(changes, execution)
         execution.note_changed(target.table, len(changes))
-        return len(changes), self._returned([new or old for old, new in changes], parameters) if self._outputs else []
+        return len(changes), [] if self._returned is None else [self._returned(new or old, parameters) for old, new in changes]
 
 
 def keyed_write(query: WholeQuery) -> RowInsert | KeyedChange | None:

@@ -17,6 +17,7 @@ from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.operators.steps import Step, projecting
 from dsdb.sql.execute.sequences.functions import take_values
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.datum import Datum
@@ -49,7 +50,13 @@ class CompiledAction:
         self._rules = write.rules
         self._width = len(write.names)
         self._condition = None if action.condition is None else projecting([scalars[action.condition]], columns, compile_)
-        self._values = projecting([scalars[number] for number in action.values], columns, compile_)
+        values = [scalars[number] for number in action.values]
+        self._is_whole = action.command == INSERT or all(map(is_immediate, values))
+        """Whether `_values` gives whole rows, and not only the assigned columns."""
+        if self._is_whole and action.command != INSERT:
+            assigned = dict(zip(action.positions, values))
+            values = [assigned.get(at) or exp.column(name) for at, name in enumerate(columns[: self._width])]
+        self._values = projecting(values, columns, compile_)
         self._numbered = [NumberedColumn(each, write) for each in action.numbered]
         self._old_checks = checks(action.old_checks, columns)
         self._new_checks, self._view_checks = checks(action.new_checks, write.names), checks(action.view_checks, write.names)
@@ -68,8 +75,8 @@ class CompiledAction:
     async def new_rows(self, rows: Sequence[Row], run: Run, first: int = 0) -> Sequence[Row]:
         """Return the new row of the table for each of some rows.  first: the number of the first in the source.  Raises SqlErrors."""
         made = await self._values(rows, run)
-        if self.action.command != INSERT or self._numbered:
-            changed = list(map(list, made)) if self.action.command == INSERT else self._assigned(rows, made)
+        if not self._is_whole or self._numbered:
+            changed = list(map(list, made)) if self._is_whole else self._assigned(rows, made)
             for numbered in self._numbered:
                 await numbered.fill(changed, first, run.execution)
             made = list(map(tuple, changed))

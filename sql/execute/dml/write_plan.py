@@ -36,7 +36,7 @@ class WritePlan(QueryPlan):
         if self.keyed is not None:
             count, rows = await self.keyed.run(execution)
         else:
-            tree, run = await self.tree(execution), begin_run(execution)
+            tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
             assert tree.by_rows is not None, "only the row executor writes"
             rows = await collect(tree.by_rows, run)
             count = len(rows) if self.write is None else writes_of(run).row_count

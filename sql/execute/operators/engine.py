@@ -40,9 +40,7 @@ class Trials:
         if self.engine_runs:
             self.engine_runs -= 1
             return None
-        trial = run.fork()
-        trial.meter = Meter(self._budget)
-        trial.meter.is_heavy = run.meter.is_heavy
+        trial = Run(run.execution, run.values, run.reader, Meter(self._budget, run.meter.is_heavy), run.shared, run.ctes)
         try:
             rows = await collect(self.by_rows, trial)
         except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError):

@@ -7,7 +7,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, type_of
 from dsdb.sql.execute.operators.expressions import Compile
-from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, Step, equality_key, filtering, projecting
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import comparison_key
@@ -27,7 +27,9 @@ def sorter(order: Sequence[exp.Expr]) -> Callable[[Sequence[Row]], list[int]]:
     def numbers_of(rows: Sequence[Row]) -> list[int]:
         numbers = list(range(len(rows)))
         for position, (key, is_descending, nulls_first) in reversed(list(enumerate(elements))):
-            values: list[Any] = [row[position] if key is None or row[position] is None else key(row[position]) for row in rows]
+            values: list[Any] = [row[position] for row in rows]
+            if key is not None:
+                values = [None if value is None else key(value) for value in values]
             nulls = [number for number in numbers if values[number] is None]
             others = [number for number in numbers if values[number] is not None] if nulls else numbers
             others.sort(key=values.__getitem__, reverse=is_descending)
@@ -59,7 +61,7 @@ def compile_sort(sort: Sort, compile_: Compile) -> Producer:
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         rows, values = await with_keys(source, keys, run)
         numbers = await run_in_thread(numbers_of, values) if len(rows) > ROWS_AT_ONCE_MAX else numbers_of(values)
-        return await give([rows[number] for number in numbers], run, consume, wanted)
+        return await give(list(map(rows.__getitem__, numbers)), run, consume, wanted)
 
     return produce
 
@@ -71,9 +73,9 @@ def compile_aggregate(aggregate: Aggregate, compile_: Compile) -> Producer:
     calls = [compile_call(node, columns, compile_) for node in aggregate.aggregates]
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        rows, values = await with_keys(source, keys, run)
+        rows, values = await with_keys(source, keys, run) if aggregate.keys else (await collect(source, run), [])
         groups: dict[object, tuple[Row, list[Row]]] = {} if aggregate.keys else {(): ((), rows)}
-        for row, key in zip(rows, values) if aggregate.keys else ():
+        for row, key in zip(rows, values):
             groups.setdefault(key_of(key), (key, []))[1].append(row)
         found = []
         for key, members in groups.values():

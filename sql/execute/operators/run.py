@@ -15,10 +15,11 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Protocol, TypeAlias
 
+import msgspec
 import trio
 
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.memory_budget import HeldRows
+from dsdb.sql.memory_budget import UNCOUNTED_ROWS, HeldRows
 from dsdb.sql.ports import SpanScan
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.worker_thread import is_statement_heavy
@@ -45,16 +46,14 @@ class OverBudgetError(Exception):
     """The row executor has done more work for a query than the engine would need."""
 
 
-class Meter:
+class Meter(msgspec.Struct, eq=False):
     """Counts the work of a run, in the unit of `Estimate.cost`."""
 
-    __slots__ = ("_pause_at", "is_heavy", "left")
-
-    def __init__(self, budget: int) -> None:
-        self.left = budget
-        self._pause_at = budget - PAUSE_COST
-        self.is_heavy = is_statement_heavy()
-        """Whether values are so large that expressions must be evaluated in a thread."""
+    left: int
+    is_heavy: bool
+    """Whether values are so large that expressions must be evaluated in a thread."""
+    _unpaused: int = 0
+    """Work since the last pause."""
 
     def expect(self, cost: int) -> None:
         """Raise OverBudgetError at once if some work that is about to begin would."""
@@ -66,37 +65,27 @@ class Meter:
         self.left -= cost
         if self.left < 0:
             raise OverBudgetError
-        if self.left > self._pause_at:
+        self._unpaused += cost
+        if self._unpaused < PAUSE_COST:
             return False
-        self._pause_at = self.left - PAUSE_COST
+        self._unpaused = 0
         return True
 
 
-class Run:
+class Run(msgspec.Struct, eq=False):
     """The context of operators: a statement's, or that of one run of an inner plan."""
 
-    __slots__ = ("ctes", "execution", "local", "meter", "reader", "shared", "values")
-
-    def __init__(
-        self,
-        execution: Execution,
-        values: Sequence[Datum],
-        reader: Reader,
-        meter: Meter,
-        shared: dict[object, Any],
-        ctes: "Mapping[str, Callable[[Run], Awaitable[Sequence[Row]]]]",
-    ) -> None:
-        self.execution = execution
-        self.values = values
-        """The parameters (`dsdb.sql.plan.tree.scope`)."""
-        self.reader = reader
-        self.meter = meter
-        self.shared = shared
-        """Cache of the results of sub-queries that hold for the whole statement."""
-        self.local: dict[object, Any] = {}
-        """Cache of those that hold for these parameters."""
-        self.ctes = ctes
-        """Gives the rows of each query of WITH."""
+    execution: Execution
+    values: Sequence[Datum]
+    """The parameters (`dsdb.sql.plan.tree.scope`)."""
+    reader: Reader
+    meter: Meter
+    shared: dict[object, Any] = {}
+    """Cache of the results of sub-queries that hold for the whole statement."""
+    ctes: "Mapping[str, Callable[[Run], Awaitable[Sequence[Row]]]]" = {}
+    """Gives the rows of each query of WITH."""
+    local: dict[object, Any] = {}
+    """Cache of the results of sub-queries that hold for these parameters."""
 
     def fork(self) -> "Run":
         """Return a copy with an empty local cache, for the caller to change."""
@@ -114,23 +103,36 @@ class Run:
 
 def begin_run(execution: Execution) -> Run:
     """Return the run of a statement's outermost plan."""
-    return Run(execution, execution.parameters, execution.txn, Meter(ALL), {}, {})
+    return Run(execution, execution.parameters, execution.txn, Meter(ALL, is_statement_heavy()))
 
 
 Consumer: TypeAlias = Callable[[Sequence[Row]], Awaitable[int]]
 Producer: TypeAlias = Callable[[Run, Consumer, int], Awaitable[int]]
 
 
+class Collected(msgspec.Struct, eq=False):
+    """The rows that a consumer has got.  Many are counted in the statement's memory."""
+
+    wanted: int
+    what: str = "the rows that the statement reads need"
+    """Begins the message of the error."""
+    rows: list[Row] = []
+
+    async def take(self, rows: Sequence[Row]) -> int:
+        """Add a batch; a `Consumer`.  Raises OutOfMemoryError."""
+        if len(self.rows) + len(rows) <= UNCOUNTED_ROWS:
+            self.rows += rows
+        else:
+            self.rows = held = self.rows if isinstance(self.rows, HeldRows) else HeldRows[Row](self.what, self.rows)
+            held.take(rows)
+        return self.wanted - len(self.rows)
+
+
 async def collect(produce: Producer, run: Run, wanted: int = ALL) -> list[Row]:
     """Return the rows of an operator: all, or at least as many as are wanted.  Raises OutOfMemoryError."""
-    found: HeldRows[Row] = HeldRows("the rows that the statement reads need")
-
-    async def take(rows: Sequence[Row]) -> int:
-        found.take(rows)
-        return wanted - len(found)
-
-    await produce(run, take, wanted)
-    return found
+    found = Collected(wanted)
+    await produce(run, found.take, wanted)
+    return found.rows
 
 
 async def give(rows: Sequence[Row], run: Run, consume: Consumer, wanted: int) -> int:

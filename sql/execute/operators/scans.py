@@ -58,6 +58,7 @@ class _CompiledScan:
         self._entries = rows_of(scan.access.table)
         """The codec of what lies in the spans."""
         self._rows = rows_of(scan.table)
+        self._decode = (self._entries if scan.is_covering else self._rows).decoder(scan.wanted)
         self._row_key = None if scan.index is None or scan.is_covering else picker(scan.index.row_key)
         self._keys = scan.access.key_finder()
         self._has_array = scan.access.has_array
@@ -79,13 +80,18 @@ class _CompiledScan:
         else:
             # SKIP LOCKED gives no value for rows that others have locked.
             stored = [value for _, value in await run.execution.lock(keys, self._scan.lock)]
-        for at in range(0, len(stored), BATCH_ROWS_MAX):
-            if at:
-                await run.pause()
-            rows = await self._rows_of([value for value in stored[at : at + BATCH_ROWS_MAX] if value is not None], run)
-            if rows and (wanted := await consume(rows)) <= 0:
-                break
-        return wanted
+        at = 0
+        while True:
+            part = stored[at : at + BATCH_ROWS_MAX]
+            rows = self._decoded(part if self._row_key is None else await self._looked_up(part, run), run)
+            if self._passing is not None:
+                rows = await self._passing(rows, run)
+            if rows:
+                wanted = await consume(rows)
+            at += BATCH_ROWS_MAX
+            if at >= len(stored) or wanted <= 0:
+                return wanted
+            await run.pause()
 
     def _spend_on_list(self, run: Run) -> None:
         count = self._scan.access.count_prefixes(run.values)
@@ -106,7 +112,10 @@ class _CompiledScan:
             stored, spans = await (self._merged if scan.is_ordered and len(spans) > 1 else self._next)(spans, count, run)
             if run.meter.spend(len(stored)):
                 await run.pause()
-            if rows := await self._rows_of(stored, run):
+            rows = self._decoded(stored if self._row_key is None else await self._looked_up(stored, run), run)
+            if self._passing is not None:
+                rows = await self._passing(rows, run)
+            if rows:
                 wanted = await consume(rows)
             count = min(4 * count, 4 * BATCH_ROWS_MAX)
         return wanted
@@ -132,17 +141,21 @@ class _CompiledScan:
     def _after(self, span: Span, key: bytes) -> Span:
         return Span(span.start, key) if self._scan.is_backwards else Span(key_after(key), span.end)
 
-    async def _rows_of(self, stored: Sequence[bytes], run: Run) -> Sequence[Row]:
-        """Return the rows for the values of some keys, as far as they satisfy the conditions."""
-        decode = self._entries.decode
-        if self._row_key is not None and stored:
-            key_of, row_key = self._rows.key_of, self._row_key
-            run.meter.spend(int((len(stored) - 1) * LOOKUP_COST))
-            stored = [value for value in await run.reader.get([key_of(row_key(decode(entry))) for entry in stored]) if value is not None]
-            decode = self._rows.decode
-        size = sum(map(len, stored))
+    async def _looked_up(self, entries: Sequence[bytes | None], run: Run) -> list[bytes | None]:
+        """Return the stored rows for entries of an index."""
+        key_of, row_key, decode = self._rows.key_of, self._row_key, self._entries.decode
+        assert row_key is not None, "of an index that lacks columns"
+        keys = [key_of(row_key(decode(entry))) for entry in entries if entry is not None]
+        if not keys:
+            return []
+        run.meter.spend(int((len(keys) - 1) * LOOKUP_COST))
+        return await run.reader.get(keys)
+
+    def _decoded(self, stored: Sequence[bytes | None], run: Run) -> Sequence[Row]:
+        """Return the rows of the values that exist."""
+        values = list(filter(None, stored))
+        size = sum(map(len, values))
         if size > BYTES_MAX:
             run.meter.spend(size // BYTES_OF_ROW)
-            run.meter.is_heavy = run.meter.is_heavy or max(map(len, stored)) > BYTES_MAX
-        rows = list(map(decode, stored))
-        return rows if self._passing is None else await self._passing(rows, run)
+            run.meter.is_heavy = run.meter.is_heavy or max(map(len, values)) > BYTES_MAX
+        return list(map(self._decode, values))

@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
 from dsdb.sql.execute.operators.expressions import Awaited, Compile, compile_awaited, has_effects, positions_of
@@ -84,8 +84,8 @@ def projecting(scalars: Sequence[exp.Expr], columns: Sequence[str], compile_: Co
 
         return picked
     if all(map(is_immediate, scalars)):
-        compiled = [compile_scalar(node, positions) for node in scalars]
-        return _immediate(lambda rows, values: [tuple([value(row, values) for value in compiled]) for row in rows])
+        make = compile_row(scalars, positions)
+        return _immediate(lambda rows, values: [make(row, values) for row in rows])
     awaited = [compile_awaited(node, columns, compile_) for node in scalars]
 
     async def evaluate(row: Row, run: Run) -> Row:
@@ -160,6 +160,10 @@ def compile_project(project: Project, compile_: Compile) -> Producer:
     kept = [node.name if isinstance(node, exp.Column) else None for node in values]
     if not project.keeps_source and tuple(kept) == columns:
         return source
+    if not project.keeps_source and None not in kept:
+        positions = positions_of(columns)
+        pick = picker([positions[node.name] for node in values])
+        return lambda run, consume, wanted: source(run, lambda rows: consume(list(map(pick, rows))), wanted)
     compute = projecting(values, columns, compile_)
 
     async def extend(rows: Sequence[Row], run: Run) -> Sequence[Row]:

@@ -8,12 +8,12 @@ import trio
 
 from dsdb.sql.execute.changes.query_inputs import ChangeInputs
 from dsdb.sql.execute.engine.spool import SpoolPart
-from dsdb.sql.execute.operators.run import ALL, Producer, Run
+from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.execute.query.select import QueryRun
 from dsdb.sql.execute.result import Result, as_batches
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.show.system_rows import VirtualTables
-from dsdb.sql.memory_budget import HeldRows
+from dsdb.sql.memory_budget import UNCOUNTED_ROWS
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.index_choice import IndexedQuery, with_indexes
 from dsdb.sql.plan.operators import EngineQuery
@@ -72,29 +72,38 @@ async def table_of(result: Result, execution: Execution) -> pa.Table:
 
 async def gathered(produce: Producer, run: Run, columns: Sequence[ResultColumn]) -> list[Row] | pa.Table:
     """Run operators to their end.  Many rows become a table, which may wait in a file."""
-    rows: HeldRows[Row] = HeldRows("the rows of the result need")
+    found = _Gathered(ALL, "the rows of the result need", execution=run.execution, columns=columns)
+    try:
+        await produce(run, found.take, ALL)
+        return found.rows if found.part is None else (await found.spill()).table()
+    finally:
+        if found.stack is not None:
+            found.stack.close()
+
+
+class _Gathered(Collected, eq=False, kw_only=True):
+    """part: the rows before `rows`; stack: has it open."""
+
+    execution: Execution
+    columns: Sequence[ResultColumn]
     part: SpoolPart | None = None
     stack: ExitStack | None = None
 
-    async def take(batch: Sequence[Row]) -> int:
-        nonlocal rows, part, stack
-        rows.take(batch)
-        if len(rows) > PART_ROWS_MAX:
-            stack = stack or ExitStack()
-            part = part or stack.enter_context(run.execution.services.engine.spool().part(arrow_schema(columns)))
-            await part.add(batch_of_rows(rows, columns))
-            rows = HeldRows("the rows of the result need")
+    async def take(self, rows: Sequence[Row]) -> int:
+        if len(self.rows) + len(rows) <= UNCOUNTED_ROWS:
+            self.rows += rows
+            return ALL
+        await Collected.take(self, rows)
+        if len(self.rows) > PART_ROWS_MAX:
+            await self.spill()
         return ALL
 
-    try:
-        await produce(run, take, ALL)
-        if part is None:
-            return rows
-        await part.add(batch_of_rows(rows, columns))
-        return part.table()
-    finally:
-        if stack is not None:
-            stack.close()
+    async def spill(self) -> SpoolPart:
+        self.stack = self.stack or ExitStack()
+        self.part = self.part or self.stack.enter_context(self.execution.services.engine.spool().part(arrow_schema(self.columns)))
+        await self.part.add(batch_of_rows(self.rows, self.columns))
+        self.rows = []
+        return self.part
 
 
 async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGenerator[list[Row], None]:

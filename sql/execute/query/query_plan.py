@@ -6,8 +6,9 @@ Invariants:
 - The tree is planned again when the statistics that it rests on have changed.
 """
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Coroutine
 from contextlib import aclosing
+from typing import Any
 
 import pyarrow as pa
 
@@ -75,26 +76,36 @@ class QueryPlan:
 
     async def tree(self, execution: Execution) -> CompiledTree:
         """Return the operators for a run.  Raises FeatureNotSupportedError."""
-        session = execution.session
-        key = executor, uses_indexes, reads_past = session.settings["executor"], execution.may_use_indexes(), session.reads_past
-        tree, statistics_of = self._trees.get(key), execution.services.statistics.of
-        if tree is None or (tree.statistics and any(statistics_of(table) is not known for table, known in tree.statistics)):
+        tree = self._known_tree(execution)
+        if tree is None:
+            session, statistics_of = execution.session, execution.services.statistics.of
+            key = executor, uses_indexes, reads_past = session.settings["executor"], execution.may_use_indexes(), session.reads_past
             known = {source.table.table_id: statistics_of(source.table) for source in self.query.sources if source.is_stored}
             options = Options(Executor(executor), uses_indexes, reads_past, lambda table: known[table.table_id], execution.parameters)
             mark_if_long(execution.text)
             tree = self._trees[key] = await run_in_thread_if_heavy(CompiledTree, self.query, options)
         return tree
 
-    async def run(self, execution: Execution) -> Result:
+    def _known_tree(self, execution: Execution) -> CompiledTree | None:
+        """Return the operators of an earlier run, unless statistics have changed since."""
+        session = execution.session
+        tree = self._trees.get((session.settings["executor"], execution.may_use_indexes(), session.reads_past))
+        for table, known in () if tree is None else tree.statistics:
+            if execution.services.statistics.of(table) is not known:
+                return None
+        return tree
+
+    def run(self, execution: Execution) -> Coroutine[Any, Any, Result]:
         """Run it as a statement."""
-        return await self.result(execution, is_statement=True)
+        return self.result(execution, is_statement=True)
 
     async def result(self, execution: Execution, *, is_statement: bool = False) -> Result:
         """Run it.  is_statement: nothing follows it, so a query in the engine, which may be long, need not delay schema changes."""
         if self._fetching:
             await self.fetch_catalog(execution)
-        tree, run = await self.tree(execution), begin_run(execution)
-        run.meter.is_heavy |= self._makes_long_values
+        tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
+        if self._makes_long_values:
+            run.meter.is_heavy = True
         if self.sleeps and is_statement and not self.is_writing:
             if self.is_reading:
                 await execution.check_and_release_catalog()
@@ -105,7 +116,7 @@ class QueryPlan:
             found = await gathered(tree.by_rows, run, self.columns)
             if isinstance(found, list):
                 return await self._counted(found, execution) if self._makes_long_values else self._of_rows(found)
-            return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
+            return self._of_table(found)
         if tree.trials is not None and (rows := await tree.trials.rows(run)) is not None:
             return await self._counted(rows, execution) if self._makes_long_values else self._of_rows(rows)
         if is_statement and self.is_reading:
@@ -119,8 +130,7 @@ class QueryPlan:
         rows = None if tree.trials is None else await tree.trials.rows(run)
         result = await run_stages(tree.in_engine, run.execution) if rows is None else Result("", columns=tree.in_engine.results, rows=rows)
         found = await with_numbers(tree.root, await table_of(result, run.execution), run)
-        found = pa.Table.from_arrays(found.columns, schema=arrow_schema(self.columns))
-        return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
+        return self._of_table(pa.Table.from_arrays(found.columns, schema=arrow_schema(self.columns)))
 
     async def fetch_catalog(self, execution: Execution) -> None:
         """Read what the query's functions need of the cluster, because they cannot wait for it themselves."""
@@ -131,7 +141,9 @@ class QueryPlan:
         """Return rows that may have long values.  Then they become a table, whose memory counts."""
         if sum([len(value) for row in rows for value in row if isinstance(value, str | bytes)]) <= FREE_BYTES:
             return self._of_rows(rows)
-        found = await table_of(self._of_rows(rows), execution)
+        return self._of_table(await table_of(self._of_rows(rows), execution))
+
+    def _of_table(self, found: pa.Table) -> Result:
         return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
 
     def _of_rows(self, rows: list[Row]) -> Result:

@@ -63,87 +63,56 @@ class Savepoint(msgspec.Struct, frozen=True, kw_only=True):
     """Number of cursors that the session had opened before the savepoint."""
 
 
-class OpenTransaction:
+class OpenTransaction(msgspec.Struct, eq=False):
     """A transaction between its begin and its end."""
 
-    __slots__ = (
-        "catalog",
-        "constraint_modes",
-        "deferred_keys",
-        "draft",
-        "has_queried",
-        "has_rows",
-        "has_run",
-        "has_written",
-        "imports",
-        "is_alone",
-        "is_historical",
-        "is_implicit",
-        "job",
-        "may_wait",
-        "now",
-        "own_sequences",
-        "read_only",
-        "rights_version",
-        "savepoints",
-        "settings",
-        "statements",
-        "status",
-        "txn",
-        "used",
-        "version",
-        "written",
-    )
-
-    def __init__(
-        self, txn: Transaction, *, now: int, settings: Settings, is_implicit: bool, read_only: bool, is_historical: bool = False
-    ) -> None:
-        self.txn = txn
-        self.now = now
-        """Value of now() in all its statements."""
-        self.settings = settings
-        """Settings of the session before it."""
-        self.is_implicit = is_implicit
-        """Whether a client without autocommit began it, and not BEGIN."""
-        self.read_only = read_only
-        self.is_historical = is_historical
-        """Whether it reads AS OF SYSTEM TIME."""
-        self.status = TransactionStatus.ACTIVE
-        self.catalog: Catalog | None = None
-        """Version that its statements use, with the rights of `rights_version`; None before the first one that needs it."""
-        self.version = self.rights_version = 0
-        """Versions of the catalogue that its tables and its rights are of."""
-        self.draft: CatalogDraft | None = None
-        """Its schema changes; None before the first."""
-        self.used: set[int] = set()
-        """Ids of the tables in its statements."""
-        self.written: set[int] = set()
-        """Ids of the tables whose rows it has changed."""
-        self.constraint_modes: Mapping[str, bool] = {}
-        """Whether SET CONSTRAINTS has deferred constraints, by name, and by "" for all others."""
-        self.deferred_keys = ChangedKeys()
-        """Changes whose foreign keys are checked at COMMIT.  A rollback to a savepoint leaves them, because checks look at the rows."""
-        self.own_sequences = OwnSequences()
-        """Values of the sequences that it has created."""
-        self.has_rows = False
-        """Whether it has read or written rows."""
-        self.has_run = False
-        """Whether a statement has run."""
-        self.has_queried = False
-        """Whether a statement other than SET and SHOW has run."""
-        self.has_written = False
-        """Whether a statement has written rows."""
-        self.may_wait = True
-        """Whether its statements wait for rows that others have locked."""
-        self.is_alone = False
-        """Whether it is the transaction of a single statement."""
-        self.job: TransactionJob | None = None
-        """The job whose work that statement is."""
-        self.savepoints: list[Savepoint] = []
-        self.statements: list[ParsedStatement] = []
-        """Some of its statements, to name their tables in errors."""
-        self.imports: list[ImportJob] = []
-        """Jobs that end with it."""
+    txn: Transaction
+    now: int
+    """Value of now() in all its statements."""
+    settings: Settings
+    """Settings of the session before it."""
+    is_implicit: bool
+    """Whether a client without autocommit began it, and not BEGIN."""
+    read_only: bool
+    is_historical: bool = False
+    """Whether it reads AS OF SYSTEM TIME."""
+    status: TransactionStatus = TransactionStatus.ACTIVE
+    catalog: Catalog | None = None
+    """Version that its statements use, with the rights of `rights_version`; None before the first one that needs it."""
+    version: int = 0
+    rights_version: int = 0
+    """Versions of the catalogue that its tables and its rights are of."""
+    draft: CatalogDraft | None = None
+    """Its schema changes; None before the first."""
+    used: set[int] = set()
+    """Ids of the tables in its statements."""
+    written: set[int] = set()
+    """Ids of the tables whose rows it has changed."""
+    constraint_modes: Mapping[str, bool] = {}
+    """Whether SET CONSTRAINTS has deferred constraints, by name, and by "" for all others."""
+    deferred_keys: ChangedKeys = msgspec.field(default_factory=ChangedKeys)
+    """Changes whose foreign keys are checked at COMMIT.  A rollback to a savepoint leaves them, because checks look at the rows."""
+    own_sequences: OwnSequences = msgspec.field(default_factory=OwnSequences)
+    """Values of the sequences that it has created."""
+    has_rows: bool = False
+    """Whether it has read or written rows."""
+    has_run: bool = False
+    """Whether a statement has run."""
+    has_queried: bool = False
+    """Whether a statement other than SET and SHOW has run."""
+    has_written: bool = False
+    """Whether a statement has written rows."""
+    may_wait: bool = True
+    """Whether its statements wait for rows that others have locked."""
+    is_alone: bool = False
+    """Whether it is the transaction of a single statement."""
+    job: TransactionJob | None = None
+    """The job whose work that statement is."""
+    savepoints: list[Savepoint] = []
+    statements: list[ParsedStatement] = []
+    """Some of its statements, to name their tables in errors."""
+    imports: list[ImportJob] = []
+    """Jobs that end with it."""
 
     @property
     def shown_catalog(self) -> Catalog | None:

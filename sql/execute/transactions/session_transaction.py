@@ -18,6 +18,7 @@ Not here: CREATE and DROP DATABASE, and splits of ranges, which cannot be part o
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 import trio
 
@@ -204,19 +205,23 @@ class SessionTransactions:
     ) -> Result:
         if transaction.catalog is not None:
             # While this node has a lease, others wait for it before a change of rights takes effect.
-            await self._services.catalogs.renew_if_old()
-            transaction.use_rights_of(await self._present_catalog())
+            catalogs = self._services.catalogs
+            if catalogs.is_old:
+                await catalogs.renew()
+            catalogs.release(present := catalogs.acquire_nowait() or await catalogs.acquire())
+            if present.version != transaction.rights_version:
+                transaction.use_rights_of(present)
         attempt, spent_s = 0, 0.0
         fenced: int | None = None
         while True:
-            began = trio.current_time()
+            began = self._services.clock()
             mark = transaction.txn.savepoint(is_kept=False)
             catalog = transaction.shown_catalog or session.temporary.shown_in(await self._acquire_catalog())
             try:
                 return await self._attempt(session, transaction, catalog, statement, parameters)
             except (PortError, CorruptionError, FencedTableError) as error:
                 attempt += not isinstance(error, FencedTableError)
-                spent_s += trio.current_time() - began if isinstance(error, TransactionLateError) else 0.0
+                spent_s += self._services.clock() - began if isinstance(error, TransactionLateError) else 0.0
                 may_repeat = isinstance(error, TransactionRetryError | DeadlineExceededError | FencedTableError)
                 may_repeat = may_repeat and attempt < FIRST_ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX and not session.inputs.is_spent
                 is_bound = transaction.has_run or transaction.savepoints or transaction.is_historical
@@ -258,24 +263,19 @@ class SessionTransactions:
         """Run a statement in the transaction.  For the first one, the caller holds the catalogue, and this releases it."""
         is_first = transaction.catalog is None
 
-        async def keep_catalog(execution: Execution, plan: Plan) -> None:
-            if is_first and (plan.is_reading or plan.is_writing or execution.draft is not None):
-                # This version is still held, so it was valid at the read timestamp of the whole transaction.
-                await execution.check_lease()
-                transaction.use_catalog(catalog)
-
         execution = Execution(
             self._services,
             session,
             catalog,
+            catalog,
             transaction.txn,
-            (),
             is_in_block=True,
+            is_alone=transaction.is_alone,
+            may_wait=transaction.may_wait,
             holds_catalog=is_first,
             draft=transaction.draft,
             own_sequences=transaction.own_sequences,
         )
-        execution.is_alone, execution.may_wait = transaction.is_alone, transaction.may_wait
         # With a draft, this is the check of deferred constraints after the job's statement.
         if transaction.job is not None and transaction.draft is None:
             try:
@@ -285,7 +285,8 @@ class SessionTransactions:
             except SqlError:
                 execution.release_catalog()
                 raise
-        cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, keep_catalog)
+        finish = partial(_keep_catalog, transaction) if is_first else None
+        cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, finish)
         if result.batches is not None:
             result.batches = waiting = self._services.waiting(result.batches, result.columns)
             session.cursors.note_result(waiting)
@@ -509,6 +510,14 @@ class SessionTransactions:
                 services.sequences.forget(sequence)
 
         await services.catalogs.commit_draft(txn, draft, check, is_alone=not transaction.has_rows, committed=committed)
+
+
+async def _keep_catalog(transaction: OpenTransaction, execution: Execution, plan: Plan) -> None:
+    """Give a transaction the catalogue of its first statement that needs one."""
+    if plan.is_reading or plan.is_writing or execution.draft is not None:
+        # This version is still held, so it was valid at the read timestamp of the whole transaction.
+        await execution.check_lease()
+        transaction.use_catalog(execution.held)
 
 
 def _note_failure(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:

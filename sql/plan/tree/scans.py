@@ -22,6 +22,7 @@ from dsdb.sql.plan.spans import NULL_VALUE, Items, KeyAccess, Value, key_access
 from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, filtered, is_immediate, plan_scalar
 from dsdb.sql.plan.tree.scope import EngineOnlyError, NoOrderError, Request, Scope
 from dsdb.sql.statistics.table import TableStatistics
+from dsdb.sql.table.table_rows import rows_of
 
 LOOKUP_COST = 3.0
 """Cost of reading a row by its key."""
@@ -84,10 +85,12 @@ def _scan(
     is_covering = index is not None and needed.issubset(index.columns)
     conditions = access.residual if index is None or is_covering else index.row_conditions
     names = {position: name for name, position in (positions if is_covering else source.positions).items()}
-    width = len((access.table if is_covering else source.table).columns)
+    stored, needed = access.table if is_covering else source.table, needed | column_names(conditions)
     share = math.prod(_condition_share(condition, source, statistics) for condition in conditions)
     return Scan(
-        columns=tuple([names.get(position, "") for position in range(width)]),
+        columns=tuple([names.get(position, "") for position in range(len(stored.columns))]),
+        # Row locks find a row by its key.
+        wanted=frozenset([*rows_of(stored).key_positions, *[position for position, name in names.items() if name in needed]]),
         estimate=_estimate(access, index, is_covering, share, statistics),
         input_name=source.input_name,
         table=source.table,
