@@ -36,6 +36,9 @@ RowFunction: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 
 CHECKED_KEYS_MAX = 4_096
 """Keys that are read together before rows are written."""
+COMPARED_ROWS_MAX = 256
+"""An update of more rows does not look for the columns that keep their values."""
+_PLAIN_TYPES = frozenset({int, str, bytes, bool, type(None)})
 
 
 class WritingStatement(Protocol):
@@ -153,6 +156,10 @@ class TableWriter:
         """Whether any change of a row may change a unique key."""
         self._unique_positions = frozenset(self.rows.key_positions).union(*[index.positions for index in unique])
         """Positions of the columns of unique keys."""
+        self._indexed_positions = self._unique_positions.union(*[index.positions for index in self.secondary])
+        """Positions of the columns whose values any index stores."""
+        self._is_public = all(index.index.state is IndexState.PUBLIC for index in self.secondary)
+        """Whether all rows have their entries."""
 
     # ---- Insert ----
 
@@ -219,6 +226,9 @@ class TableWriter:
         if self.references is not None:
             self.references.note_updated(changes, statement.changed_keys)
         txn = statement.txn
+        if self._is_public and (self.secondary or self.moves_keys(positions)):
+            # ORMs assign all columns, mostly their old values.  Then fewer indexes are written, and no unique key is checked.
+            positions = [at for at in positions if at in self._indexed_positions and not _are_kept(changes, at)]
         moving = self._indexes_of(positions) if self.secondary else []
         if not self.moves_keys(positions):
             for part in slices(changes, self._width):
@@ -293,6 +303,17 @@ class TableWriter:
                 if txn.is_full:
                     await statement.flush()
             await pause(part)
+
+
+def _are_kept(changes: Sequence[tuple[Row, Row]], position: int) -> bool:
+    """Tell whether few changes all leave a column as it is stored.  Equality is not enough for 1.0 and 1.00, or for 0.0 and -0.0."""
+    if len(changes) > COMPARED_ROWS_MAX:
+        return False
+    for old, new in changes:
+        one, other = old[position], new[position]
+        if one != other or (type(one) not in _PLAIN_TYPES and repr(one) != repr(other)):
+            return False
+    return True
 
 
 def _insert_entry(index: IndexEntries, row: Row, txn: Transaction, seen: set[bytes] | None) -> None:

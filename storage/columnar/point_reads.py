@@ -16,7 +16,10 @@ from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import (
+    DELTA,
+    INTENT_SUFFIX,
     SUFFIX_BYTES,
+    SUFFIXES_END,
     VALUE,
     Intent,
     IntentsFoundError,
@@ -68,7 +71,16 @@ def get_many(blocks: Blocks, keys: Sequence[bytes], view: View) -> list[bytes | 
     values: list[bytes | None] = [None] * len(keys)
     conflicting: list[tuple[bytes, Intent]] = []
     missing: list[int] = []
+    first, oldest_visible = blocks.reader.first, version_suffix(view.ts)
     for place, key in enumerate(keys):
+        # Nearly always the delta has nothing of a key, or its first entry is the answer.  One seek shows both.
+        found = first(DELTA, key + INTENT_SUFFIX, key + SUFFIXES_END)
+        if found is None:
+            missing.append(place)
+            continue
+        if len(found[0]) == len(key) + SUFFIX_BYTES and found[0][-SUFFIX_BYTES:] >= oldest_visible and found[1][:1] == VALUE:
+            values[place] = found[1][1:]
+            continue
         try:
             version = mvcc.get(blocks.reader, key, view)
         except IntentsFoundError as error:

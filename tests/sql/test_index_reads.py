@@ -47,3 +47,25 @@ def test_a_matching_row_that_appears_is_a_conflict(way: str) -> None:
 @pytest.mark.parametrize("way", QUERIES)
 def test_other_rows_are_no_conflict(way: str) -> None:
     assert trio.run(end_of_reader, QUERIES[way], "INSERT INTO t VALUES (3, 'Oslo', 'other', 'z')") == "committed"
+
+
+@pytest.mark.parametrize(
+    ("assigned", "writes", "price"),
+    [
+        ("id = 1, email = 'a', price = 1.0, note = 'y'", 1, "1.0"),
+        ("id = 1, email = 'b', price = 1.0", 3, "1.0"),
+        ("email = 'a', price = 1.00", 2, "1.00"),
+    ],
+)
+def test_an_update_writes_only_the_indexes_whose_values_change(assigned: str, writes: int, price: str) -> None:
+    async def main() -> None:
+        database, session = LocalDatabase(), SessionState()
+        await database.found()
+        await database.run(session, "CREATE TABLE t (id INT PRIMARY KEY, email TEXT UNIQUE, city TEXT, price NUMERIC, note TEXT)")
+        await database.run(session, "CREATE INDEX ON t (city) INCLUDE (price); INSERT INTO t VALUES (1, 'a', 'Rome', 1.0, 'x')")
+        await database.run(session, f"BEGIN; UPDATE t SET {assigned} WHERE id = 1")
+        assert len(session.transaction.txn.writes) == writes
+        assert (await database.run(session, "SELECT price::text FROM t WHERE city = 'Rome'"))[0][1] == [(price,)]
+        database.close()
+
+    trio.run(main)
