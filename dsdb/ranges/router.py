@@ -92,6 +92,8 @@ LOCAL_WRITE_S_MAX = 6.0
 META_PREFETCH_ROWS = 16
 """Descriptors read by one look-up, because requests often need the neighbouring ranges next."""
 
+_LATER_TYPES = frozenset(LaterRequest.__args__)
+"""A look-up here is several times as fast as `isinstance` that fails."""
 _Read = ReadRequest | ScanRequest
 _WithoutLease = DescribeRequest | KeepLocksRequest | LaterRequest | UnlockRequest
 """Requests whose reply does not show that a replica holds the lease."""
@@ -184,7 +186,7 @@ class Router:
     def begin_at(self, entry: CachedRange, request: Request, deadline_s: float) -> FirstTry | None:
         """Do the same as `begin`, for a request to a range that was just found in the cache."""
         target = None if entry.leaseholder is None else entry.desc.replica_on(entry.leaseholder)
-        if target is None or isinstance(request, LaterRequest) or (isinstance(request, _Read) and request.any_replica):
+        if target is None or type(request) in _LATER_TYPES or (isinstance(request, _Read) and request.any_replica):
             return None
         now = self.clock.now()
         answer: Reply | Pending[Reply] | None

@@ -71,7 +71,8 @@ class StatementStatistics:
         entry.errors += has_failed
         entry.total_s += seconds
         entry.ended = now
-        entry.worst_s = max(entry.worst_s, seconds / runs)
+        if seconds > entry.worst_s * runs:
+            entry.worst_s = seconds / runs
 
     def describe(self, node_id: int, now_us: int) -> list[StatementInfo]:
         """Return the entries, those that took most time in all first.  now_us: the wall clock."""

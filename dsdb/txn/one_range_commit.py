@@ -68,7 +68,7 @@ class OneRangeCommit:
             return None
         self._first_ts = first_ts
         request = self._request(entry, ts, plan.reads, has_other_reads=False)
-        self._first = sender.router.begin(self._least, lambda _: request, sender.patience_s)
+        self._first = sender.router.begin_at(entry, request, sender.patience_s)
         return self._first
 
     async def run(self) -> Timestamp | None:

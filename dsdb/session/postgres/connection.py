@@ -487,6 +487,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if prepared.described.columns is None and prepared.was_told:
             # Only running it tells the columns of BACKUP and the like, and a client cannot read rows that it was told not to expect.
             return Result(result.tag) if result.batches is None else result
+        if prepared.described.columns == result.columns:
+            return result
         call = PreparedCall(statement=prepared.statement, parameters=portal.parameters, columns=prepared.described.columns)
         return await check_columns(call, result)
 

@@ -89,9 +89,7 @@ async def resolve_execute(
 
 async def check_columns(call: PreparedCall, result: Result) -> Result:
     """Return the result of a prepared statement.  Raises FeatureNotSupportedError if it has other columns than at PREPARE."""
-    if call.columns is None or call.columns == result.columns:
-        return result
-    if [_signature(column) for column in call.columns] == [_signature(column) for column in result.columns]:
+    if call.columns is None or [_signature(column) for column in call.columns] == [_signature(column) for column in result.columns]:
         return result
     if result.batches is not None:
         async with aclosing(result.batches):  # type: ignore[type-var]
