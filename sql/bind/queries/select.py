@@ -29,6 +29,7 @@ from dsdb.sql.bind.queries.windows import inline_windows
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import refuse_equality
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.set_functions import member_fields
 from dsdb.sql.bind.scalars.special_syntax import record_fields
 from dsdb.sql.errors import (
     AmbiguousColumnError,
@@ -180,9 +181,9 @@ def _item(state: QueryState, raw: exp.Expr | None, bound: exp.Expr, name: str) -
 
 def _fields(state: QueryState, raw: exp.Expr, scope: QueryScope) -> list[exp.Expr]:
     """Replace `(record).*` by the fields of the record.  Return other expressions as they are."""
-    if not isinstance(raw, exp.Dot) or not isinstance(raw.expression, exp.Star):
+    if not isinstance(raw, exp.Dot) or not isinstance(raw.expression, exp.Star) or not isinstance(raw.this, exp.Paren):
         return [raw]
-    fields = record_fields(state.scalar(raw.this, scope, Clause.SELECT)) if isinstance(raw.this, exp.Paren) else {}
+    fields = member_fields(raw.this) or list(record_fields(state.scalar(raw.this, scope, Clause.SELECT)))
     if not fields:
         return [raw]
     return [exp.Dot(this=raw.this.copy(), expression=exp.to_identifier(name)) for name in fields]

@@ -74,8 +74,8 @@ def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr],
     return SET_FUNCTIONS[name](name, list(map(bind, nodes)), position)
 
 
-def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
-    """Bind such a call in an expression.  Raises FeatureNotSupportedError."""
+def bind_set_columns(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> Columns:
+    """Bind the columns of such a call in an expression.  Raises FeatureNotSupportedError."""
     name, position = node.name if isinstance(node, exp.Anonymous) else UNNEST, position_of(node)
     around = node.parent
     while around is not None and not isinstance(around, exp.Query | exp.Case) and not _is_coalesce(around):
@@ -83,7 +83,13 @@ def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder)
     place = "CASE" if isinstance(around, exp.Case) else "COALESCE" if _is_coalesce(around) else binder.context.clause
     if place not in _CLAUSES:
         raise FeatureNotSupportedError(f"set-returning functions are not allowed in {place}", hint=_HINT, position=position)
-    first, *others = [value for _, value in set_columns(name, arguments, binder.bind, position)]
+    return set_columns(name, arguments, binder.bind, position)
+
+
+def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind such a call as one value.  Raises FeatureNotSupportedError."""
+    name, position = node.name if isinstance(node, exp.Anonymous) else UNNEST, position_of(node)
+    first, *others = [value for _, value in bind_set_columns(node, arguments, binder)]
     if not others:
         return first
     if name == _RIGHTS:
@@ -92,7 +98,8 @@ def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder)
     if name == PAIRS and (element.is_integer or element.is_text):
         number = cast(others[0], TEXT if element.is_text else element, explicit=True)
         return call(exp.Anonymous(this="ARRAY", expressions=[first, number]), "ARRAY(any...)", record_of(element, 2), nullable=False)
-    raise FeatureNotSupportedError(f"{name} returns several columns", hint="Use it in FROM.", position=position)
+    hint = f"Use it in FROM, or select its fields: ({name}(…)).*" if member_fields(node) else "Use it in FROM."
+    raise FeatureNotSupportedError(f"{name} returns several columns", hint=hint, position=position)
 
 
 def _is_coalesce(node: exp.Expr | None) -> bool:
@@ -248,6 +255,15 @@ _JSON_PARTS: dict[str, tuple[str, tuple[tuple[str, SqlType | None], ...]]] = {
     "path_query": ("PATH_QUERY", (("", None),)),
 }
 """The function that returns all rows as a JSON array, and the columns with their types; None for the type of the argument."""
+
+
+def member_fields(node: exp.Expr) -> list[str]:
+    """Return the names of the columns of a parsed call of jsonb_each or its like, perhaps in parentheses; none for other nodes."""
+    node = node.unnest()
+    if not isinstance(node, exp.Anonymous) or SET_FUNCTIONS.get(node.name) is not _of_json:
+        return []
+    _, columns = _JSON_PARTS[node.name.partition("_")[2]]
+    return [name for name, _ in columns] if len(columns) > 1 else []
 
 
 def _of_json(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:

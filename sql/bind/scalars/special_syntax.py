@@ -15,11 +15,7 @@ from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
-    InvalidSchemaNameError,
     SqlSyntaxError,
-    UndefinedColumnError,
-    UndefinedFunctionError,
-    WrongObjectTypeError,
 )
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
@@ -254,38 +250,6 @@ def record_fields(node: exp.Expr) -> Mapping[str, SqlType | None]:
     """Return the fields of a bound record by name, with the types to cast them to; none if the node is no record."""
     type_ = type_of(node)
     return _FIELDS[type_.length] if type_.name is TypeName.ARRAY and type_.length is not None else {}
-
-
-@rule(exp.Dot)
-def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
-    schema, call = node.this, node.args["expression"]
-    home = "information_schema" if call.name == "_pg_expandarray" else "pg_catalog"
-    if isinstance(schema, exp.Identifier) and schema.name in (home, "pg_catalog") and isinstance(call, exp.Anonymous | exp.Explode):
-        return binder.bind(call)
-    if isinstance(schema, exp.Identifier) and isinstance(call, exp.Anonymous):
-        if not binder.context.has_schema(schema.name):
-            raise InvalidSchemaNameError(f'schema "{schema.name}" does not exist', position=position_of(node))
-        raise UndefinedFunctionError(f"function {schema.name}.{call.name}() does not exist", position=position_of(node))
-    if isinstance(schema, exp.Paren) and not isinstance(call, exp.Func):
-        record = binder.bind(schema)
-        field = "*" if isinstance(call, exp.Star) else call.name
-        if record_fields(record):
-            return _field(record, field, position_of(node))
-        if type_of(record).name is TypeName.RECORD:
-            raise FeatureNotSupportedError("fields of a row as a value are not supported", position=position_of(node))
-        raise WrongObjectTypeError(
-            f"column notation .{field} applied to type {type_of(record)}, which is not a composite type",
-            position=position_of(node),
-        )
-    raise FeatureNotSupportedError(f"{node.sql(dialect='postgres')} is not supported", position=position_of(node))
-
-
-def _field(record: exp.Expr, field: str, position: int | None) -> exp.Expr:
-    fields = record_fields(record)
-    if field not in fields:
-        raise UndefinedColumnError(f'column "{field}" not found in data type record', position=position)
-    value, type_ = make_call("SUBSCRIPT", [record, constant([*fields].index(field) + 1, INT)], position), fields[field]
-    return value if type_ is None or type_of(value) == type_ else cast(value, type_, explicit=True)
 
 
 @rule(exp.HexString, exp.BitString)

@@ -360,3 +360,33 @@ SELECT unnest(tags) FROM sale FOR UPDATE;
 SELECT generate_series(1, 2) OVER ();
 ---
 42809 OVER specified, but the function is neither a window function nor an aggregate
+
+# The members of an object are selected field by field.
+
+CREATE VIEW members AS SELECT id, (jsonb_each(jsonb_build_object('a', id, 'b', 'x'))).* FROM sale WHERE id = 1; SELECT * FROM members ORDER BY key;
+---
+CREATE VIEW
+id | key | value
+1 | a | 1
+1 | b | "x"
+SELECT 2
+
+SELECT (json_each_text('{"a": "x"}')).value || '!' AS v, (json_each_text('{"a": "x"}')).key;
+---
+v | key
+x! | a
+SELECT 1
+
+SELECT (jsonb_each('{}')).name;
+---
+42703 column "name" not found in data type record
+
+SELECT jsonb_each('{}');
+---
+0A000 jsonb_each returns several columns
+hint: Use it in FROM, or select its fields: (jsonb_each(…)).*
+
+SELECT 1 WHERE (jsonb_each('{}')).key = 'a';
+---
+0A000 set-returning functions are not allowed in WHERE
+hint: Move the set-returning function into FROM.
