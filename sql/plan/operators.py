@@ -233,13 +233,13 @@ class LockedTable(NamedTuple):
 
     table: TableDescriptor
     key: tuple[str, ...]
+    wait: RowWait
 
 
 class LockRows(Unary, frozen=True, kw_only=True, eq=False):
     """Locks the rows of tables that the source's rows come from.  has_effects: the source must not run twice."""
 
     tables: tuple[LockedTable, ...]
-    wait: RowWait
     has_effects: bool
 
 

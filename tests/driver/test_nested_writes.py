@@ -43,6 +43,31 @@ def test_a_queue_gives_each_job_to_one_worker(database: Connection) -> None:
     assert len(taken) == THREADS * ROUNDS
 
 
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("{joined} FOR UPDATE OF t SKIP LOCKED FOR SHARE OF o", "55P03"),
+        ("{joined} FOR UPDATE OF t NOWAIT FOR SHARE OF o SKIP LOCKED", [(2,)]),
+        ("{joined} FOR UPDATE FOR UPDATE OF o SKIP LOCKED", [(2,)]),
+        ("SELECT * FROM (SELECT id FROM owners ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) AS free FOR UPDATE", [(2,)]),
+    ],
+)
+def test_each_table_waits_as_its_own_locking_clause_says(database: Connection, query: str, expected: object) -> None:
+    for table in ("tasks", "owners"):
+        database.execute(f"CREATE TABLE IF NOT EXISTS {table} (id INT PRIMARY KEY)")
+        database.execute(f"INSERT INTO {table} VALUES (1), (2) ON CONFLICT DO NOTHING")
+    with database.clone() as holder, database.clone() as other, holder.transaction():
+        holder.execute("SELECT * FROM owners WHERE id = 1 FOR UPDATE")
+        other.execute("SET lock_timeout = '50ms'")
+        other.execute("BEGIN")
+        try:
+            found: object = other.execute(query.format(joined="SELECT t.id FROM tasks t JOIN owners o USING (id)")).fetchall()
+        except dsdb.Error as error:
+            found = error.sqlstate
+        other.execute("ROLLBACK")
+    assert found == expected
+
+
 def test_concurrent_merges_insert_a_row_once_and_then_update_it(database: Connection) -> None:
     database.execute("CREATE TABLE counters (id INT PRIMARY KEY, n INT)")
     merge = """MERGE INTO counters USING (SELECT ?::INT AS k) AS given ON id = k

@@ -197,7 +197,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
             this=exp.to_identifier(state.query_name()), columns=[exp.to_identifier(column.engine_name) for column in columns]
         )
         tree = exp.Table(this=exp.to_identifier(cte.engine_name), alias=renamed)
-        relation = Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name))
+        relation = Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), is_cte=True)
         return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=())
     reference = reference_of(node)
     table = state.table(node) if reference is None else _referenced(state, reference)

@@ -2,7 +2,7 @@
 
     SELECT n FROM (SELECT a + 1 AS n FROM t) q FOR UPDATE   ─▶   SELECT n FROM (SELECT a + 1 AS n, id AS k FROM t) q LOCK t (k)
 
-A bound SELECT has at most one Lock.  Its expressions are tuples of key columns, each with its table in `meta`.
+A bound SELECT has at most one Lock.  Its expressions are tuples of key columns, each with its table and its way to wait in `meta`.
 
 Invariants:
 - A sub-query with LIMIT or OFFSET locks its rows itself, as in PostgreSQL.  Other sub-queries and views pass their keys up.
@@ -14,7 +14,7 @@ from collections.abc import Iterator, Set
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import Marks, as_output, column, conjunction, type_of
-from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
+from dsdb.sql.bind.queries.scope import BaseSource, QueryScope, Relation
 from dsdb.sql.bind.queries.state import QueryState
 from dsdb.sql.bind.rewriting import from_items, own_nodes
 from dsdb.sql.bind.scalars.calls import contains_aggregate
@@ -28,6 +28,8 @@ from dsdb.sql.ports import RowWait
 from dsdb.sql.table.table_rows import rows_of
 
 _REFUSED = {"distinct": "DISTINCT clause", "group": "GROUP BY clause", "having": "HAVING clause"}
+_PRECEDENCE = (RowWait.WAIT, RowWait.SKIP, RowWait.NOWAIT)
+"""Of several clauses that reach one table, the last in this order counts, as in PostgreSQL."""
 
 
 def lock_words(lock: exp.Expr) -> str:
@@ -42,21 +44,25 @@ def bind_locks(state: QueryState, select: exp.Select, body: exp.Select, scope: Q
     locks: list[exp.Expr] = select.args["locks"]
     if state.is_definition or current_notes() is not None:
         raise FeatureNotSupportedError(f"{lock_words(locks[0])} is not supported in a stored query", position=position_of(select))
-    names: set[str] = set()
     for lock in locks:
-        for of in lock.expressions:
-            relation = next((each for each in scope.relations if each.alias == of.name), None)
-            if relation is None:
-                message = f'relation "{of.name}" in {lock_words(lock)} clause not found in FROM clause'
-                raise UndefinedTableError(message, position=position_of(of))
-            names.update(found.engine_name for found in relation.columns)
-    waits = [lock.args.get("wait") for lock in locks]
-    wait = RowWait.NOWAIT if True in waits else RowWait.SKIP if False in waits else RowWait.WAIT
-    _Locking(state, lock_words(locks[0]), wait, position_of(select)).lock(body, names if all(lock.expressions for lock in locks) else None)
+        names = {found.engine_name for of in lock.expressions for found in _relation(of, lock_words(lock), scope).columns}
+        wait = {None: RowWait.WAIT, False: RowWait.SKIP, True: RowWait.NOWAIT}[lock.args.get("wait")]
+        _Locking(state, lock_words(lock), wait, position_of(select)).lock(body, names if lock.expressions else None)
+
+
+def _relation(of: exp.Expr, words: str, scope: QueryScope) -> Relation:
+    """Return the relation that a name after OF refers to.  Raises UndefinedTableError, FeatureNotSupportedError."""
+    relation = next((each for each in scope.relations if each.alias == of.name), None)
+    if relation is None:
+        raise UndefinedTableError(f'relation "{of.name}" in {words} clause not found in FROM clause', position=position_of(of))
+    if relation.is_cte:
+        hint = "Put the locking clause into the query that reads the table."
+        raise FeatureNotSupportedError(f"{words} cannot be applied to a WITH query", hint=hint, position=position_of(of))
+    return relation
 
 
 class _Locking:
-    """One SELECT's locking clauses."""
+    """One locking clause."""
 
     def __init__(self, state: QueryState, words: str, wait: RowWait, position: int | None) -> None:
         self._state, self._words, self._wait, self._position = state, words, wait, position
@@ -67,9 +73,8 @@ class _Locking:
         keys = list(self._keys(body, names, is_nullable=False))
         if keys:
             earlier = [key for lock in body.args.get("locks") or () for key in lock.expressions]
-            lock = exp.Lock(expressions=[*earlier, *keys])
-            lock._meta = Marks(wait=self._wait)
-            body.set("locks", [lock])
+            by_precedence = sorted([*earlier, *keys], key=lambda key: _PRECEDENCE.index(key.meta["wait"]))
+            body.set("locks", [exp.Lock(expressions=list({key.meta["input"]: key for key in by_precedence}.values()))])
 
     def _keys(self, body: exp.Expr, names: Set[str] | None, *, is_nullable: bool) -> Iterator[exp.Tuple]:
         self._check(body)
@@ -113,7 +118,7 @@ class _Locking:
         source.policy = conjunction([policy for policy in policies if policy is not None])
         found = [source.columns[position] for position in rows_of(table).key_positions]
         key = exp.Tuple(expressions=[column(each.engine_name, each.type, nullable=False, ordinal=each.ordinal) for each in found])
-        key._meta = Marks(table=table)
+        key._meta = Marks(table=table, input=source.input_name, wait=self._wait)
         yield key
 
     def _check(self, body: exp.Expr) -> None:

@@ -68,6 +68,8 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """Whether an outer join may give a row of NULLs for it."""
     is_scalar: bool = False
     """Whether it is a function with one column.  Then its own name stands for that column too."""
+    is_cte: bool = False
+    """Whether it is a query of WITH."""
 
     def is_named(self, qualifiers: Sequence[str]) -> bool:
         """Return whether the name `[[database.]schema.]table` refers to this relation."""

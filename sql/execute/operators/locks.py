@@ -13,7 +13,7 @@ Invariants:
 - SKIP LOCKED locks no more rows than LIMIT and OFFSET ask for, but for those that had changed.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
@@ -48,14 +48,22 @@ def unrecorded_run(run: Run) -> Run:
     return search
 
 
-def compile_lock_rows(lock: LockRows, compile_: Compile) -> Producer:
-    """Compile FOR UPDATE, with or without NOWAIT."""
-    source, keys_of = compile_(lock.source), key_finder(lock.tables, lock.source.columns)
+def _locker(tables: Sequence[LockedTable], columns: Sequence[str]) -> Callable[[Sequence[Row], Run], Awaitable[None]]:
+    """Return the function that locks rows in those tables that do not skip them."""
+    groups = {wait: [each for each in tables if each.wait is wait] for wait in (RowWait.NOWAIT, RowWait.WAIT)}
+    finders = {wait: key_finder(group, columns) for wait, group in groups.items() if group}
 
     async def lock_all(rows: Sequence[Row], run: Run) -> None:
         _check_count(len(rows))
-        if rows:
-            await run.execution.lock(list(dict.fromkeys(key for row in rows for key in keys_of(row))), lock.wait)
+        for wait, keys_of in finders.items() if rows else ():
+            await run.execution.lock(list(dict.fromkeys(key for row in rows for key in keys_of(row))), wait)
+
+    return lock_all
+
+
+def compile_lock_rows(lock: LockRows, compile_: Compile) -> Producer:
+    """Compile FOR UPDATE, with or without NOWAIT."""
+    source, lock_all = compile_(lock.source), _locker(lock.tables, lock.source.columns)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         txn = run.execution.txn
@@ -78,12 +86,14 @@ def compile_lock_rows(lock: LockRows, compile_: Compile) -> Producer:
 def compile_skip_locked(skip: SkipLocked, compile_: Compile) -> Producer:
     """Compile FOR UPDATE SKIP LOCKED."""
     source, candidates = compile_(skip.source), compile_(skip.candidates)
-    keys_of, counts = key_finder(skip.tables, skip.candidates.columns), compile_counts(skip.limit, skip.offset, compile_)
+    keys_of = key_finder([each for each in skip.tables if each.wait is RowWait.SKIP], skip.candidates.columns)
+    lock_others, counts = _locker(skip.tables, skip.candidates.columns), compile_counts(skip.limit, skip.offset, compile_)
 
     async def free_rows(part: Sequence[Row], run: Run) -> dict[Row, list[Row]]:
         """Lock the candidates that are free, and return the rows that the query still gives for them."""
         keys = list(dict.fromkeys(key for row in part for key in keys_of(row)))
         locked = {key for key, (is_locked, _) in zip(keys, await run.execution.lock(keys, RowWait.SKIP)) if is_locked}
+        await lock_others([row for row in part if locked.issuperset(keys_of(row))], run)
         return {row: await collect(source, run.with_arguments(row, skip.after)) if locked.issuperset(keys_of(row)) else [] for row in part}
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:

@@ -239,7 +239,7 @@ class Describer:
         return node
 
     def _lock_rows(self, lock: ops.LockRows, parameters: Parameters) -> Node:
-        return _locking(self._above("LockRows", [lock.source], parameters), lock.wait)
+        return _locking(self._above("LockRows", [lock.source], parameters), lock.tables[-1].wait)
 
     def _skip_locked(self, skip: ops.SkipLocked, parameters: Parameters) -> Node:
         node = self._above("LockRows", [skip.candidates, skip.source], parameters[: skip.after])

@@ -57,17 +57,17 @@ def plan_locking(select: exp.Expr, scope: Scope) -> Operator:
     [lock], planning = select.args["locks"], scope.planning
     keys = [[as_output(part.copy(), planning.new_column(type_of(part)).name) for part in key.expressions] for key in lock.expressions]
     tables = tuple(_tables(lock, keys))
-    outputs, wait = [each for key in keys for each in key], lock.meta["wait"]
+    outputs, wait = [each for key in keys for each in key], tables[-1].wait
     unlocked = with_clauses(select, locks=None, expressions=[each.copy() for each in (*select.expressions, *outputs)])
     names = [(name, planning.column(name)) for name in planning.names_of(select)]
     source = scope.plan(unlocked)
     locking = locking_scan(source, wait)
     if locking is not None:
         return projected(locking, names, scope)
-    if wait is RowWait.SKIP:
+    if any(each.wait is RowWait.SKIP for each in tables):
         return _skip_locked(select, outputs, tables, scope)
     locked = LockRows(
-        columns=source.columns, estimate=source.estimate, source=source, tables=tables, wait=wait, has_effects=scope.has_effects(unlocked)
+        columns=source.columns, estimate=source.estimate, source=source, tables=tables, has_effects=scope.has_effects(unlocked)
     )
     return projected(locked, names, scope)
 
@@ -84,7 +84,8 @@ def with_locked_keys(query: WholeQuery) -> tuple[WholeQuery, list[LockedTable]]:
 
 
 def _tables(lock: exp.Expr, keys: list[list[exp.Expr]]) -> list[LockedTable]:
-    return [LockedTable(key.meta["table"], tuple([output.alias for output in outputs])) for key, outputs in zip(lock.expressions, keys)]
+    names = [tuple([output.alias for output in outputs]) for outputs in keys]
+    return [LockedTable(key.meta["table"], columns, key.meta["wait"]) for key, columns in zip(lock.expressions, names)]
 
 
 def locking_scan(plan: Operator, wait: RowWait, *, is_for_write: bool = False) -> Operator | None:

@@ -52,6 +52,11 @@ SELECT * FROM a JOIN b ON b.a = a.id FOR UPDATE OF elsewhere;
 ---
 42P01 relation "elsewhere" in FOR UPDATE clause not found in FROM clause
 
+WITH w AS (SELECT * FROM a) SELECT * FROM w FOR UPDATE OF w;
+---
+0A000 FOR UPDATE cannot be applied to a WITH query
+hint: Put the locking clause into the query that reads the table.
+
 SELECT 1 FOR UPDATE OF a;
 ---
 42P01 relation "a" in FOR UPDATE clause not found in FROM clause
