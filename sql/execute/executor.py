@@ -21,6 +21,7 @@ from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 
 import trio
 
+from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.effects import ROW_STATEMENTS, check_reads_only, runs_in_block, writes_rows
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
@@ -41,7 +42,7 @@ from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, FencedTableErr
 from dsdb.sql.execute.prepared.execute import CALLS, check_columns, resolve_execute
 from dsdb.sql.execute.result import Parameter, Result, as_batches
 from dsdb.sql.execute.services import Execution, Plan, Services
-from dsdb.sql.execute.session_state import PreparedStatement, SessionState
+from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX, SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement

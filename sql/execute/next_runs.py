@@ -17,6 +17,7 @@ from contextlib import suppress
 
 import trio
 
+from dsdb.sql.bind.statements.effects import only_writes
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
 from dsdb.sql.execute.dml.keyed_writes import KeyedChange
@@ -26,7 +27,6 @@ from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.writes.parts import WRITES
 from dsdb.storage.datum import Datum
 
 SECONDS_MAX = 0.25
@@ -39,8 +39,8 @@ PART_RUNS_MAX = 256
 
 def may_run_together(statement: ParsedStatement, services: Services) -> bool:
     """Tell whether a statement changes rows and returns none, and need not be recorded for an audit run by run."""
-    tree, audit = statement.tree, services.audit
-    return isinstance(tree, WRITES) and not tree.args.get("returning") and (audit is None or not audit.is_on)
+    audit = services.audit
+    return only_writes(statement) and (audit is None or not audit.is_on)
 
 
 class NextRuns:

@@ -1,25 +1,26 @@
-"""Parses texts and plans statements, each once for a version of the catalogue.
+"""Gives each bound statement its plan, once for a version of the catalogue.
 
 Invariants:
 - A plan from the cache equals the plan that the wanted version of the catalogue would give.
 - Schema changes are not cached, because they rarely repeat.
 
-Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`text_cache`, `shared_plans`).
+Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`dsdb.sql.bind.statements`).
 """
 
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from copy import copy
 from functools import partial
-from typing import Any
+from typing import Any, assert_never
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.definitions.indexes import bind_create_index
+from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
+from dsdb.sql.bind.definitions.indexes import CreateIndex
+from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.session_formats import Formats, formats_of, in_formats, text_parser
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.named_objects import check_named_objects
+from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain, Prepare, PreparedStatement, bind_statement
 from dsdb.sql.bind.statements.shared_plans import make_shared_plan, shared_plan
 from dsdb.sql.bind.statements.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text
 from dsdb.sql.catalog.catalog import Catalog
@@ -29,7 +30,6 @@ from dsdb.sql.errors import (
     FeatureNotSupportedError,
     IndeterminateTypeError,
     UndefinedParameterError,
-    UndefinedPreparedStatementError,
 )
 from dsdb.sql.execute.changes.feed_commands import FeedPlan
 from dsdb.sql.execute.copy.copy_from import CopyPlan
@@ -46,7 +46,7 @@ from dsdb.sql.execute.discard import DiscardPlan
 from dsdb.sql.execute.dml.deferred_constraints import SetConstraintsPlan
 from dsdb.sql.execute.dml.write_plan import WritePlan
 from dsdb.sql.execute.objects.comments import COMMENTED_OBJECTS, plan_object_comment
-from dsdb.sql.execute.objects.new_tables import plan_create
+from dsdb.sql.execute.objects.new_tables import plan_create_table
 from dsdb.sql.execute.objects.statements import plan_object
 from dsdb.sql.execute.objects.views import RefreshPlan, plan_create_view
 from dsdb.sql.execute.plan_cache import CachedPlan
@@ -60,7 +60,7 @@ from dsdb.sql.execute.roles.session_roles import follow_roles
 from dsdb.sql.execute.roles.statements import plan_role
 from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_create_sequence
 from dsdb.sql.execute.services import Plan
-from dsdb.sql.execute.session_state import PreparedStatement, SessionState
+from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.setting_changes import SetPlan
 from dsdb.sql.execute.show.show import ShowPlan, SplitPlan
 from dsdb.sql.fingerprint import SCANNED_CHARS_MAX
@@ -73,11 +73,9 @@ from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.feed_statements import FeedStatement
 from dsdb.sql.parse.object_statements import ObjectStatement
 from dsdb.sql.parse.parser import (
-    DeclareStatement,
-    ExplainStatement,
+    Command,
     ParsedStatement,
-    PrepareStatement,
-    SessionStatement,
+    SessionCommand,
     SplitAtStatement,
 )
 from dsdb.sql.parse.range_statements import ConfigureStatement
@@ -86,15 +84,13 @@ from dsdb.sql.parse.roles.policy_statements import PolicyStatement
 from dsdb.sql.parse.roles.role_statements import RoleStatement
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
-from dsdb.sql.parse.session.prepared import DeallocateStatement, ExecuteStatement
+from dsdb.sql.parse.session.prepared import DeallocateStatement
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
-from dsdb.sql.parse.transaction_statements import TransactionStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupCommand
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
-from dsdb.sql.parse.writes.parts import writes_in
 from dsdb.sql.plurals import counted
 from dsdb.sql.sized_cache import SizedCache
 from dsdb.sql.types.long_arrays import parse_long_array
@@ -166,8 +162,8 @@ class StatementPlanner:
         found = self._descriptions.get(key)
         if found is None:
             with in_formats(formats_of(session.settings)):
-                found = describe_statement(exact(statement), session, StatementBinder(catalog, session, declared, count), _plan_statement)
-            if isinstance(statement.tree, exp.Expr) and is_cached(statement) and catalog.version >= 0:
+                found = describe_statement(exact(statement), session, StatementBinder(catalog, session, declared, count))
+            if statement.is_general and is_cached(statement) and catalog.version >= 0:
                 self._descriptions.keep(key, found, size)
         # A session tells its prepared statements apart by identity.
         return msgspec.structs.replace(found, statement=statement)
@@ -225,7 +221,8 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     is_shared = is_cached(statement)
     session = copy(session) if is_shared else session
     binder = StatementBinder(recording, session, types, statement.parameters)
-    plan = _plan_statement(statement, binder)
+    with binder.formats():
+        plan = _plan_statement(bind_statement(statement, binder), binder, session)
     if statement.literals is not None and not isinstance(plan, QueryPlan):
         raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
     converters = parameter_converters(types, binder)
@@ -272,102 +269,86 @@ def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
     return read
 
 
-def _plan_statement(statement: ParsedStatement, binder: StatementBinder) -> Plan:
-    with in_formats(formats_of(binder.session.settings)):
-        return _plan_alone(statement, binder)
-
-
-def _plan_rows(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> Plan:
-    """Plan a query, a change of rows, or CREATE TABLE and INDEX."""
-    if writes_in(tree):
-        if statement.as_of is not None:
-            raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a statement that changes rows")
-        return WritePlan(binder.bind_writing(statement))
-    match tree:
-        case exp.Create() if tree.args.get("kind") == "INDEX":
-            return plan_create_index(bind_create_index(tree, binder), binder)
-        case exp.Create():
-            return plan_create(tree, binder)
-        case exp.Query() | exp.Values():
-            return QueryPlan(binder.bind_query(tree), as_of=statement.as_of)
-    raise FeatureNotSupportedError(f"{tree.key.upper()} is not supported")
-
-
-def _plan_alone(statement: ParsedStatement, binder: StatementBinder) -> Plan:
-    """Plan a statement by its kind."""
-    tree = statement.tree
-    check_named_objects(tree, binder)
-    if isinstance(tree, exp.Expr):
-        return _plan_rows(statement, tree, binder)
-    match tree:
-        case SetConstraints():
-            return SetConstraintsPlan(tree)
-        case _ if isinstance(tree, FeedStatement):
-            return FeedPlan(tree, binder)
-        case _ if isinstance(tree, ClusterStatement):
-            return ClusterCommandPlan(tree, binder)
-        case _ if isinstance(tree, ScheduleStatement):
-            return SchedulePlan(tree, binder)
-        case _ if isinstance(tree, BackupCommand):
-            return BackupPlan(tree)
-        case CopyStatement():
-            return CopyPlan(tree, binder)
-        case AlterStatement():
-            return plan_alter(tree, binder)
-        case DropIndexStatement():
-            return DropIndexPlan(tree, binder)
-        case ReindexStatement():
-            return ReindexPlan(tree, binder)
-        case CommentStatement():
-            return plan_object_comment(tree, binder.session) if tree.kind in COMMENTED_OBJECTS else plan_comment(tree, binder)
-        case AnalyzeStatement():
-            return AnalyzePlan(tree, binder)
-        case ImportStatement():
-            return ImportPlan(tree, binder)
-        case SplitAtStatement():
-            return SplitPlan(tree, binder)
-        case ConfigureStatement():
-            return ConfigurePlan(tree, binder)
-        case CreateSequenceStatement():
-            return plan_create_sequence(tree, binder)
-        case AlterSequenceStatement():
-            return AlterSequencePlan(tree, binder)
-        case CreateViewStatement():
-            return plan_create_view(tree, binder)
-        case RefreshStatement():
-            return RefreshPlan(tree, binder)
-        case _ if isinstance(tree, ObjectStatement):
-            return plan_object(tree, binder)
-        case _ if isinstance(tree, RoleStatement | RightsStatement):
-            return plan_role(tree)
-        case _ if isinstance(tree, PolicyStatement):
-            return plan_policy(tree, binder)
-        case ExplainStatement():
-            return ExplainPlan(_plan_statement(tree.statement, binder), tree.options, tree.statement.text)
-        case TransactionStatement():
-            raise FeatureNotSupportedError(f"{tree.tag} cannot be explained")
+def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: SessionState) -> Plan:
+    match bound:
+        case WholeQuery():
+            return WritePlan(bound) if bound.effects.writes else QueryPlan(bound)
+        case CreateTable() | CreateInvalidTable():
+            return plan_create_table(bound, binder)
+        case CreateIndex():
+            return plan_create_index(bound, binder)
+        case Explain():
+            return ExplainPlan(_plan_statement(bound.statement, binder, session), bound.options, bound.text)
+        case Declare():
+            return DeclarePlan(bound.options, _plan_statement(bound.query, binder, session), bound.text)
+        case Prepare():
+            return PreparePlan(bound)
         case _:
-            return _plan_of_session(tree, binder)
+            return _plan_command(bound, binder, session)
 
 
-def _plan_of_session(tree: SessionStatement, binder: StatementBinder) -> Plan:
+def _plan_command(command: Command, binder: StatementBinder, session: SessionState) -> Plan:
+    match command:
+        case SetConstraints():
+            return SetConstraintsPlan(command)
+        case _ if isinstance(command, FeedStatement):
+            return FeedPlan(command, binder)
+        case _ if isinstance(command, ClusterStatement):
+            return ClusterCommandPlan(command, binder)
+        case _ if isinstance(command, ScheduleStatement):
+            return SchedulePlan(command, binder)
+        case _ if isinstance(command, BackupCommand):
+            return BackupPlan(command)
+        case CopyStatement():
+            return CopyPlan(command, binder, session.inputs.stream)
+        case AlterStatement():
+            return plan_alter(command, binder)
+        case DropIndexStatement():
+            return DropIndexPlan(command, binder)
+        case ReindexStatement():
+            return ReindexPlan(command, binder)
+        case CommentStatement():
+            return plan_object_comment(command, binder.session) if command.kind in COMMENTED_OBJECTS else plan_comment(command, binder)
+        case AnalyzeStatement():
+            return AnalyzePlan(command, binder)
+        case ImportStatement():
+            return ImportPlan(command, binder)
+        case SplitAtStatement():
+            return SplitPlan(command, binder)
+        case ConfigureStatement():
+            return ConfigurePlan(command, binder)
+        case CreateSequenceStatement():
+            return plan_create_sequence(command, binder)
+        case AlterSequenceStatement():
+            return AlterSequencePlan(command, binder)
+        case CreateViewStatement():
+            return plan_create_view(command, binder)
+        case RefreshStatement():
+            return RefreshPlan(command, binder)
+        case _ if isinstance(command, ObjectStatement):
+            return plan_object(command, binder)
+        case _ if isinstance(command, RoleStatement | RightsStatement):
+            return plan_role(command)
+        case _ if isinstance(command, PolicyStatement):
+            return plan_policy(command, binder)
+        case _:
+            return _plan_of_session(command, binder)
+
+
+def _plan_of_session(command: SessionCommand, binder: StatementBinder) -> Plan:
     """Plan a statement that concerns the session alone."""
-    match tree:
+    match command:
         case ShowStatement():
-            return ShowPlan(tree, binder)
+            return ShowPlan(command, binder)
         case SetStatement():
-            return SetPlan(tree)
+            return SetPlan(command)
         case DiscardStatement():
-            return DiscardPlan(tree)
-        case PrepareStatement():
-            return PreparePlan(tree, binder, _plan_statement)
+            return DiscardPlan(command)
         case DeallocateStatement():
-            return DeallocatePlan(tree)
-        case ExecuteStatement():
-            raise UndefinedPreparedStatementError(f'prepared statement "{tree.name}" does not exist')
-        case DeclareStatement():
-            return DeclarePlan(tree.options, _plan_statement(tree.query, binder), tree.query.text)
+            return DeallocatePlan(command)
         case FetchStatement():
-            return FetchPlan(tree)
+            return FetchPlan(command)
         case CloseStatement():
-            return ClosePlan(tree)
+            return ClosePlan(command)
+        case _:
+            assert_never(command)

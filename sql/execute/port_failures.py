@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Sequence, Set
 from contextlib import aclosing
 
 import pyarrow as pa
-from sqlglot import exp
 
+from dsdb.sql.bind.statements.effects import table_names
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
@@ -23,9 +23,7 @@ from dsdb.sql.errors import (
     UniqueViolationError,
     UnknownOutcomeError,
 )
-from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.ports import (
     AmbiguousCommitError,
     CommitDisturbedError,
@@ -187,10 +185,7 @@ def _row_of(key: bytes, catalog: Catalog) -> tuple[TableRows, Sequence[Datum]] |
 
 def tables_in(statements: Sequence[ParsedStatement]) -> str:
     """Name the tables of some statements with a verb, as in `rows of "t" were`."""
-    trees = [statement.tree for statement in statements if isinstance(statement.tree, exp.Expr)]
-    found = {table.name for tree in trees for table in tree.find_all(exp.Table) if table.name}
-    found |= {statement.tree.table[-1] for statement in statements if isinstance(statement.tree, CopyStatement | ImportStatement)}
-    names = sorted(found)
+    names = sorted({name for statement in statements for name in table_names(statement)})
     if not names:
         return "the catalogue was"
     return "rows of " + ", ".join(f'"{name}"' for name in names) + " were"

@@ -6,8 +6,7 @@ Invariants:
 
 from collections.abc import Mapping, Sequence
 
-import msgspec
-
+from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, parse_search_path
 from dsdb.sql.catalog.temporary import NO_OBJECTS
@@ -20,12 +19,9 @@ from dsdb.sql.execute.setting_values import RoleIds, Settings
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.functions.sessions.catalog_functions import Caller
 from dsdb.sql.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
-from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import Transaction
 from dsdb.sql.rows.client_tables import GivenTable
-from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.transaction_status import TransactionStatus
-from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 from dsdb.storage.timestamp import Timestamp
 
@@ -33,14 +29,6 @@ PREPARED_TIMES = 4
 """A prepared statement takes so many times the memory of its text."""
 IDENTITY_SETTINGS = ("session_authorization", "role", "is_superuser")
 """Settings that say who the session is.  RESET ALL leaves them, and only `act_as` changes them."""
-
-
-class PreparedStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """A statement of PREPARE.  types: of its parameters; columns: of its result, None if it is no query."""
-
-    statement: ParsedStatement
-    types: tuple[SqlType, ...]
-    columns: tuple[ResultColumn, ...] | None
 
 
 class SessionState:

@@ -123,20 +123,10 @@ class DeclareStatement(msgspec.Struct, frozen=True, kw_only=True):
     query: "ParsedStatement"
 
 
-SessionStatement: TypeAlias = (
-    ShowStatement
-    | SetStatement
-    | DiscardStatement
-    | PrepareStatement
-    | ExecuteStatement
-    | DeallocateStatement
-    | DeclareStatement
-    | FetchStatement
-    | CloseStatement
-)
-"""Statements that concern the session alone."""
-OwnStatement: TypeAlias = (
-    SessionStatement
+SessionCommand: TypeAlias = ShowStatement | SetStatement | DiscardStatement | DeallocateStatement | FetchStatement | CloseStatement
+"""Commands that concern the session alone."""
+Command: TypeAlias = (
+    SessionCommand
     | ObjectStatement
     | RoleStatement
     | RightsStatement
@@ -152,12 +142,12 @@ OwnStatement: TypeAlias = (
     | ScheduleStatement
     | CopyStatement
     | ImportStatement
-    | TransactionStatement
-    | ExplainStatement
     | AnalyzeStatement
     | AlterStatement
     | TableStatement
 )
+"""Statements that are typed values once they are parsed.  Their names are looked up when they run."""
+OwnStatement: TypeAlias = Command | TransactionStatement | ExplainStatement | PrepareStatement | ExecuteStatement | DeclareStatement
 
 
 class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -176,6 +166,11 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     as_of: str | None = None
     start: int = 0
     literals: Literals | None = None
+
+    @property
+    def is_general(self) -> bool:
+        """Whether the general parser has read it: a query, a change of rows, CREATE TABLE or CREATE INDEX."""
+        return isinstance(self.tree, exp.Expr)
 
 
 _DIALECT = Dialect.get_or_raise("postgres")

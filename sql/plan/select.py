@@ -357,3 +357,16 @@ def _cheapest(table: TableDescriptor, positions: Mapping[str, int]) -> tuple[str
     kinds = {name: table.columns[position].type.kind for name, position in positions.items()}
     name = min(kinds, key=lambda name: (kinds[name] in (Kind.TEXT, Kind.BYTES, Kind.DECIMAL), positions[name]))
     return name, positions[name]
+
+
+def streamed_changes(plan: SelectPlan) -> ChangesInput | None:
+    """Return the changes of a table if the query returns them as they are; None for every other query."""
+    tree = plan.gateway
+    if len(plan.changes) != 1 or plan.leaves or plan.virtual or plan.given or not isinstance(tree, exp.Select):
+        return None
+    [use] = plan.changes
+    if any(value and name not in ("expressions", "from_") for name, value in tree.args.items()):
+        return None
+    names = [output.unalias().name for output in tree.expressions if isinstance(output.unalias(), exp.Column)]
+    is_whole = len(names) == len(tree.expressions) and names == [name for name, _ in use.columns]
+    return use if is_whole and len(names) == use.width and isinstance(tree.args["from_"].this, exp.Table) else None

@@ -8,9 +8,10 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.protocol.postgres.values import sql_type
+from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
 from dsdb.sql.execute.prepared.prepare import PREPARED_MAX
-from dsdb.sql.execute.session_state import PreparedStatement, SessionState
+from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.copy_command import CopyCommand
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.types.sql_type import UNKNOWN

@@ -8,11 +8,11 @@ Invariants:
 - Each clause is either used or refused.
 - Constraints without a name get PostgreSQL's: t_a_key, t_a_fkey, t_a_check.
 
-Not here: PRIMARY KEY and NOT NULL (`create_table`), and enforcing constraints (`dsdb.sql.execute.dml`).
+Not here: PRIMARY KEY and NOT NULL (`tables`), and enforcing constraints (`dsdb.sql.execute.dml`).
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias, assert_never
 
 import msgspec
 from sqlglot import exp
@@ -52,7 +52,8 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of, table_parts
-from dsdb.sql.parse.tables.storage_clauses import DELETE_COLUMNS, parameters_of
+from dsdb.sql.parse.tables.storage_clauses import DELETE_COLUMNS, StorageParameter, parameters_of
+from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
 
@@ -63,35 +64,100 @@ class ColumnName(NamedTuple):
     position: int | None = None
 
 
+class Unique(msgspec.Struct, frozen=True, kw_only=True):
+    """UNIQUE (columns) [INCLUDE (included)] [WITH (parameters)]."""
+
+    name: str | None
+    columns: tuple[ColumnName, ...]
+    included: tuple[ColumnName, ...]
+    nulls_distinct: bool
+    is_deferrable: bool
+    parameters: tuple[StorageParameter, ...]
+    position: int | None
+
+
+class Check(msgspec.Struct, frozen=True, kw_only=True):
+    """CHECK (condition)."""
+
+    name: str | None
+    condition: exp.Expr
+
+
+class ForeignKey(msgspec.Struct, frozen=True, kw_only=True):
+    """FOREIGN KEY (columns) REFERENCES parent [(parent_columns)] options.  delete_columns: after ON DELETE SET NULL or SET DEFAULT."""
+
+    name: str | None
+    columns: tuple[ColumnName, ...]
+    parent: TableName
+    parent_columns: tuple[ColumnName, ...]
+    options: tuple[str, ...]
+    delete_columns: tuple[str, ...]
+    position: int | None
+    parent_position: int | None
+
+
+Constraint: TypeAlias = Unique | Check | ForeignKey
+"""A new constraint.  Its name is None for a default one."""
+
+
 def column_names(nodes: Sequence[exp.Expr]) -> tuple[ColumnName, ...]:
     """Read a list of columns."""
     return tuple([ColumnName(node.name, position_of(node)) for node in nodes])
 
 
-def add_constraint(
-    table: TableDescriptor, name: str | None, node: exp.Expr, catalog: Catalog, binder: StatementBinder, *, is_valid: bool = True
-) -> TableDescriptor:
-    """Return a table with one more constraint.  name: None for a default one; is_valid: False for NOT VALID.
-
-    Raises SqlErrors.
-    """
-    if (
-        name is not None
-        and name in constraint_names(table)
-        and not (isinstance(node, exp.UniqueColumnConstraint) and is_relation(table, name, catalog))
-    ):
-        raise DuplicateObjectError(f'constraint "{name}" for relation "{table.name}" already exists')
+def read_constraint(name: str | None, node: exp.Expr) -> Constraint:
+    """Read the definition of a constraint.  Raises FeatureNotSupportedError."""
     match node:
         case exp.UniqueColumnConstraint():
-            return _with_unique(table, name, node, catalog)
+            refuse_clauses(node, "this", "nulls", "include", "options")
+            parameters = node.args.get("include") or exp.IndexParameters()
+            refuse_clauses(parameters, "include")
+            return Unique(
+                name=name,
+                columns=column_names(node.this.expressions),
+                included=column_names(parameters.args.get("include") or ()),
+                nulls_distinct=not node.args.get("nulls"),
+                is_deferrable=any(option.upper() != "INITIALLY IMMEDIATE" for option in node.args.get("options") or ()),
+                parameters=parameters_of(node),
+                position=position_of(node),
+            )
         case exp.CheckColumnConstraint():
-            return _with_check(table, name, node, catalog, binder, is_valid)
+            refuse_clauses(node, "this")
+            return Check(name=name, condition=node.this)
         case exp.ForeignKey():
-            return _with_foreign_key(table, name, node, catalog, binder, is_valid)
+            refuse_clauses(node, "expressions", "reference", "options")
+            reference: exp.Reference = node.args["reference"]
+            refuse_clauses(reference, "this", "options")
+            parent = reference.this
+            return ForeignKey(
+                name=name,
+                columns=column_names(node.expressions),
+                parent=table_parts(parent.this if isinstance(parent, exp.Schema) else parent),
+                parent_columns=column_names(parent.expressions if isinstance(parent, exp.Schema) else ()),
+                options=(*(reference.args.get("options") or ()), *(node.args.get("options") or ())),
+                delete_columns=reference.meta.get(DELETE_COLUMNS, ()),
+                position=position_of(node),
+                parent_position=position_of(parent),
+            )
         case exp.ExcludeColumnConstraint():
             raise FeatureNotSupportedError("exclusion constraints are not supported", position=position_of(node))
-    what = node.sql(dialect="postgres")
-    raise FeatureNotSupportedError(f'"{what}" is not supported as a constraint', position=position_of(node))
+    raise FeatureNotSupportedError(f'"{node.sql(dialect="postgres")}" is not supported as a constraint', position=position_of(node))
+
+
+def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
+    """Return a table with one more constraint.  Raises SqlErrors."""
+    name = new.name
+    if name is not None and name in constraint_names(table) and not (isinstance(new, Unique) and is_relation(table, name, catalog)):
+        raise DuplicateObjectError(f'constraint "{name}" for relation "{table.name}" already exists')
+    match new:
+        case Unique():
+            return _with_unique(table, new, catalog)
+        case Check():
+            return _with_check(table, new, catalog, binder)
+        case ForeignKey():
+            return _with_foreign_key(table, new, catalog, binder)
+        case _:
+            assert_never(new)
 
 
 def constraint_names(table: TableDescriptor) -> set[str]:
@@ -108,16 +174,14 @@ def is_relation(table: TableDescriptor, name: str, catalog: Catalog) -> bool:
     return catalog.is_relation(schema_of(table), name) if found is None else found[0].table_id != table.table_id
 
 
-def is_same_key(table: TableDescriptor, node: exp.Expr) -> bool:
-    """Tell whether a UNIQUE constraint only repeats an index of the table, as in `id INT PRIMARY KEY UNIQUE`."""
-    if not isinstance(node, exp.UniqueColumnConstraint):
+def repeats_key(table: TableDescriptor, new: Constraint) -> bool:
+    """Tell whether a constraint is a UNIQUE without a name that only repeats an index of the table, as in `id INT PRIMARY KEY UNIQUE`."""
+    if not isinstance(new, Unique) or new.name is not None or new.included:
         return False
-    names = [column.name for column in node.this.expressions]
-    includes = any((node.args.get("include") or exp.IndexParameters()).args.values())
     for index in (table.primary, *table.indexes):
         is_plain = index.is_constraint or index is table.primary
         keys = [table.column_by_id(part.column_id).name for part in index.columns] if is_plain else []
-        if keys == names and not includes and not index.stored and index.nulls_distinct != bool(node.args.get("nulls")):
+        if keys == [column.name for column in new.columns] and not index.stored and index.nulls_distinct == new.nulls_distinct:
             return True
     return False
 
@@ -137,28 +201,23 @@ def primary_key_name(table: TableDescriptor, catalog: Catalog) -> str:
     return default_name(table.name, (), "pkey", lambda name: is_relation(others, name, catalog))
 
 
-def _key_columns(table: TableDescriptor, nodes: Sequence[exp.Expr], what: str) -> list[int]:
+def _key_columns(table: TableDescriptor, nodes: Sequence[ColumnName], what: str) -> list[int]:
     """Return the ids of a constraint's columns.  Raises UndefinedColumnError, DuplicateColumnError."""
     found: list[int] = []
     for node in nodes:
         column = table.column(node.name)
         if column is None or column.hidden:
-            raise UndefinedColumnError(f'column "{node.name}" named in key does not exist', position=position_of(node))
+            raise UndefinedColumnError(f'column "{node.name}" named in key does not exist', position=node.position)
         if column.column_id in found:
-            raise DuplicateColumnError(f'column "{node.name}" appears twice in {what} constraint', position=position_of(node))
+            raise DuplicateColumnError(f'column "{node.name}" appears twice in {what} constraint', position=node.position)
         found.append(column.column_id)
     return found
 
 
-def _with_unique(table: TableDescriptor, name: str | None, node: exp.UniqueColumnConstraint, catalog: Catalog) -> TableDescriptor:
-    refuse_clauses(node, "this", "nulls", "include", "options")
-    if any(option.upper() != "INITIALLY IMMEDIATE" for option in node.args.get("options") or ()):
-        raise FeatureNotSupportedError("DEFERRABLE is not supported for UNIQUE constraints", position=position_of(node))
-    parameters: exp.IndexParameters | None = node.args.get("include")
-    if parameters is not None:
-        refuse_clauses(parameters, "include")
-    columns = _key_columns(table, node.this.expressions, "unique")
-    stored = _key_columns(table, (parameters.args.get("include") if parameters is not None else None) or (), "unique")
+def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> TableDescriptor:
+    if new.is_deferrable:
+        raise FeatureNotSupportedError("DEFERRABLE is not supported for UNIQUE constraints", position=new.position)
+    name, columns, stored = new.name, _key_columns(table, new.columns, "unique"), _key_columns(table, new.included, "unique")
 
     def is_taken(wanted: str) -> bool:
         return wanted in constraint_names(table) or is_relation(table, wanted, catalog)
@@ -167,51 +226,39 @@ def _with_unique(table: TableDescriptor, name: str | None, node: exp.UniqueColum
         name = default_name(table.name, [table.column_by_id(column_id).name for column_id in (*columns, *stored)], "key", is_taken)
     elif is_taken(name):
         raise DuplicateTableError(f'relation "{name}" already exists')
-    new = IndexDescriptor(
+    index = IndexDescriptor(
         index_id=table.next_index_id,
         name=name,
         columns=tuple([IndexColumn(column_id) for column_id in columns]),
         stored=tuple(stored),
-        nulls_distinct=not node.args.get("nulls"),
+        nulls_distinct=new.nulls_distinct,
         is_constraint=True,
-        parameters=with_parameters((), parameters_of(node), OF_INDEXES["btree"]),
+        parameters=with_parameters((), new.parameters, OF_INDEXES["btree"]),
     )
-    return msgspec.structs.replace(table, indexes=(*table.indexes, new), next_index_id=table.next_index_id + 1)
+    return msgspec.structs.replace(table, indexes=(*table.indexes, index), next_index_id=table.next_index_id + 1)
 
 
-def _with_check(
-    table: TableDescriptor, name: str | None, node: exp.CheckColumnConstraint, catalog: Catalog, binder: StatementBinder, is_valid: bool
-) -> TableDescriptor:
-    refuse_clauses(node, "this")
-    if name is None:
-        named = sorted({part.name for part in node.find_all(exp.Column)})
-        name = _row_constraint_name(table, named if len(named) == 1 else [], "check", catalog)
-    check = CheckDescriptor(name=name, expression=stored_expression(node.this, Use.CHECK, table, binder), is_valid=is_valid)
+def _with_check(table: TableDescriptor, new: Check, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
+    named = sorted({part.name for part in new.condition.find_all(exp.Column)})
+    name = new.name or _row_constraint_name(table, named if len(named) == 1 else [], "check", catalog)
+    check = CheckDescriptor(name=name, expression=stored_expression(new.condition, Use.CHECK, table, binder))
     return msgspec.structs.replace(table, checks=(*table.checks, check))
 
 
-def _with_foreign_key(
-    table: TableDescriptor, name: str | None, node: exp.ForeignKey, catalog: Catalog, binder: StatementBinder, is_valid: bool
-) -> TableDescriptor:
-    refuse_clauses(node, "expressions", "reference", "options")
-    reference: exp.Reference = node.args["reference"]
-    refuse_clauses(reference, "this", "options")
-    columns = _key_columns(table, node.expressions, "foreign key")
-    schema = reference.this
-    named: list[exp.Expr] = list(schema.expressions) if isinstance(schema, exp.Schema) else []
-    parts = table_parts(schema.this if isinstance(schema, exp.Schema) else schema)
-    is_own = names_of(catalog, binder.session).would_find(parts, table)
-    parent = table if is_own else find_table(parts, catalog, binder.session, position=position_of(schema))
+def _with_foreign_key(table: TableDescriptor, new: ForeignKey, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
+    name, columns = new.name, _key_columns(table, new.columns, "foreign key")
+    is_own = names_of(catalog, binder.session).would_find(new.parent, table)
+    parent = table if is_own else find_table(new.parent, catalog, binder.session, position=new.parent_position)
     if parent.query is not None:
-        raise WrongObjectTypeError(f'referenced relation "{parent.name}" is not a table', position=position_of(schema))
+        raise WrongObjectTypeError(f'referenced relation "{parent.name}" is not a table', position=new.parent_position)
     _check_persistence(table, parent, catalog)
-    parent_columns = _referenced_columns(parent, named, len(columns), node)
+    parent_columns = _referenced_columns(parent, new.parent_columns, len(columns), new.position)
     if parent is not table:
         Access(catalog, binder.session.current_user).check(parent, Right.REFERENCES, parent_columns)
     if name is None:
         name = _row_constraint_name(table, [table.column_by_id(each).name for each in columns], "fkey", catalog)
     check_key_types(name, [table.column_by_id(each) for each in columns], [parent.column_by_id(each) for each in parent_columns])
-    options = _ReferenceOptions([*(reference.args.get("options") or ()), *(node.args.get("options") or ())])
+    options = _ReferenceOptions(new.options)
     if any(table.column_by_id(column_id).generated is not None for column_id in columns) and options.changes_child:
         raise SqlSyntaxError(f"invalid action for foreign key constraint containing generated column: {options.changes_child}")
     key = ForeignKeyDescriptor(
@@ -221,11 +268,10 @@ def _with_foreign_key(
         parent_columns=tuple(parent_columns),
         on_delete=options.on_delete,
         on_update=options.on_update,
-        is_valid=is_valid,
         is_full=options.is_full,
         is_deferrable=options.is_deferrable,
         is_deferred=options.is_deferred,
-        delete_columns=_delete_columns(table, reference.meta.get(DELETE_COLUMNS, ()), columns),
+        delete_columns=_delete_columns(table, new.delete_columns, columns),
     )
     return msgspec.structs.replace(table, foreign_keys=(*table.foreign_keys, key))
 
@@ -258,7 +304,7 @@ def _delete_columns(table: TableDescriptor, names: Sequence[str], columns: Seque
     return tuple(found)
 
 
-def _referenced_columns(parent: TableDescriptor, named: Sequence[exp.Expr], count: int, node: exp.Expr) -> list[int]:
+def _referenced_columns(parent: TableDescriptor, named: Sequence[ColumnName], count: int, position: int | None) -> list[int]:
     """Return the ids of the parent's columns, by default those of its primary key.  Raises InvalidForeignKeyError."""
     if named:
         found = []
@@ -266,18 +312,18 @@ def _referenced_columns(parent: TableDescriptor, named: Sequence[exp.Expr], coun
             column = parent.column(each.name)
             if column is None or column.hidden:
                 raise UndefinedColumnError(
-                    f'column "{each.name}" referenced in foreign key constraint does not exist', position=position_of(each)
+                    f'column "{each.name}" referenced in foreign key constraint does not exist', position=each.position
                 )
             found.append(column.column_id)
     else:
         found = [part.column_id for part in parent.primary.columns]
         if any(parent.column_by_id(column_id).hidden for column_id in found):
-            raise UndefinedObjectError(f'there is no primary key for referenced table "{parent.name}"', position=position_of(node))
+            raise UndefinedObjectError(f'there is no primary key for referenced table "{parent.name}"', position=position)
     if len(found) != count:
-        raise InvalidForeignKeyError("number of referencing and referenced columns for foreign key disagree", position=position_of(node))
+        raise InvalidForeignKeyError("number of referencing and referenced columns for foreign key disagree", position=position)
     if len(set(found)) < len(found) or parent.referenced_index(found) is None:
         raise InvalidForeignKeyError(
-            f'there is no unique constraint matching given keys for referenced table "{parent.name}"', position=position_of(node)
+            f'there is no unique constraint matching given keys for referenced table "{parent.name}"', position=position
         )
     return found
 
@@ -337,6 +383,3 @@ class _ReferenceOptions:
         if self.on_update in (*setting, ForeignKeyAction.CASCADE):
             return f"ON UPDATE {self.on_update.value}"
         return None
-
-
-__all__ = ["add_constraint", "check_key_types", "constraint_names", "is_relation", "is_same_key", "primary_key_name"]

@@ -1,4 +1,4 @@
-"""Reads the definition of a new table, or of what ALTER TABLE adds to one, into a plan; only ids are missing from its descriptor.
+"""Reads the definition of a new table, or of what ALTER TABLE adds to one, from its columns and constraints.
 
 Invariants:
 - Each clause is either used or refused.
@@ -8,11 +8,12 @@ Not here: UNIQUE, CHECK and foreign keys (`constraints`), which are added to the
 """
 
 from collections.abc import Sequence
+from typing import Any
 
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.definitions.constraints import add_constraint, is_same_key, primary_key_name
+from dsdb.sql.bind.definitions.constraints import Constraint, ForeignKey, add_constraint, primary_key_name, read_constraint, repeats_key
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.indexes import read_storage
 from dsdb.sql.bind.definitions.sequences import column_sequence
@@ -42,10 +43,13 @@ from dsdb.sql.errors import (
 from dsdb.sql.limits import COLUMNS_MAX
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.sequence_options import SequenceOptions, identity_options
+from dsdb.sql.parse.tables.alter_actions import AddElement
 from dsdb.sql.parse.tables.storage_clauses import COMPRESSION, parameters_of
 from dsdb.sql.parse.word_reader import DESCENDING
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType, TypeName
 from dsdb.sql.types.type_ids import entry_of
+
+_replace = msgspec.structs.replace
 
 ROW_ID = "rowid"
 """Name of the hidden key column of a table without a primary key."""
@@ -53,51 +57,30 @@ _SERIAL = {"SERIAL": INT, "BIGSERIAL": BIGINT, "SMALLSERIAL": SMALLINT}
 _KINDS = "PRIMARY KEY, UNIQUE, NOT NULL, NULL, DEFAULT, CHECK, REFERENCES GENERATED … AS IDENTITY and GENERATED ALWAYS AS (…) STORED"
 
 
-class ColumnPlan(msgspec.Struct, kw_only=True):
-    """A new column.
-
-    sequence: options of its own sequence, or None; used_sequence: id of the sequence in its DEFAULT nextval(…), or None.
-    """
-
-    descriptor: ColumnDescriptor
-    is_always: bool = False
-    is_serial: bool = False
-    sequence: SequenceDescriptor | None = None
-    used_sequence: int | None = None
-    expression: exp.Expr | None = None
-    """Its DEFAULT or generation expression.  The descriptor has an empty text for it until all columns are known."""
-
-
-class TablePlan(msgspec.Struct, kw_only=True):
-    """A new table, or one with additions.  The ids of the table and its sequences are still 0.
-
-    base: the table that ALTER TABLE adds something to, or None; columns, key and constraints are then the new ones.
-    """
+class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
+    """A new table, or what ALTER TABLE adds to one.  The ids of its columns, and of the `sequences` that they own, are still 0."""
 
     name: str
-    columns: list[ColumnPlan]
-    key: list[tuple[str, bool]]
-    key_name: str
-    constraints: list[tuple[str | None, exp.Expr]]
-    """Name, if it has one, and definition of each constraint besides PRIMARY KEY and NOT NULL."""
-    binder: StatementBinder
-    base: TableDescriptor | None = None
+    columns: tuple[ColumnDescriptor, ...] = ()
+    sequences: tuple[SequenceDescriptor, ...] = ()
+    """In the order of their columns."""
+    key: tuple[tuple[str, bool], ...] = ()
+    """Name of each column of a new primary key, and whether it descends."""
+    key_name: str | None = None
+    """None for a default one."""
     buckets: int = 0
     """Of a hash-sharded primary key."""
-    is_key_named: bool = False
-    """Whether the statement has given `key_name`."""
     key_parameters: tuple[str, ...] = ()
-    parameters: tuple[str, ...] = ()
-    is_unlogged: bool = False
+    constraints: tuple[Constraint, ...] = ()
+    """Besides PRIMARY KEY and NOT NULL."""
 
-    def constrained(self, table: TableDescriptor, catalog: Catalog) -> TableDescriptor:
-        """Return the table, from `descriptor`, with its new constraints.  Raises SqlErrors."""
-        if not self.is_key_named:
-            table = msgspec.structs.replace(table, primary=msgspec.structs.replace(table.primary, name=primary_key_name(table, catalog)))
+    def constrained(self, table: TableDescriptor, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
+        """Return the table, from `descriptor`, with its constraints.  Raises SqlErrors."""
+        table = _replace(table, primary=_replace(table.primary, name=self.key_name or primary_key_name(table, catalog)))
         # A foreign key may refer to any key of its table.  Default names give way to the names in the statement.
-        for name, node in sorted(self.constraints, key=lambda each: (isinstance(each[1], exp.ForeignKey), each[0] is None)):
-            if not (name is None and is_same_key(table, node)):
-                table = add_constraint(table, name, node, catalog, self.binder.for_catalog(catalog))
+        for new in sorted(self.constraints, key=lambda each: (isinstance(each, ForeignKey), each.name is None)):
+            if not repeats_key(table, new):
+                table = add_constraint(table, new, catalog, binder.for_catalog(catalog))
         return table
 
     def descriptor(self, table_id: int, database_id: int, sequence_ids: Sequence[int]) -> TableDescriptor:
@@ -112,48 +95,54 @@ class TablePlan(msgspec.Struct, kw_only=True):
             columns=tuple(columns),
             primary=IndexDescriptor(
                 index_id=1,
-                name=self.key_name,
+                name=self.key_name or f"{self.name}_pkey",
                 columns=tuple(IndexColumn(by_name[name], descending) for name, descending in self.key),
                 buckets=self.buckets,
                 parameters=self.key_parameters,
             ),
-            parameters=self.parameters,
-            is_unlogged=self.is_unlogged,
             next_column_id=len(columns) + 1,
             next_index_id=2,
         )
 
-    def extended(self, sequence_ids: Sequence[int]) -> TableDescriptor:
-        """Return `base` with the additions.  Its layout does not have the new columns yet."""
-        assert self.base is not None, "of ALTER TABLE"
-        columns = self._numbered(self.base.next_column_id, sequence_ids)
-        return msgspec.structs.replace(
-            self.base,
-            columns=(*self.base.columns, *columns),
-            next_column_id=self.base.next_column_id + len(columns),
-        )
+    def extended(self, base: TableDescriptor, sequence_ids: Sequence[int]) -> TableDescriptor:
+        """Return a table with the new columns.  Its layout does not have them yet."""
+        columns = self._numbered(base.next_column_id, sequence_ids)
+        return _replace(base, columns=(*base.columns, *columns), next_column_id=base.next_column_id + len(columns))
 
     def _numbered(self, first_id: int, sequence_ids: Sequence[int]) -> list[ColumnDescriptor]:
         ids = iter(sequence_ids)
         columns = []
         for number, column in enumerate(self.columns, start=first_id):
-            identity = IdentityKind(next(ids), column.is_always, column.is_serial) if column.sequence is not None else None
-            if column.used_sequence is not None:
-                identity = IdentityKind(column.used_sequence, is_default=True)
-            columns.append(msgspec.structs.replace(column.descriptor, column_id=number, identity=identity))
+            identity = column.identity
+            if identity is not None and not identity.sequence_id:
+                identity = _replace(identity, sequence_id=next(ids))
+            columns.append(_replace(column, column_id=number, identity=identity))
         return columns
 
 
+class _Column(msgspec.Struct, kw_only=True):
+    """A column that is being read.  sequence: its own."""
+
+    descriptor: ColumnDescriptor
+    sequence: SequenceDescriptor | None = None
+    expression: exp.Expr | None = None
+    """Its DEFAULT or generation expression.  The descriptor has an empty text for it until all columns are known."""
+
+    def change(self, **fields: Any) -> None:
+        self.descriptor = _replace(self.descriptor, **fields)
+
+
 class _Reader:
-    """Reads the elements of a CREATE TABLE, or of ALTER TABLE … ADD."""
+    """Reads the elements of a CREATE TABLE, or of ALTER TABLE … ADD to `base`."""
 
     def __init__(self, name: str, binder: StatementBinder, base: TableDescriptor | None = None) -> None:
-        self._binder = binder
-        self.plan = TablePlan(name=name, columns=[], key=[], key_name=f"{name}_pkey", constraints=[], binder=binder, base=base)
+        self._name, self._binder, self._base = name, binder, base
+        self._columns: list[_Column] = []
+        self._table = TableDefinition(name=name)
         self._has_key = base is not None and not any(base.column_by_id(part.column_id).hidden for part in base.primary.columns)
 
-    def read(self, elements: Sequence[exp.Expr]) -> TablePlan:
-        """Return the plan of the table."""
+    def read(self, elements: Sequence[exp.Expr]) -> TableDefinition:
+        """Return the definition."""
         constraints: list[tuple[str | None, exp.Expr]] = []
         for element in elements:
             match element:
@@ -163,49 +152,53 @@ class _Reader:
                     constraints += [(element.this.name, part) for part in element.expressions]
                 case _:
                     constraints.append((None, element))
-        for name, constraint in constraints:
-            self._constraint(name, constraint)
-        if not self._has_key and self.plan.base is None:
+        for name, node in constraints:
+            if isinstance(node, exp.PrimaryKey):
+                self._primary_key(name, node)
+        if not self._has_key and self._base is None:
             self._add_row_id()
-        if len(self.plan.columns) + (0 if self.plan.base is None else len(self.plan.base.columns)) > COLUMNS_MAX:
+        if len(self._columns) + (0 if self._base is None else len(self._base.columns)) > COLUMNS_MAX:
             raise ProgramLimitError(f"tables can have at most {COLUMNS_MAX} columns")
         self._store_expressions()
-        return self.plan
+        others = [read_constraint(name, node) for name, node in constraints if not isinstance(node, exp.PrimaryKey)]
+        return _replace(self._with_columns(), constraints=tuple(others))
+
+    def _with_columns(self) -> TableDefinition:
+        sequences = [column.sequence for column in self._columns if column.sequence is not None]
+        return _replace(self._table, columns=tuple([column.descriptor for column in self._columns]), sequences=tuple(sequences))
 
     def _column(self, node: exp.ColumnDef) -> list[tuple[str | None, exp.Expr]]:
         refuse_clauses(node, "this", "kind", "constraints")
         name = node.name
-        if self.plan.base is not None and self.plan.base.column(name) is not None:
-            message = f'column "{name}" of relation "{self.plan.name}" already exists'
+        if self._base is not None and self._base.column(name) is not None:
+            message = f'column "{name}" of relation "{self._name}" already exists'
             raise DuplicateColumnError(message, position=position_of(node))
-        if any(column.descriptor.name == name for column in self.plan.columns):
+        if any(column.descriptor.name == name for column in self._columns):
             raise DuplicateColumnError(f'column "{name}" specified more than once', position=position_of(node))
         if node.kind is None:
             raise SqlSyntaxError(f'column "{name}" has no type', position=position_of(node))
         serial = _SERIAL.get(node.kind.this.name if isinstance(node.kind.this, exp.DType) else "")
         column_type = serial or self._binder.type_named(node.kind)
-        column = ColumnPlan(descriptor=ColumnDescriptor(column_id=0, name=name, type=column_type, nullable=serial is None))
+        column = _Column(descriptor=ColumnDescriptor(column_id=0, name=name, type=column_type, nullable=serial is None))
         if COMPRESSION in node.meta:
-            column.descriptor = msgspec.structs.replace(
-                column.descriptor, compression=checked_compression(node.meta[COMPRESSION], column_type)
-            )
+            column.change(compression=checked_compression(node.meta[COMPRESSION], column_type))
         if serial is not None:
-            column.sequence, column.is_serial = self._own_sequence(name, column_type), True
-        self.plan.columns.append(column)
+            self._add_sequence(column, IdentityKind(0, is_default=True))
+        self._columns.append(column)
         later: list[tuple[str | None, exp.Expr]] = []
         for constraint in node.args.get("constraints") or ():
             constraint_name = constraint.this.name if constraint.args.get("this") else None
             self._column_constraint(column, constraint.kind, constraint_name, later)
         return later
 
-    def _column_constraint(self, column: ColumnPlan, kind: exp.Expr, name: str | None, later: list[tuple[str | None, exp.Expr]]) -> None:
+    def _column_constraint(self, column: _Column, kind: exp.Expr, name: str | None, later: list[tuple[str | None, exp.Expr]]) -> None:
         column_name = column.descriptor.name
         match kind:
             case exp.NotNullColumnConstraint():
                 is_null = bool(kind.args.get("allow_null"))
                 if is_null and column.sequence is not None:
-                    raise SqlSyntaxError(f'conflicting NULL/NOT NULL declarations for column "{column_name}" of table "{self.plan.name}"')
-                column.descriptor = msgspec.structs.replace(column.descriptor, nullable=is_null)
+                    raise SqlSyntaxError(f'conflicting NULL/NOT NULL declarations for column "{column_name}" of table "{self._name}"')
+                column.change(nullable=is_null)
             case exp.PrimaryKeyColumnConstraint():
                 parameters = kind.args.get("include") or exp.IndexParameters()
                 if kind.args.get("options") == ["USING HASH"]:
@@ -235,88 +228,83 @@ class _Reader:
                 what = kind.sql(dialect="postgres")
                 raise FeatureNotSupportedError(f'column constraint "{what}" is not supported', hint=f"Supported are {_KINDS}.")
 
-    def _default(self, column: ColumnPlan, node: exp.Expr) -> None:
-        if column.sequence is not None or column.descriptor.default is not None or column.used_sequence is not None:
-            raise SqlSyntaxError(f'multiple default values specified for column "{column.descriptor.name}" of table "{self.plan.name}"')
+    def _default(self, column: _Column, node: exp.Expr) -> None:
+        if column.descriptor.identity is not None or column.descriptor.default is not None:
+            raise SqlSyntaxError(f'multiple default values specified for column "{column.descriptor.name}" of table "{self._name}"')
         sequence = self._binder.sequence_call(node)
         if sequence is not None:
-            column.used_sequence = sequence.sequence_id
+            column.change(identity=IdentityKind(sequence.sequence_id, is_default=True))
             return
         if not isinstance(node, exp.Null):
-            column.descriptor, column.expression = msgspec.structs.replace(column.descriptor, default=""), node
+            column.descriptor, column.expression = _replace(column.descriptor, default=""), node
 
-    def _identity(self, column: ColumnPlan, kind: exp.Expr) -> None:
+    def _identity(self, column: _Column, kind: exp.Expr) -> None:
         refuse_clauses(kind, "this", "start", "expression")
         if kind.args.get("expression") is not None:
             raise SqlSyntaxError("a generated column must be STORED", position=position_of(kind))
-        if column.sequence is not None or column.descriptor.default is not None:
-            raise SqlSyntaxError(f'both default and identity specified for column "{column.descriptor.name}" of table "{self.plan.name}"')
+        if column.descriptor.identity is not None or column.descriptor.default is not None:
+            raise SqlSyntaxError(f'both default and identity specified for column "{column.descriptor.name}" of table "{self._name}"')
         if not column.descriptor.type.is_integer:
             raise InvalidParameterError("identity column type must be smallint, integer, or bigint")
-        column.is_always = bool(kind.args.get("this"))
-        column.descriptor = msgspec.structs.replace(column.descriptor, nullable=False)
-        column.sequence = self._own_sequence(column.descriptor.name, column.descriptor.type, identity_options(kind))
+        column.change(nullable=False)
+        self._add_sequence(column, IdentityKind(0, bool(kind.args.get("this"))), identity_options(kind))
 
-    def _generated(self, column: ColumnPlan, node: exp.Expr) -> None:
-        what = f'column "{column.descriptor.name}" of table "{self.plan.name}"'
+    def _generated(self, column: _Column, node: exp.Expr) -> None:
+        what = f'column "{column.descriptor.name}" of table "{self._name}"'
         if column.descriptor.generated is not None:
             raise SqlSyntaxError(f"multiple generation clauses specified for {what}", position=position_of(node))
-        if column.sequence is not None or column.used_sequence is not None or column.descriptor.default is not None:
+        if column.descriptor.identity is not None or column.descriptor.default is not None:
             raise SqlSyntaxError(f"both default and generation expression specified for {what}", position=position_of(node))
-        column.descriptor, column.expression = msgspec.structs.replace(column.descriptor, generated=""), node
+        column.descriptor, column.expression = _replace(column.descriptor, generated=""), node
 
-    def _own_sequence(self, column: str, column_type: SqlType, options: SequenceOptions | None = None) -> SequenceDescriptor:
-        return column_sequence(f"{self.plan.name}_{column}_seq", column_type, options)
-
-    def _constraint(self, name: str | None, node: exp.Expr) -> None:
-        match node:
-            case exp.PrimaryKey():
-                self._primary_key(name, node)
-            case _:
-                self.plan.constraints.append((name, node))
+    def _add_sequence(self, column: _Column, identity: IdentityKind, options: SequenceOptions | None = None) -> None:
+        column.sequence = column_sequence(f"{self._name}_{column.descriptor.name}_seq", column.descriptor.type, options)
+        column.change(identity=identity)
 
     def _primary_key(self, name: str | None, node: exp.PrimaryKey) -> None:
         if self._has_key:
-            raise InvalidTableDefinitionError(f'multiple primary keys for table "{self.plan.name}" are not allowed')
+            raise InvalidTableDefinitionError(f'multiple primary keys for table "{self._name}" are not allowed')
         self._has_key = True
-        self.plan.buckets, self.plan.key_parameters = _storage_of(node)
-        if name is not None:
-            self.plan.key_name, self.plan.is_key_named = name, True
+        buckets, parameters = _storage_of(node)
+        key: list[tuple[str, bool]] = []
         for part in node.expressions:
             descending = bool(part.meta.get(DESCENDING))
             column_name = part.name
-            column = next((column for column in self.plan.columns if column.descriptor.name == column_name), None)
-            known = None if self.plan.base is None else self.plan.base.column(column_name)
+            column = next((column for column in self._columns if column.descriptor.name == column_name), None)
+            known = None if self._base is None else self._base.column(column_name)
             if column is None and (known is None or known.hidden):
                 raise UndefinedColumnError(f'column "{column_name}" named in key does not exist', position=position_of(part))
-            if any(column_name == other for other, _ in self.plan.key):
+            if any(column_name == other for other, _ in key):
                 raise DuplicateColumnError(f'column "{column_name}" appears twice in primary key constraint', position=position_of(part))
             if column is not None:
-                column.descriptor = msgspec.structs.replace(column.descriptor, nullable=False)
-            self.plan.key.append((column_name, descending))
+                column.change(nullable=False)
+            key.append((column_name, descending))
+        self._table = _replace(self._table, key=tuple(key), key_name=name, buckets=buckets, key_parameters=parameters)
 
     def _add_row_id(self) -> None:
         name = ROW_ID
-        while any(column.descriptor.name == name for column in self.plan.columns):
+        while any(column.descriptor.name == name for column in self._columns):
             name += "_"
         hidden = ColumnDescriptor(column_id=0, name=name, type=BIGINT, nullable=False, hidden=True)
-        self.plan.columns.append(ColumnPlan(descriptor=hidden, sequence=self._own_sequence(name, BIGINT)))
-        self.plan.key.append((name, False))
+        self._columns.append(_Column(descriptor=hidden))
+        self._add_sequence(self._columns[-1], IdentityKind(0))
+        self._table = _replace(self._table, key=((name, False),))
 
     def _store_expressions(self) -> None:
-        sequences = [1] * sum(column.sequence is not None for column in self.plan.columns)
-        table = self.plan.descriptor(0, 0, sequences) if self.plan.base is None else self.plan.extended(sequences)
-        for column in self.plan.columns:
+        new = self._with_columns()
+        ids = [1] * len(new.sequences)
+        table = new.descriptor(0, 0, ids) if self._base is None else new.extended(self._base, ids)
+        for column in self._columns:
             described = column.descriptor
             if column.expression is None:
                 continue
             if described.generated is None:
                 default = stored_expression(column.expression, Use.DEFAULT, table, self._binder, described)
-                column.descriptor = msgspec.structs.replace(described, default=default)
+                column.change(default=default)
             else:
                 _check_generated(column.expression, described, table)
                 generated = stored_expression(column.expression, Use.GENERATED, table, self._binder, described)
-                column.descriptor = msgspec.structs.replace(described, generated=generated)
+                column.change(generated=generated)
 
 
 def _check_generated(node: exp.Expr, column: ColumnDescriptor, table: TableDescriptor) -> None:
@@ -352,16 +340,6 @@ def checked_compression(name: str, type_: SqlType) -> str:
     return name
 
 
-def read_table(name: str, elements: Sequence[exp.Expr], binder: StatementBinder) -> TablePlan:
-    """Read the elements of a CREATE TABLE.  Raises SqlErrors."""
-    return _Reader(name, binder).read(elements)
-
-
-def read_additions(table: TableDescriptor, elements: Sequence[exp.Expr], binder: StatementBinder) -> TablePlan:
-    """Read the elements that ALTER TABLE adds to a table.  Raises SqlErrors."""
-    return _Reader(table.name, binder, table).read(elements)
-
-
 def check_storable(name: str, type_: SqlType) -> None:
     """Raise InvalidTableDefinitionError if no column of a table or view can have the type."""
     if type_.name is TypeName.RECORD:
@@ -380,3 +358,32 @@ def checked_parts(parts: Sequence[str], binder: StatementBinder, *, is_temporary
     if len(parts) > 1 and parts[-2] != TEMPORARY_SCHEMA:
         raise InvalidTableDefinitionError("cannot create temporary relation in non-temporary schema")
     return TEMPORARY_SCHEMA, parts[-1]
+
+
+def read_table(name: str, elements: Sequence[exp.Expr], binder: StatementBinder) -> TableDefinition:
+    """Read the elements of a CREATE TABLE.  Raises SqlErrors."""
+    return _Reader(name, binder).read(elements)
+
+
+def read_addition(table: TableDescriptor, action: AddElement, binder: StatementBinder) -> TableDefinition:
+    """Read what an action of ALTER TABLE adds to a table, as the earlier actions have left it.  Raises SqlErrors."""
+    return _Reader(table.name, binder, table).read([action.element])
+
+
+def table_for_rows(name: str, columns: Sequence[tuple[str, SqlType]], binder: StatementBinder) -> TableDefinition:
+    """Define a table for the rows of a query, by the names and types of its columns.  Raises SqlErrors."""
+    nodes = [exp.ColumnDef(this=exp.to_identifier(each, quoted=True), kind=exp.DataType(this=exp.DType.TEXT)) for each, _ in columns]
+    table = read_table(name, nodes, binder)
+    typed = [_replace(column, type=type_) for column, (_, type_) in zip(table.columns, columns)]
+    return _replace(table, columns=(*typed, table.columns[-1]))
+
+
+def bind_default(
+    node: exp.Expr | None, table: TableDescriptor, column: ColumnDescriptor, binder: StatementBinder
+) -> tuple[str | None, IdentityKind | None]:
+    """Return `default` and `identity` of a column that gets another default, or none.  Raises SqlErrors."""
+    if node is None or isinstance(node, exp.Null):
+        return None, None
+    if (sequence := binder.sequence_call(node)) is not None:
+        return None, IdentityKind(sequence.sequence_id, is_default=True)
+    return stored_expression(node, Use.DEFAULT, table, binder, column), None

@@ -57,3 +57,8 @@ def _rewritten(renamed: Mapping[str, str], stored: StoredText) -> str:
     for column in found:
         column.replace(exp.Column(this=identifier(renamed.get(column.name, column.name))))
     return exact_text(tree) if found else stored.text
+
+
+def columns_in_order(text: str) -> list[str]:
+    """Return the names of the columns in an expression, in the order in which it first names them."""
+    return list(dict.fromkeys(column.name for column in parse_expression(text).find_all(exp.Column, bfs=False)))

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import call_of
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
@@ -14,8 +15,26 @@ from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.catalog.dependencies import record_columns
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.rows.result_columns import ResultColumn, with_origin
+
+
+class Effects(msgspec.Struct, frozen=True, kw_only=True):
+    """What a bound query does.  reads: its tables; writes, locks: whether it does so to any row; calls: names of its functions."""
+
+    reads: tuple[TableDescriptor, ...] = ()
+    writes: bool = False
+    locks: bool = False
+    calls: frozenset[str] = frozenset()
+    calls_with_effect: bool = False
+    """Whether it calls a function such as nextval()."""
+
+    @property
+    def is_repeatable(self) -> bool:
+        """Whether running it twice does no harm."""
+        return not (self.writes or self.locks or self.calls_with_effect)
 
 
 class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
@@ -25,6 +44,17 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
     columns: tuple[ResultColumn, ...]
     sources: tuple[BaseSource, ...]
     names: Mapping[str, UserName] = {}
+    effects: Effects = Effects()
+
+    @property
+    def locks_result(self) -> bool:
+        """Whether its outermost SELECT has FOR UPDATE or a relative."""
+        return bool(self.tree.args.get("locks"))
+
+    @property
+    def engine_names(self) -> list[str]:
+        """The names of its outputs in the tree."""
+        return self.tree.named_selects
 
 
 def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int, context: BindContext) -> WholeQuery:
@@ -53,7 +83,22 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
         _with_origin(state, result_column(found.name, outputs[place]), outputs[place]) if is_plain else ResultColumn(found.name, found.type)
         for place, found in enumerate(bound.columns)
     )
-    return WholeQuery(tree=bound.tree, columns=columns, sources=tuple(state.sources), names=state.user_names)
+    return WholeQuery(
+        tree=bound.tree, columns=columns, sources=tuple(state.sources), names=state.user_names, effects=_effects(state, bound)
+    )
+
+
+def _effects(state: QueryState, bound: BoundQuery) -> Effects:
+    nodes = [node for tree in (bound.tree, *(each for source in state.sources for each in source.scalars())) for node in tree.walk()]
+    calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
+    kinds = set(map(type, nodes))
+    return Effects(
+        reads=tuple([source.table for source in state.sources]),
+        writes=exp.Merge in kinds,
+        locks=exp.Lock in kinds,
+        calls=frozenset(call.name for call in calls),
+        calls_with_effect=any(call.has_effect for call in calls),
+    )
 
 
 def _with_origin(state: QueryState, column: ResultColumn, output: exp.Expr) -> ResultColumn:

@@ -199,3 +199,8 @@ def _string(name: TypeName, arguments: list[int], position: int | None) -> SqlTy
     if len(arguments) > 1 or not 1 <= arguments[0] <= LENGTH_MAX:
         raise InvalidParameterError(f"length for type {SqlType(name)} must be between 1 and {LENGTH_MAX}", position=position)
     return SqlType(name, length=arguments[0])
+
+
+def built_in_type(name: str) -> SqlType:
+    """Return the type that a text names.  Raises SqlErrors, ValueError."""
+    return type_from(exp.DataType.build(name, dialect="postgres", udt=True))

@@ -1,4 +1,7 @@
-"""Classifies parsed statements before they are planned: does one write, does it change the catalogue, must it run alone?"""
+"""The effects that choose a statement's transaction, and so its catalogue: does it write, change the catalogue, or run alone?
+
+Not here: the effects of a bound query (`whole_query.Effects`).
+"""
 
 from sqlglot import exp
 
@@ -176,3 +179,16 @@ def check_reads_only(statement: ParsedStatement, session: Session) -> None:
         name = f"{calls[0]}()" if calls else None
     if name is not None:
         raise ReadOnlyTransactionError(f"cannot execute {name} in a read-only transaction")
+
+
+def only_writes(statement: ParsedStatement) -> bool:
+    """Tell whether a statement changes rows and returns none."""
+    return isinstance(statement.tree, WRITES) and not statement.tree.args.get("returning")
+
+
+def table_names(statement: ParsedStatement) -> set[str]:
+    """Return the names of the tables whose rows a statement reads or writes, without their schemas."""
+    tree = statement.tree
+    if isinstance(tree, exp.Expr):
+        return {table.name for table in tree.find_all(exp.Table) if table.name}
+    return {tree.table[-1]} if isinstance(tree, CopyStatement | ImportStatement) else set()

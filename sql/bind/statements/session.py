@@ -18,6 +18,7 @@ class Session(Protocol):
     user: str
     product: str
     now: int
+    pid: int
 
     @property
     def current_user(self) -> str:

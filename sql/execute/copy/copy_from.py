@@ -11,8 +11,8 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
 
 import pyarrow as pa
-from sqlglot import exp
 
+from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_writer, check_default, check_write, find_written
 from dsdb.sql.catalog.roles import Right
@@ -44,8 +44,7 @@ class CopyPlan:
     is_writing = True
     is_reading = True
 
-    def __init__(self, statement: CopyStatement, binder: StatementBinder) -> None:
-        stream = binder.session.inputs.stream
+    def __init__(self, statement: CopyStatement, binder: StatementBinder, stream: InputStream | None) -> None:
         if stream is None:
             raise SqlSyntaxError(
                 "COPY … FROM STDIN came without rows", hint="Use cursor.copy, cursor.adbc_ingest, dsdb sql or dsdb import, which send them."
@@ -118,7 +117,7 @@ def copied_columns(statement: CopyStatement, binder: StatementBinder) -> tuple[R
 
 def _named_positions(target: Target, names: Sequence[str]) -> list[int]:
     """Return the position in the table of each column to copy.  Raises UndefinedColumnError, InvalidColumnReferenceError."""
-    nodes = [exp.column(exp.to_identifier(name, quoted=True)) for name in names]
+    nodes = list(map(column_value, names))
     columns = target.table.columns
     positions = target.positions(nodes) if names else [at for at in target.visible_positions() if columns[at].generated is None]
     for position in positions:

@@ -27,7 +27,7 @@ async def locked_batches(plan: QueryPlan, execution: Execution) -> WaitingBatche
     """Run a query that locks its rows.  Return them one in a batch, so that each is checked when it is fetched."""
     query, tables = with_locked_keys(plan.query)
     found = await QueryPlan(query).rows(execution)
-    keys = list(map(key_finder(tables, query.tree.named_selects), found))
+    keys = list(map(key_finder(tables, query.engine_names), found))
     every = list(dict.fromkeys(key for of_row in keys for key in of_row))
     stored = dict(zip(every, await execution.txn.get(every)))
     batch = batch_of_rows([row[: len(plan.columns)] for row in found], plan.columns)

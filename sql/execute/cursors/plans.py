@@ -54,7 +54,7 @@ class DeclarePlan:
 
     async def _begin(self, execution: Execution) -> tuple[tuple[ResultColumn, ...], WaitingBatches, tuple[Notice, ...]]:
         query, options = self._query, self._options
-        if isinstance(query, QueryPlan) and query.query.tree.args.get("locks") and not options.is_held and not options.is_scrollable:
+        if isinstance(query, QueryPlan) and query.query.locks_result and not options.is_held and not options.is_scrollable:
             return query.columns, await locked_batches(query, execution), ()
         try:
             found = await query.run(execution)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import current_database, find_table, names_of
+from dsdb.sql.bind.statements.session import Session, current_database, find_table, names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TypeComment
 from dsdb.sql.catalog.rights import Access
@@ -18,13 +18,12 @@ from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError,
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.type_owners import check_owns_type
-from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.table_statements import CommentStatement
 
 _replace = msgspec.structs.replace
 
 
-def plan_object_comment(statement: CommentStatement, session: SessionState) -> DdlPlan:
+def plan_object_comment(statement: CommentStatement, session: Session) -> DdlPlan:
     """Plan COMMENT ON one of the COMMENTED_OBJECTS."""
 
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
@@ -37,7 +36,7 @@ def plan_object_comment(statement: CommentStatement, session: SessionState) -> D
     return DdlPlan("COMMENT", lambda execution: edit)
 
 
-def _on_policy(statement: CommentStatement, editor: CatalogEditor, session: SessionState, access: Access) -> None:
+def _on_policy(statement: CommentStatement, editor: CatalogEditor, session: Session, access: Access) -> None:
     table = find_table(statement.name, editor.catalog, session)
     access.check_owner(table)
     if not any(policy.name == statement.part for policy in table.policies):
@@ -46,13 +45,13 @@ def _on_policy(statement: CommentStatement, editor: CatalogEditor, session: Sess
     editor.replace_table(table, _replace(table, version=table.version + 1, policies=tuple(policies)))
 
 
-def _on_sequence(statement: CommentStatement, editor: CatalogEditor, session: SessionState, access: Access) -> None:
+def _on_sequence(statement: CommentStatement, editor: CatalogEditor, session: Session, access: Access) -> None:
     sequence = names_of(editor.catalog, session).sequence(statement.name)
     access.check_owner(sequence)
     editor.replace_sequence(sequence, _replace(sequence, comment=statement.text))
 
 
-def _on_type(statement: CommentStatement, editor: CatalogEditor, session: SessionState, access: Access) -> None:
+def _on_type(statement: CommentStatement, editor: CatalogEditor, session: Session, access: Access) -> None:
     found, database = names_of(editor.catalog, session).type(statement.name), current_database(editor.catalog, session)
     if found is None or found.labels is None:
         raise UndefinedObjectError(f'type "{".".join(statement.name)}" does not exist')
@@ -63,7 +62,7 @@ def _on_type(statement: CommentStatement, editor: CatalogEditor, session: Sessio
     editor.replace_database(database, _replace(database, type_comments=tuple(comments)))
 
 
-def _on_schema(statement: CommentStatement, editor: CatalogEditor, session: SessionState, access: Access) -> None:
+def _on_schema(statement: CommentStatement, editor: CatalogEditor, session: Session, access: Access) -> None:
     schema, database = names_of(editor.catalog, session).schema(statement.name[0]), current_database(editor.catalog, session)
     access.check_owner(schema or database)
     if schema is None:
@@ -72,14 +71,14 @@ def _on_schema(statement: CommentStatement, editor: CatalogEditor, session: Sess
         editor.replace_schema(schema, _replace(schema, comment=statement.text))
 
 
-def _on_database(statement: CommentStatement, editor: CatalogEditor, _: SessionState, access: Access) -> None:
+def _on_database(statement: CommentStatement, editor: CatalogEditor, _: Session, access: Access) -> None:
     database = editor.catalog.database(statement.name[0])
     assert database is not None, "a missing one gets a warning"
     access.check_owner(database)
     editor.replace_database(database, _replace(database, comment=statement.text))
 
 
-def _on_role(statement: CommentStatement, editor: CatalogEditor, _: SessionState, access: Access) -> None:
+def _on_role(statement: CommentStatement, editor: CatalogEditor, _: Session, access: Access) -> None:
     role = editor.catalog.role(statement.name[0])
     if role is None:
         raise UndefinedObjectError(f'role "{statement.name[0]}" does not exist')
@@ -88,7 +87,7 @@ def _on_role(statement: CommentStatement, editor: CatalogEditor, _: SessionState
     editor.replace_role(role, _replace(role, comment=statement.text))
 
 
-COMMENTED_OBJECTS: Mapping[str, Callable[[CommentStatement, CatalogEditor, SessionState, Access], None]] = {
+COMMENTED_OBJECTS: Mapping[str, Callable[[CommentStatement, CatalogEditor, Session, Access], None]] = {
     "POLICY": _on_policy,
     "SEQUENCE": _on_sequence,
     "TYPE": _on_type,

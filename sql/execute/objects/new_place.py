@@ -4,18 +4,17 @@ from collections.abc import Sequence
 
 import msgspec
 
-from dsdb.sql.bind.definitions.tables import TablePlan
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.definitions.tables import TableDefinition
+from dsdb.sql.bind.statements.session import Session, names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TEMPORARY_PREFIX, SchemaDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, Names
 from dsdb.sql.errors import DuplicateTableError
 from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.session_state import SessionState
 
 
-async def names_for_new(parts: Sequence[str], editor: CatalogEditor, session: SessionState) -> Names:
+async def names_for_new(parts: Sequence[str], editor: CatalogEditor, session: Session) -> Names:
     """Return the names of the editor's catalogue; create the session's schema for temporary objects first if the new one needs it."""
     names = names_of(editor.catalog, session)
     if parts[-2:-1] != (TEMPORARY_SCHEMA,) or editor.catalog.temporary_schema_id is not None:
@@ -44,12 +43,11 @@ def placed_sequence(sequence: SequenceDescriptor, sequence_id: int, database_id:
     return msgspec.structs.replace(sequence, sequence_id=sequence_id, database_id=database_id, schema_id=schema_id)
 
 
-async def add_own_sequences(plan: TablePlan, editor: CatalogEditor, table_id: int, database_id: int, schema_id: int) -> list[int]:
-    """Add the sequences of a plan's new columns to the catalogue.  Return their ids, in the order of the columns."""
-    own = [column.sequence for column in plan.columns if column.sequence is not None]
-    ids = [await editor.new_id() for _ in own]
-    taken: set[str] = {plan.name}
-    for sequence_id, sequence in zip(ids, own):
+async def add_own_sequences(new: TableDefinition, editor: CatalogEditor, table_id: int, database_id: int, schema_id: int) -> list[int]:
+    """Add the sequences of new columns to the catalogue.  Return their ids, in the order of the columns."""
+    ids = [await editor.new_id() for _ in new.sequences]
+    taken: set[str] = {new.name}
+    for sequence_id, sequence in zip(ids, new.sequences):
         name = _free_name(editor.catalog, schema_id or database_id, sequence.name, taken)
         taken.add(name)
         placed = placed_sequence(sequence, sequence_id, database_id, schema_id)

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from dsdb.sql.bind.definitions.tables import checked_parts, read_table
+from dsdb.sql.bind.definitions.tables import checked_parts, table_for_rows
 from dsdb.sql.bind.definitions.views import ViewDefinition, read_view
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import names_of
@@ -31,7 +31,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError, with_new_indexes
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.new_place import add_own_sequences, names_for_new, new_place
-from dsdb.sql.execute.objects.new_tables import fill_table, untyped_columns
+from dsdb.sql.execute.objects.new_tables import fill_table
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes
@@ -144,15 +144,13 @@ class CreateMaterializedPlan:
         definition = read_view(statement, binder.for_catalog(execution.catalog))
         if any(_is_temporary(each.table_id, execution.catalog) for each in definition.references):
             raise FeatureNotSupportedError("materialized views must not use temporary tables or views")
-        plan = read_table(statement.name[-1], untyped_columns([column.name for column in definition.columns]), binder)
-        for column, described in zip(plan.columns, definition.columns):
-            column.descriptor = _replace(column.descriptor, type=described.type)
+        new = table_for_rows(statement.name[-1], [(column.name, column.type) for column in definition.columns], binder)
         found = None if self._query is None else await self._query.snapshot_table(execution)
         editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
         table_id = await editor.new_id()
-        ids = await add_own_sequences(plan, editor, table_id, names.database_id, place)
+        ids = await add_own_sequences(new, editor, table_id, names.database_id, place)
         table = _replace(
-            plan.descriptor(table_id, names.database_id, ids),
+            new.descriptor(table_id, names.database_id, ids),
             schema_id=place,
             query=definition.query,
             references=definition.references,

@@ -8,9 +8,7 @@ Invariants:
 
 from collections.abc import Callable
 
-from sqlglot import exp
-
-from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.bind.scalars.type_names import built_in_type
 from dsdb.sql.catalog.object_ids import role_oid, type_oid
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import InvalidSchemaNameError, SqlError, UndefinedFunctionError, UndefinedObjectError
@@ -59,7 +57,7 @@ def _type_id(shown: Shown, text: str) -> int:
     if (found := shown.names.type(name_parts(name))) is not None:
         return type_oid(found)
     try:
-        return TYPE_IDS[type_from(exp.DataType.build(name, dialect="postgres", udt=True)).name]
+        return TYPE_IDS[built_in_type(name).name]
     except (SqlError, ValueError):
         raise UndefinedObjectError(f'type "{text}" does not exist') from None
 

@@ -3,8 +3,7 @@
 from collections.abc import Iterator
 from typing import TypeAlias
 
-from sqlglot import exp
-
+from dsdb.sql.bind.definitions.used_columns import columns_in_order
 from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -22,7 +21,6 @@ from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
 from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
-from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of, type_modifier
 from dsdb.storage.datum import Datum
@@ -269,11 +267,6 @@ def _check(table: TableDescriptor, found: CheckDescriptor) -> Fields:
     key = tuple([numbers[name] for name in columns_in_order(found.expression) if name in numbers])
     own: Fields = {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "connoinherit": False}
     return own | {"conbin": found.expression, "conkey": key or None}
-
-
-def columns_in_order(text: str) -> list[str]:
-    """Return the names of the columns in an expression, in the order in which it first names them."""
-    return list(dict.fromkeys(column.name for column in parse_expression(text).find_all(exp.Column, bfs=False)))
 
 
 def parent_index(shown: Shown, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:

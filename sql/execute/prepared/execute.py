@@ -12,17 +12,11 @@ from collections.abc import Sequence
 from contextlib import aclosing
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
-from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.scalars.coerce import coerce
-from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.session_formats import formats_of, in_formats
 from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.bound_statement import PreparedStatement, bind_argument
 from dsdb.sql.bind.statements.text_cache import exact
 from dsdb.sql.errors import (
-    DatatypeMismatchError,
     FeatureNotSupportedError,
     SqlSyntaxError,
     UndefinedParameterError,
@@ -31,14 +25,13 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.planning import parameter_converters
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.services import Services
-from dsdb.sql.execute.session_state import PreparedStatement, SessionState
-from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement, position_of
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.prepared import ExecuteStatement
 from dsdb.sql.plurals import counted
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.transaction_status import TransactionStatus
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.datum import Datum
 
 CALLS = (ExecuteStatement, ExplainStatement)
@@ -120,7 +113,9 @@ async def _arguments(
     try:
         types = [parameter.type for parameter in parameters]
         binder = StatementBinder(catalog, session, types, len(parameters))
-        bound = [_bind(node, number, type_, binder) for number, (node, type_) in enumerate(zip(call.arguments, prepared.types), start=1)]
+        bound = [
+            bind_argument(node, number, type_, binder) for number, (node, type_) in enumerate(zip(call.arguments, prepared.types), start=1)
+        ]
     finally:
         if held is not None:
             services.catalogs.release(held)
@@ -130,16 +125,3 @@ async def _arguments(
     ]
     values += (services.now() if transaction is None else transaction.now, session.caller.number)
     return tuple(Parameter(type_, binder.compile(node, {})((), values)) for node, type_ in zip(bound, prepared.types))
-
-
-def _bind(node: exp.Expr, number: int, type_: SqlType, binder: StatementBinder) -> exp.Expr:
-    with in_formats(formats_of(binder.session.settings)):
-        bound = bind_scalar(node, QueryScope((), ()), binder.context.within("an EXECUTE parameter"))
-        try:
-            return coerce(bound, type_, CastContext.ASSIGNMENT)
-        except DatatypeMismatchError:
-            raise DatatypeMismatchError(
-                f"parameter ${number} of type {type_of(bound)} cannot be coerced to the expected type {type_}",
-                hint="You will need to rewrite or cast the expression.",
-                position=position_of(node),
-            ) from None

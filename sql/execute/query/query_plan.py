@@ -12,11 +12,8 @@ from typing import Any
 
 import pyarrow as pa
 
-from dsdb.sql.bind.bound import call_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import is_effect
 from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
-from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.engine import Trials
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
@@ -26,7 +23,6 @@ from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, 
 from dsdb.sql.execute.query.select import batches_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.sessions.effects import SLEEP
 from dsdb.sql.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
@@ -58,18 +54,14 @@ class QueryPlan:
 
     is_writing = False
 
-    def __init__(self, query: WholeQuery, *, as_of: str | None = None) -> None:
-        tables = [source.table for source in query.sources]
-        if as_of is not None and any(map(is_virtual, tables)):
-            raise FeatureNotSupportedError("virtual tables have no past: AS OF SYSTEM TIME is not supported for them")
+    def __init__(self, query: WholeQuery) -> None:
+        tables, calls = query.effects.reads, query.effects.calls
         self.query = query
         self.columns = query.columns
-        nodes = [node for tree in (query.tree, *(each for source in query.sources for each in source.scalars())) for node in tree.walk()]
-        calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
-        self._fetching = FETCHING_FUNCTIONS.intersection(call.name for call in calls)
-        self.sleeps = any(call.name == SLEEP for call in calls)
-        self._makes_long_values = any(call.name in _LENGTHENING for call in calls)
-        self.has_effects = any(map(is_effect, nodes))
+        self._fetching = FETCHING_FUNCTIONS.intersection(calls)
+        self.sleeps = SLEEP in calls
+        self._makes_long_values = not _LENGTHENING.isdisjoint(calls)
+        self.has_effects = not query.effects.is_repeatable
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self._trees: dict[tuple[str, bool, bool], CompiledTree] = {}
         """By the setting `executor`, and by whether they use indexes and read the past."""

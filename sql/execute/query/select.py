@@ -19,7 +19,6 @@ from typing import Protocol, TypeAlias
 
 import pyarrow as pa
 import trio
-from sqlglot import exp
 
 from dsdb.sql.bind.large_values import large_values_as_tables
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -31,7 +30,7 @@ from dsdb.sql.execute.result import Result
 from dsdb.sql.memory_budget import tied
 from dsdb.sql.plan.estimate import StatisticsOf, nothing_known
 from dsdb.sql.plan.explain.report import QueryReport
-from dsdb.sql.plan.select import ChangesInput, GivenInput, SelectPlan
+from dsdb.sql.plan.select import ChangesInput, GivenInput, SelectPlan, streamed_changes
 from dsdb.sql.plan.stages import gateway_sql, local_sql, scan_name
 from dsdb.sql.plan.strategy import BroadcastTooLargeError, GatherLeaves, RunLocally, Strategy, StreamLeaf, choose_strategy, fallback
 from dsdb.sql.plan.text_codes import NOT_ENCODED, EncodedScans, encode_texts, find_encodable
@@ -172,19 +171,6 @@ class QueryRun:
             for other, theirs in left:
                 add_joined_values(theirs, other, plan.virtual_edges, virtual.input_name, table)
         return inputs
-
-
-def streamed_changes(plan: SelectPlan) -> ChangesInput | None:
-    """Return the changes of a table if the query returns them as they are; None for every other query."""
-    tree = plan.gateway
-    if len(plan.changes) != 1 or plan.leaves or plan.virtual or plan.given or not isinstance(tree, exp.Select):
-        return None
-    [use] = plan.changes
-    if any(value and name not in ("expressions", "from_") for name, value in tree.args.items()):
-        return None
-    names = [output.unalias().name for output in tree.expressions if isinstance(output.unalias(), exp.Column)]
-    is_whole = len(names) == len(tree.expressions) and names == [name for name, _ in use.columns]
-    return use if is_whole and len(names) == use.width and isinstance(tree.args["from_"].this, exp.Table) else None
 
 
 def _given_rows(use: GivenInput, given: GivenTable) -> pa.Table:

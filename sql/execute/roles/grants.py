@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.statements.session import Session, names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.grants.chains import grantable, supported
@@ -50,7 +50,7 @@ def plan_grant(statement: GrantStatement) -> DdlPlan:
     return DdlPlan("REVOKE" if statement.is_revoked else "GRANT", start)
 
 
-def role_id_of(name: str, editor: CatalogEditor, session: SessionState) -> int:
+def role_id_of(name: str, editor: CatalogEditor, session: Session) -> int:
     """Return the id of a role that a grant names.  Raises UndefinedObjectError."""
     if name == "public":
         return PUBLIC_ID

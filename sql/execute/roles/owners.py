@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.bind.statements.session import Session, names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -25,14 +25,13 @@ from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import PRESENT_USER, role_id_of
 from dsdb.sql.execute.roles.type_owners import edited, give_types
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.roles.grant_statements import OwnedStatement
 from dsdb.sql.types.enum_labels import EnumLabels
 
 _OwnedT = TypeVar("_OwnedT", TableDescriptor, SequenceDescriptor, SchemaDescriptor, DatabaseDescriptor)
 
 
-def new_owner_id(name: str | None, editor: CatalogEditor, session: SessionState) -> int:
+def new_owner_id(name: str | None, editor: CatalogEditor, session: Session) -> int:
     """Return the id of the role that becomes an owner; None for the present user.
 
     Raises UndefinedObjectError, InsufficientPrivilegeError.

@@ -16,6 +16,16 @@ class AddElement(msgspec.Struct, frozen=True, kw_only=True):
     if_not_exists: bool = False
     is_valid: bool = True
 
+    @property
+    def column(self) -> str | None:
+        """Name of the new column; None for a constraint."""
+        return self.element.name if isinstance(self.element, exp.ColumnDef) else None
+
+    @property
+    def is_key(self) -> bool:
+        """Whether it has PRIMARY KEY or UNIQUE."""
+        return self.element.find(exp.PrimaryKey, exp.UniqueColumnConstraint) is not None
+
 
 class AddIndexConstraint(msgspec.Struct, frozen=True, kw_only=True):
     """ADD [CONSTRAINT name] UNIQUE | PRIMARY KEY USING INDEX index."""

@@ -4,7 +4,7 @@
 
 Actions run in PostgreSQL's order: first those that remove something, then types, new columns, new constraints and the rest (`_Pass`).
 
-Not here: reading definitions of columns and constraints (`create_table`), whether a change has steps (`ways`), and changing rows
+Not here: reading definitions of columns and constraints (`bind.definitions`), whether a change has steps (`ways`), and changing rows
 (`table_work`).
 """
 
@@ -13,8 +13,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import assert_never
 
-from sqlglot import exp
-
+from dsdb.sql.bind.definitions.constraints import Check, Constraint, ForeignKey, Unique, add_constraint
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -174,32 +173,35 @@ class _RewriteError(Exception):
         self.alteration = alteration
 
 
-def _pass_of(action: AlterAction) -> _Pass:
+def _pass_of(action: AlterAction | Constraint) -> _Pass:
     match action:
         case DropColumn() | DropConstraint() | DropGenerated() | SetDefault(expression=None) | SetNotNull(is_required=False):
             return _Pass.DROP
         case SetType():
             return _Pass.TYPE
-        case AddElement(element=exp.ColumnDef()):
+        case AddElement(column=str()):
             return _Pass.ADD_COLUMN
         case SetNotNull():
             return _Pass.NOT_NULL
         case AddIndexConstraint():
             return _Pass.ADOPT_INDEX
-        case AddElement() if action.element.find(exp.PrimaryKey, exp.UniqueColumnConstraint):
+        case AddElement(is_key=True) | Unique():
             return _Pass.ADD_KEY
-        case AddElement() | SetDefault() | AddIdentity():
+        case AddElement() | Check() | ForeignKey() | SetDefault() | AddIdentity():
             return _Pass.ADD_OTHER
     return _Pass.REST
 
 
 async def _apply_all(actions: Sequence[AlterAction], alteration: Alteration) -> None:
     # PostgreSQL adds the constraints in the definitions of columns before the others.
-    of_columns: list[AlterAction] = []
+    of_columns: list[Constraint] = []
     for current in _Pass:
-        for action in [action for action in (*of_columns, *actions) if _pass_of(action) is current]:
-            if isinstance(action, AddElement) and isinstance(action.element, exp.ColumnDef):
-                of_columns += await add_column(action.element, alteration, if_not_exists=action.if_not_exists)
+        known: list[AlterAction | Constraint] = [*of_columns, *actions]
+        for action in [action for action in known if _pass_of(action) is current]:
+            if isinstance(action, AddElement) and action.column is not None:
+                of_columns += await add_column(action.column, action, alteration)
+            elif isinstance(action, Constraint):
+                alteration.table = add_constraint(alteration.table, action, alteration.editor.catalog, alteration.binder)
             else:
                 await _apply(action, alteration)
         if current is _Pass.TYPE:

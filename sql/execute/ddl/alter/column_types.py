@@ -6,11 +6,11 @@ converted    everything else, and each change with USING
 """
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.definitions.constraints import check_key_types
 from dsdb.sql.bind.definitions.expressions import check_immutable, key_type
 from dsdb.sql.bind.definitions.sequences import column_sequence, retyped
+from dsdb.sql.bind.definitions.type_changes import WIDER, bind_conversion, is_assignable, is_cast_of_column, is_readable_as
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
@@ -22,20 +22,12 @@ from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, Inv
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import check_no_view_uses
 from dsdb.sql.execute.roles.policies import compile_condition
-from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.tables.alter_actions import SetType
 from dsdb.sql.table.index_table import index_table
-from dsdb.sql.types.sql_type import BIGINT, CLOCK_TYPES, SqlType, TypeName
+from dsdb.sql.types.sql_type import BIGINT, SqlType
 from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
 
-_WIDER = {
-    TypeName.SMALLINT: (TypeName.INT, TypeName.BIGINT),
-    TypeName.INT: (TypeName.BIGINT,),
-    TypeName.REAL: (TypeName.DOUBLE,),
-}
 _OF_INDEXES = (Use.INDEX_KEY, Use.INDEX_PREDICATE)
-_VARYING = (TypeName.TEXT, TypeName.VARCHAR)
 
 
 class InvalidColumnDefinitionError(SqlError):
@@ -54,16 +46,9 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     check_no_view_uses(alteration, column)
     new_type = binder.type_named(action.type)
     _check_made_values(action, column, new_type)
-    using = None if _is_cast_of(action.using, column, new_type, alteration) else action.using
+    using = bind_conversion(action, column, new_type, alteration.first, binder)
     if using is not None:
-        _check_using(using, column, new_type, alteration)
-        is_literal = isinstance(using, exp.Literal | exp.Null)
-        alteration.values[column.column_id] = exp.Cast(this=using, to=action.type) if is_literal else using
-    elif not _is_assignable(column.type, new_type):
-        raise DatatypeMismatchError(
-            f'column "{column.name}" cannot be cast automatically to type {new_type}',
-            hint=f'You might need to specify "USING {column.name}::{new_type}".',
-        )
+        alteration.values[column.column_id] = using
     if using is not None or not is_readable_as(column.type, new_type) or _is_indexed(column, new_type, alteration.table):
         alteration.converted.add(column.column_id)
         alteration.replace_column(column, type=new_type, initial=None)
@@ -85,7 +70,7 @@ def _check_made_values(action: SetType, column: ColumnDescriptor, new_type: SqlT
         )
     if column.identity is not None and not column.identity.is_default and not new_type.is_integer:
         raise InvalidParameterError("identity column type must be smallint, integer, or bigint")
-    if column.identity is not None and not _is_assignable(BIGINT, new_type):
+    if column.identity is not None and not is_assignable(BIGINT, new_type):
         raise DatatypeMismatchError(f'default for column "{column.name}" cannot be cast automatically to type {new_type}')
 
 
@@ -101,7 +86,7 @@ def _retype_index_expressions(column: ColumnDescriptor, new_type: SqlType, alter
             for part in index.expressions
         ]
         # As in PostgreSQL, a cast of the column to its new type becomes the column itself.
-        plain = {part.column_id for part in parts if part.type == new_type and _is_cast_of_column(part.text, column)}
+        plain = {part.column_id for part in parts if part.type == new_type and is_cast_of_column(part.text, column)}
         keys = [msgspec.structs.replace(key, column_id=column.column_id) if key.column_id in plain else key for key in index.columns]
         parts = [part for part in parts if part.column_id not in plain]
         alteration.is_rewritten |= bool(plain)
@@ -110,11 +95,6 @@ def _retype_index_expressions(column: ColumnDescriptor, new_type: SqlType, alter
     is_used = any(stored.use in _OF_INDEXES and column.name in columns_in(stored.text) for stored in texts_of(table))
     if is_used and layout_column(0, column.type) != layout_column(0, new_type):
         alteration.is_rewritten = True
-
-
-def _is_cast_of_column(text: str, column: ColumnDescriptor) -> bool:
-    tree = parse_expression(text).unnest()
-    return isinstance(tree, exp.Cast) and isinstance(inner := tree.this.unnest(), exp.Column) and inner.name == column.name
 
 
 def check_foreign_keys(alteration: Alteration) -> list[tuple[int, str]]:
@@ -140,46 +120,11 @@ def check_foreign_keys(alteration: Alteration) -> list[tuple[int, str]]:
     return unchecked
 
 
-def is_readable_as(old: SqlType, new: SqlType) -> bool:
-    """Tell whether rows with a column of the old type can be read as if it had the new one, without any change of a value."""
-    if (old.name in _VARYING and new.name in _VARYING) or (old.is_bits and new.name is TypeName.VARBIT):
-        return new.length is None or (old.length is not None and old.length <= new.length)
-    if old.name is TypeName.DECIMAL and new.name is TypeName.DECIMAL and old.precision is not None and new.precision is not None:
-        return (old.scale or 0) == (new.scale or 0) and old.precision <= new.precision
-    if old.name is new.name and old.name in CLOCK_TYPES:
-        return new.scale is None or (old.scale is not None and old.scale <= new.scale)
-    return old == new or new.name in _WIDER.get(old.name, ())
-
-
 def _is_indexed(column: ColumnDescriptor, new_type: SqlType, table: TableDescriptor) -> bool:
     """Tell whether an index has entries with the column whose bytes would change.  Only rows know several layouts."""
     if layout_column(column.column_id, column.type) == layout_column(column.column_id, new_type):
         return False
     return any(column.column_id in {part.column_id for part in index_table(table, index).columns} for index in table.indexes)
-
-
-def _is_assignable(old: SqlType, new: SqlType) -> bool:
-    context = cast_context(old, new)
-    return context is not None and context <= CastContext.ASSIGNMENT
-
-
-def _is_cast_of(using: exp.Expr | None, column: ColumnDescriptor, new_type: SqlType, alteration: Alteration) -> bool:
-    """Tell whether USING does what happens without it, as in `TYPE text USING a::text`."""
-    if using is None:
-        return True
-    if not isinstance(using, exp.Cast) or not isinstance(using.this, exp.Column) or using.this.name != column.name:
-        return False
-    return alteration.binder.type_named(using.to) == new_type and is_readable_as(column.type, new_type)
-
-
-def _check_using(using: exp.Expr, column: ColumnDescriptor, new_type: SqlType, alteration: Alteration) -> None:
-    target = Target(alteration.first, alteration.binder.database.name)
-    found = alteration.binder.type_of(alteration.binder.bind_scalar(using, target.scope, "USING"))
-    if not isinstance(using, exp.Literal | exp.Null) and not _is_assignable(found, new_type):
-        raise DatatypeMismatchError(
-            f'result of USING clause for column "{column.name}" cannot be cast automatically to type {new_type}',
-            hint="You might need to add an explicit cast.",
-        )
 
 
 def _check_unused(column: ColumnDescriptor, table: TableDescriptor) -> None:
@@ -204,7 +149,7 @@ def _retype_sequence(column: ColumnDescriptor, new_type: SqlType, alteration: Al
     sequence = None if column.identity is None else alteration.editor.catalog.sequence_by_id(column.identity.sequence_id)
     if column.identity is None or sequence is None or sequence.owner_table_id != alteration.table.table_id:
         return
-    is_wider = new_type.name in _WIDER.get(column.type.name, ()) and sequence.maximum <= column_sequence("", new_type).maximum
+    is_wider = new_type.name in WIDER.get(column.type.name, ()) and sequence.maximum <= column_sequence("", new_type).maximum
     if new_type.is_integer and (not column.identity.is_default or is_wider):
         alteration.editor.replace_sequence(sequence, retyped(sequence, column.type, new_type))
 

@@ -8,15 +8,14 @@ Invariants:
 """
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.definitions.constraints import add_constraint, is_same_key, primary_key_name
-from dsdb.sql.bind.definitions.expressions import is_volatile, stored_expression
+from dsdb.sql.bind.definitions.constraints import Constraint, add_constraint, primary_key_name, repeats_key
+from dsdb.sql.bind.definitions.expressions import is_volatile
 from dsdb.sql.bind.definitions.sequences import column_sequence
-from dsdb.sql.bind.definitions.tables import TablePlan, read_additions
+from dsdb.sql.bind.definitions.tables import TableDefinition, bind_default, read_addition
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, uses_column
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.stored.texts import Use
@@ -39,41 +38,37 @@ from dsdb.storage.encoding.row_codec import encode_datum
 _replace = msgspec.structs.replace
 
 
-async def add_column(node: exp.ColumnDef, alteration: Alteration, *, if_not_exists: bool) -> list[AddElement]:
-    """Add a column.  Return the actions that add its constraints, which may need what later actions add."""
-    known = alteration.table.column(node.name)
-    if known is not None and not known.hidden and if_not_exists:
-        message = f'column "{node.name}" of relation "{alteration.table.name}" already exists, skipping'
+async def add_column(name: str, action: AddElement, alteration: Alteration) -> list[Constraint]:
+    """Add a column.  Return its constraints, which may need what later actions add."""
+    known = alteration.table.column(name)
+    if known is not None and not known.hidden and action.if_not_exists:
+        message = f'column "{name}" of relation "{alteration.table.name}" already exists, skipping'
         alteration.notices.append(Notice(message, DuplicateColumnError.sqlstate))
         return []
-    free_hidden_name(alteration, node.name)
+    free_hidden_name(alteration, name)
     table = alteration.table
-    plan = read_additions(table, [node], alteration.binder)
-    new = plan.extended(await add_own_sequences(plan, alteration.editor, table.table_id, table.database_id, table.schema_id))
+    added = read_addition(table, action, alteration.binder)
+    new = added.extended(table, await add_own_sequences(added, alteration.editor, table.table_id, table.database_id, table.schema_id))
     column = alteration.added[new.columns[-1].column_id] = _with_initial(new.columns[-1], alteration)
     alteration.table = with_columns(_replace(new, columns=table.columns), [*table.columns, column])
-    _add_key(plan, alteration)
-    return [
-        AddElement(element=found if name is None else exp.Constraint(this=exp.to_identifier(name, quoted=True), expressions=[found.copy()]))
-        for name, found in plan.constraints
-        if name is not None or not is_same_key(alteration.table, found)
-    ]
+    _add_key(added, alteration)
+    return [constraint for constraint in added.constraints if not repeats_key(alteration.table, constraint)]
 
 
 def add_constraints(action: AddElement, alteration: Alteration) -> None:
     """Add a constraint."""
     new = table = alteration.table
-    plan = read_additions(table, [action.element], alteration.binder)
-    for name, node in plan.constraints:
-        new = add_constraint(new, name, node, alteration.editor.catalog, alteration.binder)
+    added = read_addition(table, action, alteration.binder)
+    for constraint in added.constraints:
+        new = add_constraint(new, constraint, alteration.editor.catalog, alteration.binder)
     alteration.table = new if action.is_valid else _not_validated(new, table)
-    _add_key(plan, alteration)
+    _add_key(added, alteration)
 
 
-def _add_key(plan: TablePlan, alteration: Alteration) -> None:
-    if plan.key:
-        name = plan.key_name if plan.is_key_named else primary_key_name(alteration.table, alteration.editor.catalog)
-        add_primary_key(alteration, name, plan.key, plan.buckets, plan.key_parameters)
+def _add_key(added: TableDefinition, alteration: Alteration) -> None:
+    if added.key:
+        name = added.key_name or primary_key_name(alteration.table, alteration.editor.catalog)
+        add_primary_key(alteration, name, added.key, added.buckets, added.key_parameters)
 
 
 def _not_validated(new: TableDescriptor, old: TableDescriptor) -> TableDescriptor:
@@ -171,15 +166,8 @@ def set_default(action: SetDefault, alteration: Alteration) -> None:
             hint=None if action.expression is not None else "Use ALTER TABLE ... ALTER COLUMN ... DROP IDENTITY instead.",
         )
     _keep_own_sequence(column, alteration)
-    node = action.expression
-    if node is None or isinstance(node, exp.Null):
-        alteration.replace_column(column, default=None, identity=None)
-        return
-    sequence = binder.sequence_call(node)
-    if sequence is not None:
-        alteration.replace_column(column, default=None, identity=IdentityKind(sequence.sequence_id, is_default=True))
-        return
-    alteration.replace_column(column, default=stored_expression(node, Use.DEFAULT, table, binder, column), identity=None)
+    default, identity = bind_default(action.expression, table, column, binder)
+    alteration.replace_column(column, default=default, identity=identity)
 
 
 def _keep_own_sequence(column: ColumnDescriptor, alteration: Alteration) -> None:

@@ -6,9 +6,9 @@ Not here: columns that other parts of the table need, such as indexes, policies 
 """
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.bind.definitions.expressions import is_volatile, stored_expression
+from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, uses_column
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -26,7 +26,7 @@ def with_new_columns(alteration: Alteration) -> TableDescriptor | None:
     for position, column in enumerate(columns):
         if column.column_id not in alteration.converted:
             continue
-        source = alteration.values.get(column.column_id, exp.column(exp.to_identifier(column.name, quoted=True)))
+        source = alteration.values.get(column.column_id, column_value(column.name))
         scope = Target(first, alteration.binder.database.name).scope
         if _is_needed(column, alteration) or is_volatile(alteration.binder.bind_scalar(source, scope, "USING")):
             return None

@@ -11,15 +11,13 @@ Invariants:
 
 import copy
 import re
-from collections.abc import Mapping
 
 import msgspec
-from sqlglot import exp
 
-from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, hidden_name
+from dsdb.sql.bind.definitions.type_changes import bind_old_rows
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_writer
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import CheckViolationError, NotNullViolationError, SqlError, UniqueViolationError
@@ -59,14 +57,10 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     Columns without an expression in `alteration.values` keep their values, and new ones get their defaults.
     """
     old, new, values, editor = alteration.first, with_new_indexes(alteration.table), alteration.values, alteration.editor
-    known = {column.column_id: exp.to_identifier(hidden_name(column), quoted=True) for column in old.columns}
+    known = {column.column_id for column in old.columns}
     copied = [column for column in new.columns if column.column_id in known or column.column_id in values]
-    schema = schema_name(execution.catalog, old)
-    select = exp.Select(expressions=[_source(column, values, known) for column in copied])
-    table_node = exp.table_(exp.to_identifier(old.name, quoted=True), db=exp.to_identifier(schema, quoted=True))
-    table_node.meta[SHOWS_HIDDEN] = True
-    select.set("from_", exp.From(this=table_node))
-    query = QueryPlan(binder.for_catalog(execution.catalog).as_root().bind_query(select))
+    root = binder.for_catalog(execution.catalog).as_root()
+    query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, root))
     types = [stored_type(column.type) for column in query.columns]
     found = await query.table(execution)
     execution.note_job_rows(found.num_rows)
@@ -98,11 +92,6 @@ def _for_old_rows(table: TableDescriptor, alteration: Alteration) -> TableDescri
         checks=tuple([check for check in table.checks if check.is_valid]),
         foreign_keys=tuple([key for key in keys if key.is_valid]),
     )
-
-
-def _source(column: ColumnDescriptor, values: Mapping[int, exp.Expr], known: Mapping[int, exp.Identifier]) -> exp.Expr:
-    given = values.get(column.column_id)
-    return exp.column(known[column.column_id].copy()) if given is None else exp.alias_(given.copy(), f"c{column.column_id}")
 
 
 def error_of_old_row(error: SqlError) -> SqlError:

@@ -1,0 +1,142 @@
+"""The closed set of bound statements, and the binding of each kind.
+
+    a query, or a change of rows     WholeQuery, with its `Effects`
+    CREATE TABLE, CREATE INDEX       their definitions
+    EXPLAIN, DECLARE, PREPARE        the statement within, bound or described
+    all others                       the `Command` that the parser gives
+
+Invariants:
+- Only scalars, queries and the elements of ALTER TABLE … ADD are trees in them.  `dsdb.sql.execute` hands unbound ones back to the binder.
+- The user may name the objects of a bound statement (`named_objects`).
+"""
+
+from typing import TypeAlias
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable, bind_create_table
+from dsdb.sql.bind.definitions.indexes import CreateIndex, bind_create_index
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.named_objects import check_named_objects
+from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, IndeterminateTypeError, UndefinedPreparedStatementError
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.parse.parser import Command, DeclareStatement, ExplainStatement, ParsedStatement, PrepareStatement, position_of
+from dsdb.sql.parse.session.cursors import CursorOptions
+from dsdb.sql.parse.session.explain_options import ExplainOptions
+from dsdb.sql.parse.session.prepared import ExecuteStatement
+from dsdb.sql.parse.transaction_statements import TransactionStatement
+from dsdb.sql.parse.writes.parts import WRITES, writes_in
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType
+
+
+class PreparedStatement(msgspec.Struct, frozen=True, kw_only=True):
+    """A statement of PREPARE.  types: of its parameters; columns: of its result, None if it is no query."""
+
+    statement: ParsedStatement
+    types: tuple[SqlType, ...]
+    columns: tuple[ResultColumn, ...] | None
+
+
+class Prepare(msgspec.Struct, frozen=True):
+    """PREPARE."""
+
+    name: str
+    prepared: PreparedStatement
+
+
+class Explain(msgspec.Struct, frozen=True):
+    """EXPLAIN.  text: of the explained statement."""
+
+    statement: "BoundStatement"
+    options: ExplainOptions
+    text: str
+
+
+class Declare(msgspec.Struct, frozen=True):
+    """DECLARE … CURSOR FOR query.  text: of the query."""
+
+    query: "BoundStatement"
+    options: CursorOptions
+    text: str
+
+
+BoundStatement: TypeAlias = WholeQuery | CreateTable | CreateInvalidTable | CreateIndex | Explain | Declare | Prepare | Command
+
+
+def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> BoundStatement:
+    """Bind a statement.  Raises SqlErrors about it."""
+    tree = statement.tree
+    check_named_objects(tree, binder)
+    match tree:
+        case exp.Expr():
+            with binder.formats():
+                return _bind_tree(statement, tree, binder)
+        case ExplainStatement():
+            return Explain(bind_statement(tree.statement, binder), tree.options, tree.statement.text)
+        case DeclareStatement():
+            return Declare(bind_statement(tree.query, binder), tree.options, tree.query.text)
+        case PrepareStatement():
+            count = max(tree.statement.parameters, len(tree.types))
+            declared = [UNKNOWN if node is None else binder.type_named(node) for node in tree.types]
+            inner = StatementBinder(binder.catalog, binder.session, declared + [UNKNOWN] * (count - len(declared)), count)
+            return Prepare(tree.name, describe_general(msgspec.structs.replace(tree.statement, parameters=count), inner))
+        case ExecuteStatement():
+            # The executor replaces the call of a known one.
+            raise UndefinedPreparedStatementError(f'prepared statement "{tree.name}" does not exist')
+        case TransactionStatement():
+            raise FeatureNotSupportedError(f"{tree.tag} cannot be explained")
+    return tree
+
+
+def _bind_tree(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> BoundStatement:
+    if writes_in(tree):
+        if statement.as_of is not None:
+            raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a statement that changes rows")
+        return binder.bind_writing(statement)
+    if isinstance(tree, exp.Create):
+        return bind_create_index(tree, binder) if tree.args.get("kind") == "INDEX" else bind_create_table(tree, binder)
+    if not isinstance(tree, exp.Query | exp.Values):
+        raise FeatureNotSupportedError(f"{tree.key.upper()} is not supported")
+    query = binder.bind_query(tree)
+    if statement.as_of is not None and any(map(is_virtual, query.effects.reads)):
+        raise FeatureNotSupportedError("virtual tables have no past: AS OF SYSTEM TIME is not supported for them")
+    return query
+
+
+def describe_general(statement: ParsedStatement, binder: StatementBinder) -> PreparedStatement:
+    """Describe a statement that `is_general`.  Raises IndeterminateTypeError, and the errors of the statement."""
+    tree = statement.tree
+    assert isinstance(tree, exp.Expr), statement
+    bind_statement(statement, binder)
+    types = binder.parameter_types.types(statement.parameters)
+    used = {int(node.this.this) for node in tree.find_all(exp.Parameter)}
+    for number, type_ in enumerate(types, start=1):
+        if type_ == UNKNOWN and number not in used:
+            raise IndeterminateTypeError(f"could not determine data type of parameter ${number}")
+    columns = None
+    if isinstance(tree, exp.Query | exp.Values) or (isinstance(tree, WRITES) and tree.args.get("returning")):
+        # Only this second pass knows the types of all parameters from its start.
+        columns = (binder.bind_writing(statement) if writes_in(tree) else binder.bind_query(tree)).columns
+    return PreparedStatement(statement=statement, types=tuple([TEXT if each == UNKNOWN else each for each in types]), columns=columns)
+
+
+def bind_argument(node: exp.Expr, number: int, type_: SqlType, binder: StatementBinder) -> exp.Expr:
+    """Bind an argument of EXECUTE to the type of its parameter.  Raises SqlErrors."""
+    with binder.formats():
+        bound = bind_scalar(node, QueryScope((), ()), binder.context.within("an EXECUTE parameter"))
+        try:
+            return coerce(bound, type_, CastContext.ASSIGNMENT)
+        except DatatypeMismatchError:
+            raise DatatypeMismatchError(
+                f"parameter ${number} of type {type_of(bound)} cannot be coerced to the expected type {type_}",
+                hint="You will need to rewrite or cast the expression.",
+                position=position_of(node),
+            ) from None
