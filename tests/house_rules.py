@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from sqlglot import exp
+
 ROOT = Path(__file__).resolve().parent.parent
 
 FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
@@ -96,6 +98,13 @@ PURE = (
 )
 """Cores without I/O.  They get time and randomness as arguments."""
 IMPURE_MODULES = {"asyncio", "logging", "secrets", "socket", "threading", "time", "trio"}
+
+SCALAR_EVALUATORS = ("dsdb.sql.execute.operators.", "dsdb.sql.execute.dml.", "dsdb.sql.execute.query.stream")
+"""The modules that run the bound scalars of a plan, which are annotated trees."""
+TREE_ATTRIBUTES = {"args", "bfs", "dfs", "find_all", "find_ancestor", "meta", "named_selects", "this", "unalias", "unnest", "walk"}
+"""The ways into a tree."""
+TEXT_PARSERS = {"parse_statements", "parse_type"}
+"""Functions of the parser that execution may call: to run the stored statement of a job, and to check the syntax of a type's name."""
 
 BLOCKING_ROOMS = ("dsdb.cli", "dsdb.driver")
 """Rooms without an event loop, where waiting may block the thread."""
@@ -283,6 +292,36 @@ def libraries_are_declared(tree: Tree) -> Iterator[Fault]:
                 continue
             do = "declare it, or import an optional one inside the function that needs it"
             yield source.fault(node, f"import of {name}, which pyproject.toml does not declare for this", do)
+
+
+def execution_reads_no_parse_tree(tree: Tree) -> Iterator[Fault]:
+    """`sql/execute` takes bound statements.  It hands trees on unread, and only its evaluators look into bound scalars."""
+    do = "read the tree in sql/bind, and pass a typed value"
+    for source in tree.sources:
+        if not source.module.startswith("dsdb.sql.execute."):
+            continue
+        evaluates = source.module.startswith(SCALAR_EVALUATORS)
+        for node, module, _ in source.imports:
+            if module.split(".")[0] == "sqlglot" and ast.unparse(node) != "from sqlglot import exp":
+                yield source.fault(node, f"import of {module}", do)
+            elif module.startswith("dsdb.sql.parse"):
+                names = [alias.name for alias in node.names] if isinstance(node, ast.ImportFrom) else [module]
+                if module.startswith("dsdb.sql.parse.writes") or any(name[0].islower() and name not in TEXT_PARSERS for name in names):
+                    yield source.fault(node, f"import of more than types from {module}", do)
+        for use in source.nodes:
+            if not isinstance(use, ast.Attribute):
+                continue
+            if isinstance(use.value, ast.Name) and use.value.id == "exp":
+                if use.attr != "Expr" and not (evaluates and _is_scalar_class(use.attr)):
+                    yield source.fault(use, f"exp.{use.attr}", do)
+            elif use.attr in TREE_ATTRIBUTES and not evaluates:
+                yield source.fault(use, f"{spelled(use)} looks into a tree", do)
+
+
+def _is_scalar_class(name: str) -> bool:
+    """Tell whether a name of sqlglot is a class of scalars, or of the FILTER and ORDER BY of an aggregate."""
+    found = getattr(exp, name, None)
+    return isinstance(found, type) and issubclass(found, exp.Condition | exp.Filter | exp.Ordered)
 
 
 def cores_have_no_clock(tree: Tree) -> Iterator[Fault]:
@@ -556,6 +595,7 @@ RULES: tuple[Rule, ...] = (
     imports_have_no_circle,
     imports_are_spelled_in_full,
     libraries_are_declared,
+    execution_reads_no_parse_tree,
     cores_have_no_clock,
     files_are_short,
     everything_public_has_a_docstring,

@@ -6,5 +6,6 @@
         ...                                                             read result.batches before the next statement
 
 Start with `executor`, which runs a statement from its text to its commit, then `planning`, which lists the plan of each kind of
-statement.  `services` has what all plans use.  Only SqlErrors leave this package, also while a result is streamed.
+bound statement.  `services` has what all plans use.  No module reads a parse tree.
+Only SqlErrors leave this package, also while a result is streamed.
 """

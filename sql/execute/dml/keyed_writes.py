@@ -15,10 +15,10 @@ from typing import Any
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import from_items
 from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.bind.scalars.inlining import column, constant, row_maker
-from dsdb.sql.bind.writes.bound_write import Write, write_node_of, write_of
+from dsdb.sql.bind.writes.bound_write import Write
+from dsdb.sql.bind.writes.statement import plain_write
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.execute.dml.new_rows import NumberedColumn
 from dsdb.sql.execute.operators.expressions import positions_of
@@ -109,19 +109,17 @@ class KeyedChange(_KeyedWrite):
 
 def keyed_write(query: WholeQuery) -> RowInsert | KeyedChange | None:
     """Return the quicker way of a bound statement, if it has one."""
-    node = write_node_of(query.tree)
-    if node is None or query.tree.args.get("with_"):
+    plain = plain_write(query)
+    if plain is None:
         return None
-    write, source, scalars = write_of(node), node.this, node.expressions
-    action, outputs = write.actions[0], [output.this for output in query.tree.expressions[: len(query.columns)]]
+    write, scalars, outputs = plain
+    action = write.actions[0]
     if write.conflict is not None or action.new_checks or action.view_checks or not all(map(is_immediate, [*scalars, *outputs])):
         return None
     if write.command == INSERT:
-        return RowInsert(write, scalars, outputs) if isinstance(source, exp.Values) and not source.alias_column_names else None
-    if write.command not in (UPDATE, DELETE) or action.numbered or len(query.sources) != 1 or len(source.expressions) > len(write.names):
+        return RowInsert(write, scalars, outputs)
+    if write.command not in (UPDATE, DELETE) or action.numbered or write.may_repeat_rows:
         return None
     conditions = query.sources[0].conditions()
-    if write.may_repeat_rows or source.args.get("where") or not isinstance(from_items(source)[0], exp.Table):
-        return None
     access = key_access(write.table, conditions, query.sources[0].positions) if all(map(is_immediate, conditions)) else None
     return KeyedChange(write, scalars, outputs, access) if access is not None and access.is_point else None
