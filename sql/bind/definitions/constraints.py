@@ -96,7 +96,15 @@ class ForeignKey(msgspec.Struct, frozen=True, kw_only=True):
     parent_position: int | None
 
 
-Constraint: TypeAlias = Unique | Check | ForeignKey
+class Unsupported(msgspec.Struct, frozen=True, kw_only=True):
+    """Any other constraint.  It is refused when it is added, so a table that exists already is reported first, as in PostgreSQL."""
+
+    name: str | None
+    message: str
+    position: int | None
+
+
+Constraint: TypeAlias = Unique | Check | ForeignKey | Unsupported
 """A new constraint.  Its name is None for a default one."""
 
 
@@ -140,8 +148,8 @@ def read_constraint(name: str | None, node: exp.Expr) -> Constraint:
                 parent_position=position_of(parent),
             )
         case exp.ExcludeColumnConstraint():
-            raise FeatureNotSupportedError("exclusion constraints are not supported", position=position_of(node))
-    raise FeatureNotSupportedError(f'"{node.sql(dialect="postgres")}" is not supported as a constraint', position=position_of(node))
+            return Unsupported(name=name, message="exclusion constraints are not supported", position=position_of(node))
+    return Unsupported(name=name, message=f'"{node.sql(dialect="postgres")}" is not supported as a constraint', position=position_of(node))
 
 
 def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
@@ -156,6 +164,8 @@ def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, bi
             return _with_check(table, new, catalog, binder)
         case ForeignKey():
             return _with_foreign_key(table, new, catalog, binder)
+        case Unsupported():
+            raise FeatureNotSupportedError(new.message, position=new.position)
         case _:
             assert_never(new)
 

@@ -242,12 +242,13 @@ class _Reader:
         refuse_clauses(kind, "this", "start", "expression")
         if kind.args.get("expression") is not None:
             raise SqlSyntaxError("a generated column must be STORED", position=position_of(kind))
-        if column.descriptor.identity is not None or column.descriptor.default is not None:
+        if column.sequence is not None or column.descriptor.default is not None:
             raise SqlSyntaxError(f'both default and identity specified for column "{column.descriptor.name}" of table "{self._name}"')
         if not column.descriptor.type.is_integer:
             raise InvalidParameterError("identity column type must be smallint, integer, or bigint")
         column.change(nullable=False)
-        self._add_sequence(column, IdentityKind(0, bool(kind.args.get("this"))), identity_options(kind))
+        if column.descriptor.identity is None:  # released versions let an earlier DEFAULT nextval(…) win
+            self._add_sequence(column, IdentityKind(0, bool(kind.args.get("this"))), identity_options(kind))
 
     def _generated(self, column: _Column, node: exp.Expr) -> None:
         what = f'column "{column.descriptor.name}" of table "{self._name}"'
