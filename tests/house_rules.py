@@ -312,16 +312,16 @@ def execution_reads_no_parse_tree(tree: Tree) -> Iterator[Fault]:
             if not isinstance(use, ast.Attribute):
                 continue
             if isinstance(use.value, ast.Name) and use.value.id == "exp":
-                if use.attr != "Expr" and not (evaluates and _is_scalar_class(use.attr)):
+                if use.attr != "Expr" and not (evaluates and _makes_scalars(use.attr)):
                     yield source.fault(use, f"exp.{use.attr}", do)
             elif use.attr in TREE_ATTRIBUTES and not evaluates:
                 yield source.fault(use, f"{spelled(use)} looks into a tree", do)
 
 
-def _is_scalar_class(name: str) -> bool:
-    """Tell whether a name of sqlglot is a class of scalars, or of the FILTER and ORDER BY of an aggregate."""
+def _makes_scalars(name: str) -> bool:
+    """Tell whether a name of sqlglot makes scalars, or the FILTER, ORDER BY or frame of a call."""
     found = getattr(exp, name, None)
-    return isinstance(found, type) and issubclass(found, exp.Condition | exp.Filter | exp.Ordered)
+    return name == "column" or (isinstance(found, type) and issubclass(found, exp.Condition | exp.Filter | exp.Ordered | exp.WindowSpec))
 
 
 def cores_have_no_clock(tree: Tree) -> Iterator[Fault]:
