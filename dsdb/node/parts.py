@@ -541,7 +541,11 @@ class NodeParts:
         return SnapshotInstalled()
 
     async def _renew_catalog(self, request: CatalogRenewRequest) -> CatalogRenewReply:
-        await self.leases.renew_to(request.version)
+        try:
+            await self.leases.renew_to(request.version)
+        except (PortError, SqlError) as error:
+            # A lost quorum or a full disk is no fault of this node.  The caller waits until the lease has expired instead.
+            raise Declined(str(error)) from error
         return CatalogRenewReply()
 
     async def _ask_to_renew(self, version: int) -> None:

@@ -1,9 +1,14 @@
 """Statements that retry outside of the router also name the nodes that a range lacks for its quorum."""
 
+import logging
+
 import pytest
 import trio
 
 from dsdb.env import Address
+from dsdb.kv.ids import NodeId
+from dsdb.node.cluster.joining import CATALOG_RENEW, CatalogRenewRequest
+from dsdb.rpc import RpcError
 from dsdb.sql.errors import NODES_DOWN_HINT, CannotConnectNowError
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.sim.sql_clients import Session
@@ -33,3 +38,19 @@ def test_scans_and_steering_name_the_nodes_that_are_down() -> None:
             nursery.start_soon(fails, steering, "ALTER NODE 3 SET STATE draining")
 
     simulate(body)
+
+
+def test_a_node_declines_to_renew_its_catalogue_without_a_quorum(caplog: pytest.LogCaptureFixture) -> None:
+    async def unreachable() -> None:
+        raise CannotConnectNowError("the catalogue cannot be reached")
+
+    async def body(hosts: Hosts) -> None:
+        one = await hosts.start(Host("h1", Address("10.0.0.1", 7432)))
+        two = await hosts.start(Host("h2", Address("10.0.0.2", 7432)), one)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(one.parts.leases, "renew", unreachable)
+            with pytest.raises(RpcError, match="the catalogue cannot be reached"):
+                await two.parts.peers.call(NodeId(1), CATALOG_RENEW, CatalogRenewRequest(1000))
+
+    simulate(body)
+    assert [record.getMessage() for record in caplog.records if record.levelno >= logging.ERROR] == []
