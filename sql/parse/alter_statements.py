@@ -188,7 +188,9 @@ def _unsupported(words: Words, kind: str) -> Exception:
     known = ("SET", "RESET", "ENABLE", "DISABLE", "CLUSTER", "INHERIT", "NO", "OF", "NOT", "FORCE", "REPLICA", "ATTACH", "DETACH", "ALTER")
     if words.peek() not in known:
         return words.error()
-    following = keywords(words.tokens[words.index : words.index + 2])
+    # After these words comes a name, which is no part of the action.
+    count = 1 if words.peek() in ("INHERIT", "OF") else 2
+    following = ["ALTER", "COLUMN"] if words.peek() == "ALTER" else keywords(words.tokens[words.index : words.index + count])
     wanted = " ".join(word for word in following if word.isalpha())
     return FeatureNotSupportedError(f"ALTER {kind} … {wanted} is not supported", position=words.tokens[words.index].start + 1)
 

@@ -198,7 +198,7 @@ SELECT 1
 
 ALTER TABLE "T 2" INHERIT t;
 ---
-0A000 ALTER TABLE … INHERIT T is not supported
+0A000 ALTER TABLE … INHERIT is not supported
 
 ALTER TABLE "T 2" ADD;
 ---
