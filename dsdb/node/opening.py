@@ -21,6 +21,7 @@ from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.node.store_directory import make_engine, open_engine
 from dsdb.rpc import Peers
 from dsdb.rpc.server import Hello
+from dsdb.sql.catalog.catalog_format import FIRST_FORMAT
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import EncryptionError, StorageError, StoreLockedError
@@ -64,8 +65,9 @@ async def open_store(
         if reply is None:
             identity = StoreIdentity(cluster_id=new_cluster_id(), node_id=NodeId(1), store_id=StoreId(1), created_ms=clock.wall_ms())
         else:
+            # The store takes the cluster's format when the node reads the catalogue, so a node that joins during an upgrade can go back.
             identity = StoreIdentity(
-                cluster_id=reply.cluster_id, node_id=reply.node_id, store_id=reply.store_id, created_ms=clock.wall_ms()
+                cluster_id=reply.cluster_id, node_id=reply.node_id, store_id=reply.store_id, format=FIRST_FORMAT, created_ms=clock.wall_ms()
             )
         with _as_start_errors(config):
             engine = _founded(config, engine, identity, is_first=reply is None)

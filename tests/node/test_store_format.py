@@ -1,0 +1,36 @@
+"""A store has the format of its cluster, whichever version made it."""
+
+import pytest
+
+from dsdb.env import Address
+from dsdb.storage import formats
+from dsdb.store import read_identity
+from tests.node.hosts import Host, Hosts, simulate, until
+from tests.sim.sql_clients import Session
+
+
+def _format_of(host: Host) -> int:
+    identity = read_identity(host.engine)
+    assert identity is not None
+    return identity.format
+
+
+def test_a_node_that_joins_during_an_upgrade_can_go_back_until_the_version_is_raised() -> None:
+    async def body(hosts: Hosts) -> None:
+        one = Host("h1", Address("10.0.0.1", 7432))
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(formats, "CLUSTER", 2)
+            await hosts.start(one)
+            assert one.node is not None
+            for text in ("CREATE TABLE t (n INT PRIMARY KEY)", "CREATE INDEX ON t (n)"):
+                await Session(one.node).run(text)
+        hosts.kill(one)
+        await hosts.start(one)
+        two = await hosts.start(Host("h2", Address("10.0.0.2", 7432)), one)
+        assert _format_of(two) == 2
+        assert two.node is not None
+        await Session(two.node).run("CREATE VIEW v AS SELECT n FROM t WHERE n > 0 WITH CHECK OPTION")
+        await until(lambda: _format_of(two) == 3)
+        assert _format_of(await hosts.start(Host("h3", Address("10.0.0.3", 7432)), one)) == 3
+
+    simulate(body)
