@@ -47,10 +47,10 @@ from dsdb.node.cluster.joining import (
     CATALOG_RENEW,
     JOIN,
     MEET,
-    CatalogRenewReply,
     CatalogRenewRequest,
     Membership,
     outdated_nodes,
+    serve_catalog_renew,
 )
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.cluster.range_bounds import RangeBounds
@@ -513,7 +513,7 @@ class NodeParts:
         registry.serve_calls(LEADERS, self.leaders.serve)
         registry.serve_calls(JOIN, self.membership.serve_join)
         registry.serve_calls(MEET, self.membership.serve_meet)
-        registry.serve_calls(CATALOG_RENEW, self._renew_catalog)
+        registry.serve_calls(CATALOG_RENEW, partial(serve_catalog_renew, self.leases))
         registry.serve_calls(ACTIVITY, self.activity.serve)
         registry.serve_calls(CANCEL, self.activity.serve_cancel)
         registry.serve_calls(COPIES, self.range_checks.serve_copies)
@@ -539,14 +539,6 @@ class NodeParts:
         except TransportError as error:
             raise Declined(str(error)) from error
         return SnapshotInstalled()
-
-    async def _renew_catalog(self, request: CatalogRenewRequest) -> CatalogRenewReply:
-        try:
-            await self.leases.renew_to(request.version)
-        except (PortError, SqlError) as error:
-            # A lost quorum or a full disk is no fault of this node.  The caller waits until the lease has expired instead.
-            raise Declined(str(error)) from error
-        return CatalogRenewReply()
 
     async def _ask_to_renew(self, version: int) -> None:
         async def ask(node_id: NodeId) -> None:

@@ -9,10 +9,10 @@ from tests.node.hosts import Host, Hosts, simulate, until
 from tests.sim.sql_clients import Session
 
 
-def _format_of(host: Host) -> int:
+async def _has_format(host: Host, format: int) -> bool:
     identity = read_identity(host.engine)
     assert identity is not None
-    return identity.format
+    return identity.format == format
 
 
 def test_a_node_that_joins_during_an_upgrade_can_go_back_until_the_version_is_raised() -> None:
@@ -27,10 +27,11 @@ def test_a_node_that_joins_during_an_upgrade_can_go_back_until_the_version_is_ra
         hosts.kill(one)
         await hosts.start(one)
         two = await hosts.start(Host("h2", Address("10.0.0.2", 7432)), one)
-        assert _format_of(two) == 2
+        await until(lambda: _has_format(two, 2))
         assert two.node is not None
         await Session(two.node).run("CREATE VIEW v AS SELECT n FROM t WHERE n > 0 WITH CHECK OPTION")
-        await until(lambda: _format_of(two) == 3)
-        assert _format_of(await hosts.start(Host("h3", Address("10.0.0.3", 7432)), one)) == 3
+        await until(lambda: _has_format(two, 3))
+        three = await hosts.start(Host("h3", Address("10.0.0.3", 7432)), one)
+        await until(lambda: _has_format(three, 3))
 
     simulate(body)

@@ -25,9 +25,10 @@ from dsdb.kv.ids import SYSTEM_RANGE, NodeId, StoreId
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.node_config import StartError
 from dsdb.ranges import RangeCache, Router
-from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, NotTrusted, Peers, Refused, ReplyLost, RpcError
+from dsdb.rpc import CallFailed, Declined, Method, MethodKind, NotSent, NotTrusted, Peers, Refused, ReplyLost, RpcError
 from dsdb.rpc.server import GIVEN_UP
 from dsdb.sql.catalog.catalog_rows import read_format
+from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError, RangeUnavailableError, TransactionRetryError
 from dsdb.storage import formats
@@ -322,3 +323,12 @@ async def ask_to_join(
 
 def _tried(reasons: dict[Address, str]) -> str:
     return "; ".join(f"{address}: {reason}" for address, reason in sorted(reasons.items()))
+
+
+async def serve_catalog_renew(leases: CatalogLeases, request: CatalogRenewRequest) -> CatalogRenewReply:
+    """Renew this node's lease for another node.  Raises Declined if the cluster cannot serve; the caller waits for the lease to end."""
+    try:
+        await leases.renew_to(request.version)
+    except (PortError, SqlError) as error:
+        raise Declined(str(error)) from error
+    return CatalogRenewReply()
