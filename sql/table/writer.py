@@ -226,11 +226,14 @@ class TableWriter:
         if self.references is not None:
             self.references.note_updated(changes, statement.changed_keys)
         txn = statement.txn
-        if self._is_public and (self.secondary or self.moves_keys(positions)):
-            # ORMs assign all columns, mostly their old values.  Then fewer indexes are written, and no unique key is checked.
-            positions = [at for at in positions if at in self._indexed_positions and not _are_kept(changes, at)]
-        moving = self._indexes_of(positions) if self.secondary else []
-        if not self.moves_keys(positions):
+        moving: Sequence[IndexEntries] = ()
+        moves_keys = self.moves_keys(positions)
+        if self.secondary or moves_keys:
+            if self._is_public:
+                # ORMs assign all columns, mostly their old values.  Then fewer indexes are written, and no unique key is checked.
+                positions = [at for at in positions if at in self._indexed_positions and not _are_kept(changes, at)]
+            moving, moves_keys = self._indexes_of(positions), self.moves_keys(positions)
+        if not moves_keys:
             for part in slices(changes, self._width):
                 for old, new in part:
                     self._update_one(old, new, moving, txn)

@@ -50,20 +50,21 @@ class MessageReader:
             if len(self._partial) < HEAD_BYTES or len(self._partial) < self._length(self._partial, 0) <= 1 + self._bytes_max:
                 return []
             data, self._partial = bytes(self._partial), bytearray()
-        found, at = [], self.bytes_to_drop
-        while len(data) - at >= HEAD_BYTES:
+        found, at, size, bytes_max = [], self.bytes_to_drop, len(data), self._bytes_max
+        while at + HEAD_BYTES <= size:
             kind, length = _HEAD.unpack_from(data, at)
             end = at + 1 + length
-            if not 4 <= length <= self._bytes_max:
+            if not 4 <= length <= bytes_max:
                 self._length(data, at)  # raises unless the message may be dropped
                 found.append((DROPPED, data[at : at + HEAD_BYTES]))
-            elif end > len(data):
+            elif end > size:
                 break
             else:
                 found.append((kind, data[at + HEAD_BYTES : end]))
             at = end
-        self.bytes_to_drop = at - len(data) if at > len(data) else 0
-        self._partial += data[at:]
+        self.bytes_to_drop = at - size if at > size else 0
+        if at < size:
+            self._partial += data[at:]
         return found
 
     def _length(self, data: bytes | bytearray, at: int) -> int:

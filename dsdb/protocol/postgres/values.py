@@ -31,7 +31,20 @@ from dsdb.sql.functions.time_zones import text_in_zone
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.array_format import other_first_subscript, several_dimensions, text_of_items
 from dsdb.sql.types.long_arrays import parse_long_array
-from dsdb.sql.types.sql_type import JSON, JSONB, OBJECT_NAMES, TIMESTAMPTZ, UNKNOWN, VECTORS, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import (
+    BIGINT,
+    INT,
+    JSON,
+    JSONB,
+    OBJECT_NAMES,
+    SMALLINT,
+    TIMESTAMPTZ,
+    UNKNOWN,
+    VECTORS,
+    SqlType,
+    TypeName,
+    array_of,
+)
 from dsdb.sql.types.text_format import fit_decimal, format_text, parse_text, text_writer
 from dsdb.sql.types.type_ids import ENTRIES, TYPE_IDS, entry_of, type_modifier
 from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, INFINITIES, INT32_MAX, INT64_MAX, INT64_MIN, Datum, Kind
@@ -204,9 +217,15 @@ _ENCODERS: dict[TypeName, Callable[[Any], bytes]] = {
 # Decoding.
 
 
+_DIGITS_MAX = {SMALLINT: 4, INT: 9, BIGINT: 18}
+"""Any number of so many digits fits the type."""
+
+
 def decode_parameter(data: bytes, type_: SqlType, formats: Formats, *, is_binary: bool, number: int) -> Datum:
     """Decode a parameter.  Raises InvalidBinaryError, and the errors of `parse_text`.  number: of the parameter, for errors."""
     if not is_binary:
+        if data.isdigit() and len(data) <= _DIGITS_MAX.get(type_, 0):
+            return int(data)
         text = decode_value(data)
         if type_.element is not None and (items := parse_long_array(text, type_)) is not None:
             return items

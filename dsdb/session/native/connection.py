@@ -154,20 +154,21 @@ class NativeConnection(ClientConnection[ClientMessage]):
                     "tables cannot be given to several statements at once", hint="Send each statement on its own."
                 )
             self._state.inputs = await self._input_reader.inputs()
-        if not statements:
+        left = len(statements)
+        if not left:
             self._queue(rows_message(message.stream, (), [], tag="", row_count=None, more=False, transaction=self._state.status))
-        elif len(statements) > 1 and parameters:
+        elif left > 1 and parameters:
             raise FeatureNotSupportedError(
                 "parameters cannot be given to several statements at once", hint="Send each statement on its own."
             )
-        last = len(statements) - 1
-        for at, statement in enumerate(statements):
-            if at:
+        for statement in statements:
+            left -= 1
+            result = await self.session.executor.run(self._state, statement, parameters, begin=message.begin)
+            await self._answer(message, result, more=left > 0)
+            if left:
                 # They may all run without waiting, so let other tasks run in between.
                 await trio.lowlevel.checkpoint()
-            self._state.has_committed = False
-            result = await self.session.executor.run(self._state, statement, parameters, begin=message.begin)
-            await self._answer(message, result, more=at < last)
+                self._state.has_committed = False
 
     async def _run_next(self, message: Execute) -> None:
         """Run the next of a message's many runs, and as many more as the executor runs with it.  The others wait in the inbox."""

@@ -480,8 +480,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         assert isinstance(prepared.statement, ParsedStatement), prepared.text
         result = await self.run_statement(prepared.statement, portal.parameters, is_last=is_last)
         # The tag of a query that is read in steps counts the rows of the last step.
-        is_counted_later = result.batches is not None or (result.has_rows and result.tag.startswith("SELECT"))
-        portal.tag, portal.has_rows = "" if is_counted_later else result.tag, result.has_rows
+        portal.has_rows = result.has_rows
+        is_counted_later = result.batches is not None or (portal.has_rows and result.tag.startswith("SELECT"))
+        portal.tag = "" if is_counted_later else result.tag
         if portal.is_described or prepared.described is None:
             return result
         if prepared.described.columns is None and prepared.was_told:
