@@ -176,6 +176,7 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
 _DIALECT = Dialect.get_or_raise("postgres")
 _DIALECT.INDEX_OFFSET = 0  # keep subscripts as written; sqlglot would subtract 1 from some
 _PARSER = _DIALECT.parser_class
+exp.Values.arg_types["with_"] = False  # sqlglot accepts WITH only before nodes that have this optional part
 _SPECIAL_SYNTAX = word_set(
     "CAST EXTRACT POSITION SUBSTRING TRIM OVERLAY FILTER OVER WITHIN VALUES IN EXISTS ANY ALL SOME UNNEST ARRAY ROW IF NOT AND OR AS ON "
     "CASE LIKE USING CHAR VARCHAR CHARACTER NCHAR BPCHAR DECIMAL NUMERIC FLOAT BIT TIME TIMESTAMP TIMESTAMPTZ INTERVAL KEY CHECK "

@@ -189,10 +189,29 @@ class NextValues(Unary, frozen=True, kw_only=True, eq=False):
 
 
 class Aggregate(Unary, frozen=True, kw_only=True, eq=False):
-    """Gives a row of keys and aggregates for each group.  Without keys, all rows are one group, also if there are none."""
+    """Gives a row of keys and aggregates for each group.  Without keys, all rows are one group, also if there are none.
+
+    sets: the columns of the keys of each grouping set.  The other keys are NULL in its rows.
+    """
 
     keys: tuple[exp.Expr, ...]
+    sets: tuple[frozenset[str], ...]
     aggregates: tuple[exp.Expr, ...]
+
+
+class Window(Unary, frozen=True, kw_only=True, eq=False):
+    """Adds a column for each of some calls with OVER, which have the same PARTITION BY and ORDER BY."""
+
+    partition: tuple[exp.Expr, ...]
+    order: tuple[exp.Expr, ...]
+    calls: tuple[exp.Expr, ...]
+
+
+class EngineStep(Unary, frozen=True, kw_only=True, eq=False):
+    """Runs a query in the engine, whose only table has the source's rows.  inputs: the types of these."""
+
+    inputs: tuple[ResultColumn, ...]
+    stages: Callable[[], SelectPlan]
 
 
 class Sort(Unary, frozen=True, kw_only=True, eq=False):
@@ -336,7 +355,10 @@ class SetOperation(Unary, frozen=True, kw_only=True, eq=False):
 
 
 class RecursiveUnion(Unary, frozen=True, kw_only=True, eq=False):
-    """Gives the source's rows, and then those of a step over the newest rows, until it gives none.  name: of these rows in the step."""
+    """Gives the source's rows, and then those of a step over the newest rows, until it gives none.  name: of these rows in the step.
+
+    It stands only as a query of `With`, and takes a step only when a reader wants more rows.
+    """
 
     name: str
     step: Operator

@@ -21,8 +21,8 @@ from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
 from dsdb.sql.errors import GroupingError, StatementTooComplexError
 
 SETS_MAX = 4_096
-"""Most grouping sets of GROUP BY DISTINCT, as in Postgres."""
-_GROUPING = "grouping(each...)"
+"""Most grouping sets of a GROUP BY, as in Postgres."""
+GROUPING = "grouping(each...)"
 
 
 def is_same(left: exp.Expr, right: exp.Expr, *, may_miss: bool = False) -> bool:
@@ -92,9 +92,14 @@ class Grouping(msgspec.Struct, kw_only=True):
 
 def distinct_sets(elements: Sequence[exp.Expr]) -> list[exp.Expr]:
     """Return the elements of GROUP BY DISTINCT: all its grouping sets, each once.  Raises StatementTooComplexError."""
-    unique = {frozenset(key.name for key in keys): keys for keys in _sets_of(exp.Tuple(expressions=list(elements)))}
+    unique = {frozenset(key.name for key in keys): keys for keys in grouping_sets(elements)}
     tuples = [exp.Tuple(expressions=[key.copy() for key in {key.name: key for key in keys}.values()]) for keys in unique.values()]
     return [exp.GroupingSets(expressions=tuples)]
+
+
+def grouping_sets(elements: Sequence[exp.Expr]) -> list[list[exp.Expr]]:
+    """Return the keys of each grouping set of a bound GROUP BY.  Raises StatementTooComplexError."""
+    return _sets_of(exp.Tuple(expressions=[element.copy() for element in elements]))
 
 
 def _sets_of(element: exp.Expr) -> list[list[exp.Expr]]:
@@ -150,10 +155,10 @@ class Grouper:
 
     def rewrite_aggregate(self, node: exp.Expr) -> exp.Expr:
         """Rewrite an aggregate of this query that stands in a sub-query."""
-        return self._replace_arguments(node) if call_of(node) == _GROUPING else node
+        return self._replace_arguments(node) if call_of(node) == GROUPING else node
 
     def _replace(self, node: exp.Expr) -> exp.Expr:
-        if call_of(node) == _GROUPING and node.parent_select is None:
+        if call_of(node) == GROUPING and node.parent_select is None:
             return self._replace_arguments(node)
         key = self._grouping.key_of(node)
         if key is None or (type_of(node).has_spellings and _is_aggregated(node)):

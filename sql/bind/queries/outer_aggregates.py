@@ -8,7 +8,7 @@ Invariants:
 - In a bound tree each aggregate stands in the query that it belongs to.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
 
 from sqlglot import exp
 
@@ -21,6 +21,11 @@ from dsdb.sql.errors import GroupingError
 def is_group_aggregate(node: exp.Expr) -> bool:
     """Return whether a bound node is an aggregate without OVER, or the FILTER around one."""
     return is_aggregate(node.this if isinstance(node, exp.Filter) else node) and not is_windowed(node)
+
+
+def is_key_aggregate(node: exp.Expr, own: Set[str]) -> bool:
+    """Tell whether a node in a sub-query stands for a key (`group_by.GroupKey`) of the outer query that has some columns."""
+    return is_group_aggregate(node) and set() < _names_in(node) <= own
 
 
 def _aggregates_in(node: exp.Expr, *, enters_queries: bool) -> Iterator[exp.Expr]:
@@ -61,9 +66,7 @@ def lift_above_groups(body: exp.Select, scope: QueryScope, new_name: Callable[[]
     aggregates = dict(scope.aggregates)
     grouped = exp.Select(**{name: body.args.pop(name, None) for name in ("from_", "joins", "where", "group")})
     for aggregate in _aggregates_in(body, enters_queries=True):
-        names = _names_in(aggregate)
-        # In sub-queries only the aggregates are ours that stand for a key (`group_by.GroupKey`).
-        if aggregate.parent_select is body or (names and names <= scope.engine_names):
+        if aggregate.parent_select is body or is_key_aggregate(aggregate, scope.engine_names):
             _replaced_by_column(body, aggregate, new_name(), aggregates)
     group = grouped.args.get("group")
     keys: Sequence[exp.Column] = [] if group is None else list(group.find_all(exp.Column))

@@ -18,7 +18,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import as_output, column, nullable_of, type_of
 from dsdb.sql.bind.queries.order_and_limit import ordered, set_limits
-from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_references, references
+from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_references, is_endless, references
 from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.select import bind_select, filler
@@ -166,10 +166,14 @@ def _order_key(state: QueryState, raw: exp.Expr, result: BoundQuery, scope: Quer
 
 
 def _bind_set_operation(state: QueryState, node: exp.SetOperation, environment: Environment) -> BoundQuery:
-    for lock in [lock for side in (node.this, node.expression) for lock in side.unnest().args.get("locks") or ()]:
-        raise FeatureNotSupportedError(f"{lock_words(lock)} is not allowed with UNION/INTERSECT/EXCEPT", position=position_of(node))
+    _refuse_locks(node)
     left, right = (_bind_with_unknowns(state, side, environment) for side in (node.this, node.expression))
     return _combined(state, node, left, right)
+
+
+def _refuse_locks(node: exp.SetOperation) -> None:
+    for lock in [lock for side in (node.this, node.expression) for lock in side.unnest().args.get("locks") or ()]:
+        raise FeatureNotSupportedError(f"{lock_words(lock)} is not allowed with UNION/INTERSECT/EXCEPT", position=position_of(node))
 
 
 def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right: BoundQuery) -> BoundQuery:
@@ -217,7 +221,7 @@ def _operand(tree: exp.Query) -> exp.Expr:
 
 
 def _bind_values(state: QueryState, node: exp.Values, environment: Environment) -> BoundQuery:
-    scope = environment.parent or QueryScope((), (), None, environment.ctes)
+    scope = QueryScope((), (), environment.parent, environment.ctes)
     rows = [
         [state.scalar(value, scope, Clause.VALUES) for value in (row.expressions if isinstance(row, exp.Tuple) else [row])]
         for row in node.expressions
@@ -289,6 +293,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     """Bind `start UNION [ALL] step`.  The start determines the types of the columns, to which the step refers by the query's name."""
     query, name = check_recursion(node), node.args["alias"].name
     refuse_clauses(query, "this", "expression", "distinct")
+    _refuse_locks(query)
     start = bind_query(state, query.this, environment)
     # The step can return more digits than the start.
     start = cast_query(state, start, [NUMERIC if found.type.name is TypeName.DECIMAL else found.type for found in start.columns])
@@ -307,4 +312,5 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     if query.args.get("distinct"):
         start, step = _canonical(state, start), _canonical(state, step)
     tree = exp.Union(this=_operand(start.tree), expression=_operand(step.tree), distinct=query.args.get("distinct"))
+    tree.meta["is_endless"] = is_endless(query, name)
     return BoundQuery(tree=tree, columns=start.columns)

@@ -70,8 +70,8 @@ def check_recursion(cte: exp.CTE) -> exp.Union:
             raise InvalidRecursionError(f'recursive reference to query "{name}" must not appear {fault}', position=position_of(table))
     if _has_aggregate(found[0].parent_select):
         raise InvalidRecursionError("aggregate functions are not allowed in a recursive query's recursive term", position=position_of(cte))
-    if _is_endless(query, found[0]) and any(references(outer.this, outer.alias) for outer in _enclosing_ctes(cte)):
-        # The engine finishes an inner recursion before it passes on a row, so no LIMIT would stop it.
+    if is_endless(query, name) and any(references(outer.this, outer.alias) for outer in _enclosing_ctes(cte)):
+        # Each step of the outer recursion runs to its end before it passes on a row, so no LIMIT would stop it.
         raise FeatureNotSupportedError(f'the recursion of "{name}" has no end, which is not supported inside another recursive query')
     return query
 
@@ -115,9 +115,9 @@ def _has_aggregate(select: exp.Select | None) -> bool:
     return any(isinstance(node, exp.Anonymous) and is_aggregate_name(node.name) and not is_windowed(node) for node in nodes)
 
 
-def _is_endless(query: exp.Union, table: exp.Table) -> bool:
+def is_endless(query: exp.Expr, name: str) -> bool:
     """Return whether each row of a recursion gives another one: nothing between the reference and UNION ALL drops a row."""
-    node: exp.Expr | None = table
+    node: exp.Expr | None = references(query, name)[0]
     while node is not None and node is not query:
         is_dropping = any(node.args.get(name) for name in ("where", "joins", "having", "limit", "offset"))
         if is_dropping or isinstance(node, exp.Except | exp.Intersect | exp.With):

@@ -95,10 +95,9 @@ def catalog_calls(node: exp.Expr) -> list[exp.Expr]:
 
 def is_windowed(node: exp.Expr) -> bool:
     """Return whether a call has OVER.  Then its arguments are computed after grouping."""
-    parent = node.parent
-    while isinstance(parent, exp.Filter | exp.WithinGroup | exp.IgnoreNulls | exp.RespectNulls):
-        parent = parent.parent
-    return isinstance(parent, exp.Window)
+    while isinstance(node.parent, exp.Filter | exp.WithinGroup | exp.IgnoreNulls | exp.RespectNulls):
+        node = node.parent
+    return isinstance(node.parent, exp.Window) and node.arg_key == "this"
 
 
 @rule(exp.Anonymous)

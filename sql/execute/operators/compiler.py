@@ -5,7 +5,7 @@ from typing import Any
 
 from dsdb.sql.execute.dml.mutate import compile_mutate
 from dsdb.sql.execute.dml.statement_writes import compile_snapshot
-from dsdb.sql.execute.operators import engine, groups, joins, locks, next_values, project_set, scans, sets, steps
+from dsdb.sql.execute.operators import engine, groups, joins, locks, next_values, project_set, scans, sets, steps, windows
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Producer
 from dsdb.sql.plan import operators
@@ -21,6 +21,8 @@ COMPILERS: dict[type[operators.Operator], Callable[[Any, Compile], Producer]] = 
     operators.ProjectSet: project_set.compile_project_set,
     operators.NextValues: next_values.compile_next_values,
     operators.Aggregate: groups.compile_aggregate,
+    operators.Window: windows.compile_window,
+    operators.EngineStep: engine.compile_engine_step,
     operators.Sort: groups.compile_sort,
     operators.Distinct: steps.compile_distinct,
     operators.Limit: steps.compile_limit,

@@ -15,8 +15,10 @@ from contextlib import aclosing
 from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Meter, OverBudgetError, Producer, Run, collect, give
-from dsdb.sql.execute.query.engine_runs import row_parts, run_stages, table_of
-from dsdb.sql.plan.operators import Adaptive, EngineQuery
+from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, run_strategy, table_of
+from dsdb.sql.execute.result import Result
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep
+from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.table.table_rows import Row
 
 ENGINE_RUNS_MAX = 64
@@ -57,14 +59,30 @@ def compile_engine_query(query: EngineQuery, compile_: Compile) -> Producer:
     """Compile a query in the engine.  It runs to its end first, so that its consumer may lock and write."""
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        result = await run_stages(query, run.execution.with_parameters(run.values))
-        async with aclosing(row_parts(await table_of(result, run.execution), result.columns)) as parts:
-            async for rows in parts:
-                if (wanted := await give(rows, run, consume, wanted)) <= 0:
-                    break
-        return wanted
+        return await _give_result(await run_stages(query, run.execution.with_parameters(run.values)), run, consume, wanted)
 
     return produce
+
+
+def compile_engine_step(step: EngineStep, compile_: Compile) -> Producer:
+    """Compile a query in the engine over the rows of an operator."""
+    source = compile_(step.source)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        found, execution = await gathered(source, run, step.inputs), run.execution.with_parameters(run.values)
+        table = await table_of(Result("", columns=step.inputs, rows=found), execution) if isinstance(found, list) else found
+        given = GivenTable(number=0, name="", columns=tuple([(each.name, each.type) for each in step.inputs]), table=table)
+        return await _give_result(await run_strategy(step.stages(), execution, given=[given]), run, consume, wanted)
+
+    return produce
+
+
+async def _give_result(result: Result, run: Run, consume: Consumer, wanted: int) -> int:
+    async with aclosing(row_parts(await table_of(result, run.execution), result.columns)) as parts:
+        async for rows in parts:
+            if (wanted := await give(rows, run, consume, wanted)) <= 0:
+                break
+    return wanted
 
 
 def compile_adaptive(adaptive: Adaptive, compile_: Compile) -> Producer:

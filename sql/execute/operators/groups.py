@@ -1,11 +1,12 @@
 """Operators that need all rows before they give the first: Sort and Aggregate."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any
+from typing import Any, TypeAlias
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.bind.queries.group_by import GROUPING
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, Step, equality_key, filtering, projecting
@@ -18,6 +19,9 @@ from dsdb.sql.worker_thread import run_in_thread
 
 ROWS_AT_ONCE_MAX = 10_000
 """More rows are sorted or folded in a thread."""
+
+OfGroup: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Any]]
+"""Returns the value of an aggregate for the rows of a group."""
 
 
 def sorter(order: Sequence[exp.Expr]) -> Callable[[Sequence[Row]], list[int]]:
@@ -70,24 +74,47 @@ def compile_aggregate(aggregate: Aggregate, compile_: Compile) -> Producer:
     """Compile grouping and aggregates."""
     source, columns = compile_(aggregate.source), aggregate.source.columns
     keys, key_of = projecting(aggregate.keys, columns, compile_), equality_key(list(map(type_of, aggregate.keys)))
-    calls = [compile_call(node, columns, compile_) for node in aggregate.aggregates]
+    names = aggregate.columns[: len(aggregate.keys)]
+    folds = {id(node): compile_call(node, columns, compile_) for node in aggregate.aggregates if call_of(node) != GROUPING}
+
+    def call_for(node: exp.Expr, keyed: frozenset[str]) -> OfGroup:
+        return folds.get(id(node)) or _compile_grouping(node, keyed)
+
+    sets = [([name in keyed for name in names], [call_for(node, keyed) for node in aggregate.aggregates]) for keyed in aggregate.sets]
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         rows, values = await with_keys(source, keys, run) if aggregate.keys else (await collect(source, run), [])
-        groups: dict[object, tuple[Row, list[Row]]] = {} if aggregate.keys else {(): ((), rows)}
-        for row, key in zip(rows, values):
-            groups.setdefault(key_of(key), (key, []))[1].append(row)
         found = []
-        for key, members in groups.values():
-            found.append((*key, *[await call(members, run) for call in calls]))
-            if run.meter.spend(len(calls)):
-                await run.pause()
+        for are_keyed, calls in sets:
+            own = values if all(are_keyed) else [tuple([value if kept else None for value, kept in zip(key, are_keyed)]) for key in values]
+            groups: dict[object, tuple[Row, list[Row]]] = {} if any(are_keyed) else {(): ((None,) * len(names), rows)}
+            for row, key in zip(rows, own) if any(are_keyed) else ():
+                groups.setdefault(key_of(key), (key, []))[1].append(row)
+            for key, members in groups.values():
+                found.append((*key, *[await call(members, run) for call in calls]))
+                if run.meter.spend(len(calls) + (len(members) // 4 if len(sets) > 1 else 0)):
+                    await run.pause()
         return await give(found, run, consume, wanted)
 
     return produce
 
 
-def compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Callable[[Sequence[Row], Run], Awaitable[Any]]:
+def _compile_grouping(node: exp.Expr, keyed: frozenset[str]) -> OfGroup:
+    """Compile GROUPING for one grouping set: it has a bit for each argument that is not among the keys."""
+    bits = sum([(_key_name(key) not in keyed) << place for place, key in enumerate(reversed(node.expressions))])
+
+    async def evaluate(rows: Sequence[Row], run: Run) -> int:
+        return bits
+
+    return evaluate
+
+
+def _key_name(key: exp.Expr) -> str:
+    """Return the column of a planned key, which is a parameter if an outer query has it."""
+    return str(key.meta.get("column") or key.name)
+
+
+def compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> OfGroup:
     """Compile a planned aggregate, with its FILTER, ORDER BY and DISTINCT, to a function of a group's rows."""
     call = node.this if isinstance(node, exp.Filter) else node
     passing = filtering([node.expression.this], columns, compile_) if isinstance(node, exp.Filter) else None

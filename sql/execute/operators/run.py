@@ -82,7 +82,7 @@ class Run(msgspec.Struct, eq=False):
     meter: Meter
     shared: dict[object, Any] = {}
     """Cache of the results of sub-queries that hold for the whole statement."""
-    ctes: "Mapping[str, Callable[[Run], Awaitable[Sequence[Row]]]]" = {}
+    ctes: "Mapping[str, RowsFrom]" = {}
     """Gives the rows of each query of WITH."""
     local: dict[object, Any] = {}
     """Cache of the results of sub-queries that hold for these parameters."""
@@ -108,6 +108,8 @@ def begin_run(execution: Execution) -> Run:
 
 Consumer: TypeAlias = Callable[[Sequence[Row]], Awaitable[int]]
 Producer: TypeAlias = Callable[[Run, Consumer, int], Awaitable[int]]
+RowsFrom: TypeAlias = Callable[[Run, int, int], Awaitable[Sequence[Row]]]
+"""Returns the next rows of a query of WITH to a reader that has had so many, and wants so many more; none at its end."""
 
 
 class Collected(msgspec.Struct, eq=False):

@@ -1,11 +1,12 @@
 """Set operations, and the queries of WITH."""
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 
 from dsdb.sql.execute.operators.expressions import Compile
-from dsdb.sql.execute.operators.run import Consumer, Producer, Run, collect, give
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, equality_key, through
+from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Append, CteScan, RecursiveUnion, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST
 from dsdb.sql.table.table_rows import Row
@@ -49,35 +50,63 @@ def compile_set_operation(operation: SetOperation, compile_: Compile) -> Produce
 
 def compile_with(with_: With, compile_: Compile) -> Producer:
     """Compile WITH."""
-    source, queries = compile_(with_.source), [(name, compile_(query)) for name, query in with_.queries]
+    source = compile_(with_.source)
+    queries = [(name, compile_(query), _stepwise if isinstance(query, RecursiveUnion) else _once) for name, query in with_.queries]
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        for name, query in queries:
-            run = _with_rows(run, name, _once(query, run))
+        for name, query, reader in queries:
+            run = _with_rows(run, name, reader(query, run))
         wanted = await source(run, consume, wanted)
         for name in reversed(with_.writes):
-            await run.ctes[name](run)
+            await run.ctes[name](run, 0, ALL)
         return wanted
 
     return produce
 
 
-def _with_rows(run: Run, name: str, rows: Callable[[Run], Awaitable[Sequence[Row]]]) -> Run:
+def _with_rows(run: Run, name: str, rows: RowsFrom) -> Run:
     inner = run.fork()
     inner.ctes = {**run.ctes, name: rows}
     return inner
 
 
-def _once(query: Producer, defining: Run) -> Callable[[Run], Awaitable[Sequence[Row]]]:
-    """Return the function that runs a query of WITH for its first reader, with the parameters of the place of its definition."""
+def _as_defined(reading: Run, defining: Run) -> Run:
+    """Return the run of a query of WITH: it has the parameters of the place of its definition."""
+    run = reading.fork()
+    run.values, run.ctes = defining.values, defining.ctes
+    return run
 
-    async def rows(reading: Run) -> Sequence[Row]:
+
+def _once(query: Producer, defining: Run) -> RowsFrom:
+    """Return the function that runs a query of WITH to its end, for its first reader."""
+
+    async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
         if rows not in reading.shared:
-            run = reading.fork()
-            run.values, run.ctes = defining.values, defining.ctes
-            reading.shared[rows] = await collect(query, run)
-        found: Sequence[Row] = reading.shared[rows]
-        return found
+            reading.shared[rows] = await collect(query, _as_defined(reading, defining))
+        return () if had else reading.shared[rows]
+
+    return rows
+
+
+def _stepwise(recursion: Producer, defining: Run) -> RowsFrom:
+    """Return the function that continues a recursion as far as its readers want, because a LIMIT may be all that ends it."""
+    found: HeldRows[Row] = HeldRows("the rows of the recursive query need")
+    progress: dict[object, object] = {}
+    has_ended = False
+
+    async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
+        nonlocal has_ended
+        goal = ALL if wanted > ALL // 2 else had + 1
+
+        async def take(batch: Sequence[Row]) -> int:
+            found.take(batch)
+            return goal - len(found)
+
+        if had == len(found) and not has_ended:
+            run = _as_defined(reading, defining)
+            run.local = progress
+            has_ended = await recursion(run, take, goal - had) > 0 or has_ended
+        return found[had:]
 
     return rows
 
@@ -86,28 +115,44 @@ def compile_cte_scan(scan: CteScan, compile_: Compile) -> Producer:
     """Compile a reference to a query of WITH."""
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        return await give(await run.ctes[scan.name](run), run, consume, wanted)
+        had = 0
+        while wanted > 0 and (rows := await run.ctes[scan.name](run, had, wanted)):
+            had, wanted = had + len(rows), await give(rows, run, consume, wanted)
+        return wanted
 
     return produce
 
 
+class _Recursion:
+    """The progress of a recursive query."""
+
+    def __init__(self) -> None:
+        self.newest: Sequence[Row] | None = None
+        """The rows of the last step; None before the first."""
+        self.seen = SeenRows()
+
+
 def compile_recursive_union(union: RecursiveUnion, compile_: Compile) -> Producer:
-    """Compile a recursive query."""
+    """Compile a recursive query.  It gives each step as one batch, and continues where its last call with the same `Run.local` stopped."""
     start, step, key_of = compile_(union.source), compile_(union.step), equality_key(union.types)
 
+    def step_over(newest: Sequence[Row], run: Run) -> Run:
+        async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
+            return () if had else newest
+
+        return _with_rows(run, union.name, rows)
+
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        newest: Sequence[Row] = await collect(start, run)
-        seen = SeenRows()
-
-        async def newest_rows(_: Run) -> Sequence[Row]:
-            return newest
-
-        while newest := seen.new(newest, list(map(key_of, newest))) if union.is_distinct else newest:
-            if (wanted := await give(newest, run, consume, wanted)) <= 0:
-                break
-            if run.meter.spend(len(newest) + int(RUN_COST)):
+        state: _Recursion = run.local.setdefault(union, _Recursion())
+        while wanted > 0 and ((before := state.newest) is None or before):
+            if run.meter.spend(len(before or ()) + int(RUN_COST)):
                 await run.pause()
-            newest = await collect(step, _with_rows(run, union.name, newest_rows))
+            made = await (collect(start, run) if before is None else collect(step, step_over(before, run)))
+            if state.newest is before:
+                state.newest = made = state.seen.new(made, list(map(key_of, made))) if union.is_distinct else made
+            else:
+                made = []  # another run that is in step with this one was first
+            wanted = await consume(made)
         return wanted
 
     return produce

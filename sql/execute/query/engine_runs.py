@@ -19,6 +19,7 @@ from dsdb.sql.plan.index_choice import IndexedQuery, with_indexes
 from dsdb.sql.plan.operators import EngineQuery
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.strategy import Strategy
+from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import Row
@@ -43,9 +44,13 @@ async def run_stages(query: EngineQuery, execution: Execution) -> Result:
 
 
 async def run_strategy(
-    stages: SelectPlan, execution: Execution, strategy: Strategy | None = None, report: QueryReport | None = None
+    stages: SelectPlan,
+    execution: Execution,
+    strategy: Strategy | None = None,
+    report: QueryReport | None = None,
+    given: Sequence[GivenTable] = (),
 ) -> Result:
-    """Run stages.  strategy: one that was chosen for them already; report: is told what was done."""
+    """Run stages.  strategy: one that was chosen for them already; report: is told what was done; given: replace the client's tables."""
     services = execution.services
     run = QueryRun(
         execution.parameters,
@@ -53,7 +58,7 @@ async def run_strategy(
         services.runner,
         services.engine,
         virtual_rows=VirtualTables(execution).rows,
-        given=execution.session.inputs.tables,
+        given=given or execution.session.inputs.tables,
         changes=ChangeInputs(execution),
         statistics_of=services.statistics.of,
         report=report,

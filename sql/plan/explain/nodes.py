@@ -218,7 +218,22 @@ class Describer:
         facts = {"Node Type": "Aggregate", "Strategy": "Hashed" if aggregate.keys else "Plain"}
         node = self._above("HashAggregate" if aggregate.keys else "Aggregate", [aggregate.source], parameters, facts)
         self._define(aggregate.columns, aggregate.aggregates, self._printer(node, parameters))
+        if len(aggregate.sets) > 1:
+            keys = {name: self._printer(node, parameters).text(key) for name, key in zip(aggregate.columns, aggregate.keys)}
+            node.details["Group Keys"] = [f"({', '.join(text for name, text in keys.items() if name in each)})" for each in aggregate.sets]
+            return node
         return self._with_keys(node, "Group Key", aggregate.keys, parameters)
+
+    def _window(self, window: ops.Window, parameters: Parameters) -> Node:
+        node = self._above("WindowAgg", [window.source], parameters)
+        printer = self._printer(node, parameters)
+        self._columns |= {name: f"{printer.text(call.this)} OVER (?)" for name, call in zip(window.columns[::-1], window.calls[::-1])}
+        printer.name_subplans(window.calls)
+        return self._with_keys(self._with_keys(node, "Partition Key", window.partition, parameters), "Sort Key", window.order, parameters)
+
+    def _engine_step(self, step: ops.EngineStep, parameters: Parameters) -> Node:
+        facts = {"Node Type": "Custom Scan", "Custom Plan Provider": "Engine"}
+        return self._above("Custom Scan (Engine)", [step.source], parameters, facts)
 
     def _with_keys(self, node: Node, name: str, keys: Sequence[exp.Expr], parameters: Parameters) -> Node:
         node.details |= {name: list(map(self._printer(node, parameters).text, keys))} if keys else {}
@@ -323,6 +338,8 @@ _DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], N
     ops.ProjectSet: Describer._project_set,
     ops.NextValues: Describer._next_values,
     ops.Aggregate: Describer._aggregate,
+    ops.Window: Describer._window,
+    ops.EngineStep: Describer._engine_step,
     ops.Sort: Describer._sort,
     ops.Distinct: Describer._distinct,
     ops.With: Describer._with,

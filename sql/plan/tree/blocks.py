@@ -1,6 +1,6 @@
 """Plans the clauses of one SELECT for the row executor.
 
-    FROM, WHERE ▸ Aggregate ▸ HAVING ▸ outputs that ORDER BY or DISTINCT need ▸ Sort ▸ Distinct ▸ Limit ▸ the other outputs
+    FROM, WHERE ▸ Aggregate ▸ HAVING ▸ Window ▸ outputs that ORDER BY or DISTINCT need ▸ Sort ▸ Distinct ▸ Limit ▸ the other outputs
 
 An index that has the order replaces the sort if that is cheaper, and gives min() and max() by its first row.
 
@@ -8,30 +8,28 @@ Invariants:
 - Each output is evaluated once for a row, and only for rows within LIMIT unless they are sorted by it.
 """
 
-import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, conjuncts_of, constant, constant_of, is_constant, mark, type_of
+from dsdb.sql.bind.bound import conjuncts_of, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.queries.barriers import is_barrier
 from dsdb.sql.bind.queries.group_by import is_same
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
+from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_key_aggregate
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, is_volatile, own_nodes, rewritten, with_columns
 from dsdb.sql.bind.scalars.calls import contains_aggregate
-from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.plan.operators import Aggregate, Append, Distinct, Estimate, Limit, Operator, Sort
+from dsdb.sql.plan.operators import Append, Distinct, Estimate, Limit, Operator, Sort
+from dsdb.sql.plan.tree.groups import aggregated, blocking, windowed
 from dsdb.sql.plan.tree.joins import plan_from
 from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, projected, with_scalars
-from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, NoOrderError, Request, Scope
+from dsdb.sql.plan.tree.scope import ALL_ROWS, NoOrderError, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 
 LIMIT_DEFAULT = 20
 """Rows of a LIMIT whose value the planner cannot know."""
-SORT_COST = 0.2
-"""Cost of sorting or grouping a row."""
 
 
 class Clauses:
@@ -63,21 +61,22 @@ class Clauses:
 def plan_block(select: exp.Expr, scope: Scope, request: Request) -> Operator:
     """Plan a SELECT without WITH and locks.  Raises EngineOnlyError, NoOrderError."""
     clauses = Clauses(select)
-    if any(isinstance(node, exp.Window) for scalar in clauses.scalars() for node in own_nodes(scalar)):
-        raise EngineOnlyError("a window function")
     if request.is_derived and not clauses.is_distinct:
         used = scope.planning.used
         clauses.outputs = {name: value for name, value in clauses.outputs.items() if name in used or any(map(is_volatile, value.walk()))}
-    pushed = [each for each in request.conditions if _may_push(each, select, clauses)]
+    has_windows = any(isinstance(node, exp.Window) for scalar in clauses.scalars() for node in own_nodes(scalar))
+    pushed = [each for each in request.conditions if not has_windows and _may_push(each, select, clauses)]
     kept = [each for each in request.conditions if not any(each is other for other in pushed)]
     conditions = (*conjuncts_of(clause_of(select, "where")), *(with_columns(each, clauses.outputs) for each in pushed))
     if request.order:
-        if clauses.is_grouped or clauses.is_distinct or clauses.order or clauses.limit or clauses.offset:
+        if has_windows or clauses.is_grouped or clauses.is_distinct or clauses.order or clauses.limit or clauses.offset:
             raise NoOrderError
         order = tuple([with_columns(element, clauses.outputs) for element in request.order])
         plan = finished(plan_from(select, scope, Request(conditions, order)), clauses, scope)
-    elif clauses.is_grouped:
-        plan = finished(_grouped(select, clauses, conditions, scope), clauses, scope)
+    elif clauses.is_grouped or has_windows:
+        plan = _grouped(select, clauses, conditions, scope) if clauses.is_grouped else plan_from(select, scope, Request(conditions))
+        plan = windowed(plan, _take(_is_own_window, clauses, scope), scope) if has_windows else plan
+        plan = finished(plan, clauses, scope)
     else:
         plan = _ungrouped(select, clauses, conditions, scope, request.rows)
     return filtered(plan, kept, scope)
@@ -85,7 +84,9 @@ def plan_block(select: exp.Expr, scope: Scope, request: Request) -> Operator:
 
 def _may_push(condition: exp.Expr, select: exp.Expr, clauses: Clauses) -> bool:
     """Tell whether a condition on the outputs can be tested on the rows of FROM instead."""
-    if clauses.limit or clauses.offset or clauses.distinct_on or (clauses.is_grouped and not select.args.get("group")):
+    group = select.args.get("group")
+    has_plain_keys = group is not None and all(isinstance(element, exp.Column) for element in group.expressions)
+    if clauses.limit or clauses.offset or clauses.distinct_on or (clauses.is_grouped and not has_plain_keys):
         return False
     if any(is_volatile(node) for value in clauses.outputs.values() for node in value.walk()):
         return False
@@ -119,7 +120,7 @@ def finished(source: Operator, clauses: Clauses, scope: Scope, *, is_sorted: boo
     renamed = {name: value for name, value in outputs.items() if isinstance(value, exp.Column)}
     if order:
         planned = tuple([plan_scalar(with_columns(element, renamed), plan.columns, scope) for element in order])
-        plan = Sort(columns=plan.columns, estimate=_blocking(with_scalars(plan.estimate, planned)), source=plan, order=planned)
+        plan = Sort(columns=plan.columns, estimate=blocking(with_scalars(plan.estimate, planned)), source=plan, order=planned)
     if keys:
         plan = distinct(plan, [with_columns(key, renamed) for key in keys], scope)
     if clauses.limit is not None or clauses.offset is not None:
@@ -154,61 +155,48 @@ def _rows_of(count: exp.Expr | None, scope: Scope, absent: float) -> float:
     return max(value, 0) if isinstance(value, int) else absent
 
 
-def _blocking(source: Estimate) -> Estimate:
-    """Estimate an operator that needs all rows before it gives the first."""
-    cost = source.cost + source.rows * SORT_COST
-    return Estimate(source.rows, cost, cost, source.is_single)
-
-
 def _grouped(select: exp.Expr, clauses: Clauses, conditions: tuple[exp.Expr, ...], scope: Scope) -> Operator:
     """Plan the groups that satisfy HAVING, and replace the aggregates in the clauses by their columns."""
-    elements = select.args["group"].expressions if select.args.get("group") else []
-    if not all(isinstance(element, exp.Column) for element in elements):
-        raise EngineOnlyError("GROUPING SETS")
-    aggregates = _take_aggregates(clauses, scope)
+    own = {name for item in from_items(select) for name in scope.planning.names_of(item)}
+
+    def is_ours(node: exp.Expr, is_nested: bool) -> bool:
+        return is_key_aggregate(node, own) if is_nested else is_group_aggregate(node)
+
+    group, aggregates = select.args.get("group"), _take(is_ours, clauses, scope)
     source = plan_from(select, scope, Request(conditions))
-    if not elements and not source.estimate.is_single:
+    if group is None and not source.estimate.is_single:
         with suppress(NoOrderError):
             firsts = _first_rows(select, list(aggregates.values()), conditions, scope)
             source = min(source, firsts, key=lambda plan: plan.estimate.cost)
-    keys = {element.name: plan_scalar(element, source.columns, scope) for element in elements}
-    calls = [_planned_aggregate(call, source.columns, scope) for call in aggregates.values()]
-    estimate = _blocking(with_scalars(source.estimate, calls))
-    plan = Aggregate(
-        columns=(*keys, *aggregates),
-        estimate=estimate._replace(rows=math.sqrt(estimate.rows) if keys else 1.0, is_single=estimate.is_single or not keys),
-        source=source,
-        keys=tuple(keys.values()),
-        aggregates=tuple(calls),
-    )
-    return filtered(plan, clauses.having, scope)
+    return filtered(aggregated(source, group, aggregates, scope), clauses.having, scope)
 
 
-def _take_aggregates(clauses: Clauses, scope: Scope) -> dict[str, exp.Expr]:
-    """Replace the aggregates in the clauses by new columns.  Return them by the names of these."""
-    aggregates: dict[str, exp.Expr] = {}
+def _is_own_window(node: exp.Expr, is_nested: bool) -> bool:
+    return isinstance(node, exp.Window) and not is_nested
 
-    def replace(node: exp.Expr) -> exp.Expr | None:
-        if not is_group_aggregate(node):
-            return node if isinstance(node, exp.Query) else None
-        name = next((name for name, known in aggregates.items() if is_same(known, node)), None)
+
+def _take(is_taken: Callable[[exp.Expr, bool], bool], clauses: Clauses, scope: Scope) -> dict[str, exp.Expr]:
+    """Replace the aggregates or window functions in the clauses by new columns.  Return them by the names of these.
+
+    is_taken: gets a node, and whether it stands in a sub-query.
+    """
+    calls: dict[str, exp.Expr] = {}
+
+    def replace(node: exp.Expr, is_nested: bool = False) -> exp.Expr | None:
+        if isinstance(node, exp.Query) and not is_nested:
+            return rewritten(node, partial(replace, is_nested=True))
+        if not is_taken(node, is_nested):
+            return None
+        is_shared = not any(map(is_volatile, node.walk()))
+        name = next((name for name, known in calls.items() if is_shared and is_same(known, node)), None)
         name = name or scope.planning.new_column(type_of(node)).name
-        aggregates[name] = node
+        calls[name] = node
         return scope.planning.column(name)
 
     clauses.outputs = {name: rewritten(value, replace) for name, value in clauses.outputs.items()}
     for nodes in (clauses.having, clauses.order, clauses.distinct_on):
         nodes[:] = [rewritten(node, replace) for node in nodes]
-    return aggregates
-
-
-def _planned_aggregate(node: exp.Expr, columns: Sequence[str], scope: Scope) -> exp.Expr:
-    """Plan the arguments, ORDER BY and FILTER of an aggregate."""
-    call = node.this if isinstance(node, exp.Filter) else node
-    overload = OVERLOADS[call_of(call) or ""]
-    if overload.fold is None:
-        raise EngineOnlyError(f"{overload.name.lower()}()")
-    return rewritten(node, lambda part: None if part is node or part is call else plan_scalar(part, columns, scope))
+    return calls
 
 
 def _first_rows(select: exp.Expr, aggregates: Sequence[exp.Expr], conditions: tuple[exp.Expr, ...], scope: Scope) -> Operator:

@@ -1,16 +1,16 @@
 """Plans a SELECT that locks rows or makes calls with effects: the row executor does that, above a query that either executor can run.
 
-    SELECT nextval('s'), sum(a) FROM t GROUP BY b      Project nextval('s'), v1  ◀─ SELECT sum(a) AS v1 FROM t GROUP BY b
-    SELECT a FROM t WHERE b > 0 LIMIT 5 FOR UPDATE     Project a ◀─ LockRows     ◀─ SELECT a, key FROM t WHERE b > 0 LIMIT 5
-    SELECT a FROM t WHERE key = 7 FOR UPDATE           Project a ◀─ a Scan that locks as it reads
-    … FOR UPDATE SKIP LOCKED                           Project ◀─ Limit ◀─ Sort ◀─ SkipLocked ◀─ candidates, and the rows of each
+SELECT nextval('s'), sum(a) FROM t GROUP BY b      Project nextval('s'), v1  ◀─ SELECT sum(a) AS v1 FROM t GROUP BY b
+SELECT a FROM t WHERE b > 0 LIMIT 5 FOR UPDATE     Project a ◀─ LockRows     ◀─ SELECT a, key FROM t WHERE b > 0 LIMIT 5
+SELECT a FROM t WHERE key = 7 FOR UPDATE           Project a ◀─ a Scan that locks as it reads
+… FOR UPDATE SKIP LOCKED                           Project ◀─ Limit ◀─ Sort ◀─ SkipLocked ◀─ candidates, and the rows of each
 """
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import as_output, conjunction, conjuncts_of, mark, type_of
-from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
+from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_key_aggregate
 from dsdb.sql.bind.queries.select import filler
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, reads_session, rewritten, with_clauses
@@ -40,7 +40,7 @@ def plan_calls_last(select: exp.Expr, scope: Scope) -> Operator | None:
 
     def lifted(node: exp.Expr) -> exp.Expr | None:
         is_computed = (is_group_aggregate(node) or isinstance(node, exp.Window)) and node.parent_select is select
-        if not is_computed and not (isinstance(node, exp.Column) and node.name in own):
+        if not is_computed and not is_key_aggregate(node, own) and not (isinstance(node, exp.Column) and node.name in own):
             return None
         value = planning.new_column(type_of(node))
         inner.append(as_output(node.copy(), value.name))

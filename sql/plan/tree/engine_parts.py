@@ -4,20 +4,23 @@ Invariants:
 - The stages of a part are planned only when it runs or is explained, because most parts with an `Adaptive` never need them.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache, partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, conjunction, conjuncts_of, type_of
+from dsdb.sql.bind.bound import as_output, call_of, conjunction, conjuncts_of, constant, type_of
 from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.select import filler
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import clause_of, from_items, rewritten
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, Estimate, Operator, ProjectSet, RecursiveUnion, Scan, walk
+from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, rewritten
+from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, Estimate, Operator, ProjectSet, RecursiveUnion, Scan, Window, walk
 from dsdb.sql.plan.select import SelectPlan, plan_select
-from dsdb.sql.plan.tree.scope import Executor, Request, Scope, parameter
+from dsdb.sql.plan.tree.scalars import is_immediate, projected
+from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, Request, Scope, parameter
+from dsdb.sql.rows.client_tables import given_descriptor
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BOOL
 
@@ -53,6 +56,37 @@ def engine_query(query: exp.Expr, scope: Scope, estimate: Estimate, columns: Seq
     return EngineQuery(columns=tuple(names), estimate=estimate, results=tuple(columns), stages=stages, is_correlated=is_correlated)
 
 
+def engine_step(source: Operator, outputs: Mapping[str, exp.Expr], scope: Scope, group: exp.Expr | None = None) -> EngineStep:
+    """Make the operator that computes aggregates or window functions in the engine, over the rows of a plan.
+
+    Raises EngineOnlyError in a trial, because the engine can then run the plan too.
+    """
+    if scope.is_trial:
+        raise EngineOnlyError("this aggregate or window function")
+    planning, operands = scope.planning, dict[str, exp.Expr]()
+
+    def awaited(node: exp.Expr) -> exp.Expr | None:
+        key = call_of(node)
+        is_call = isinstance(node, exp.Window | exp.Filter) or (key is not None and OVERLOADS[key].kind is not FunctionKind.SCALAR)
+        if is_call or "type" not in node.meta or is_immediate(node):
+            return None
+        value = planning.new_column(type_of(node))
+        operands[value.name] = node
+        return value
+
+    values = [as_output(rewritten(value, awaited).copy(), name) for name, value in outputs.items()]
+    read = {name: planning.column(name) for name in sorted(column_names(values).intersection(source.columns))} | operands
+    # Counting rows needs some column.
+    rows = projected(source, list(read.items()) or [(planning.new_column(BOOL).name, constant(True, BOOL))], scope)
+    inputs, name = tuple([ResultColumn(each, planning.types[each]) for each in rows.columns]), f"rows_{len(planning.sources)}"
+    table = given_descriptor(0, name, tuple([(each.name, each.type) for each in inputs]))
+    planning.sources[name] = BaseSource(name, table, {each: at for at, each in enumerate(rows.columns)})
+    query = exp.Select(expressions=values, from_=exp.From(this=exp.table_(name)), group=group and group.copy())
+    cost = rows.estimate.cost + ENGINE_COST
+    step = engine_query(query, scope, Estimate(rows.estimate.rows, cost, cost))
+    return EngineStep(columns=step.columns, estimate=step.estimate, source=rows, inputs=inputs, stages=step.stages)
+
+
 def _stages(query: exp.Expr, scope: Scope, columns: tuple[ResultColumn, ...]) -> SelectPlan:
     def replace(node: exp.Expr) -> exp.Expr | None:
         return parameter(scope.outer[node.name], type_of(node)) if isinstance(node, exp.Column) and node.name in scope.outer else None
@@ -83,7 +117,7 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
     scans = [each for each in operators if isinstance(each, Scan)]
     are_listed = all(scan.access.is_point and not scan.access.has_array for scan in scans)
     is_cheap = by_rows.estimate.cost <= ENGINE_COST or len(scans) == 1
-    if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion | ProjectSet) for each in operators):
+    if are_listed and is_cheap and not any(isinstance(each, RecursiveUnion | ProjectSet | Window) for each in operators):
         return by_rows
     known = [scope.planning.statistics_of(scan.table) for scan in scans]
     budget = ENGINE_COST * (1 + len(scans)) + sum(statistics.rows for statistics in known if statistics is not None) // ENGINE_ROWS

@@ -12,7 +12,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import from_items, is_volatile, with_clauses, with_columns
+from dsdb.sql.bind.rewriting import is_volatile, with_clauses, with_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.operators import Append, CteScan, Estimate, Operator, Project, ReadPresent, RecursiveUnion, SetOperation, Values, With
 from dsdb.sql.plan.tree.blocks import distinct, plan_block
@@ -155,8 +155,6 @@ def _plan_with(node: exp.Expr, scope: Scope, request: Request) -> Operator:
         is_pure = not has_effects and not any(map(is_volatile, query.walk()))
         if uses[name] <= 1 and is_pure and not (is_recursive or cte.args.get("materialized")):
             scope = scope.with_cte(name, WithQuery(query))
-        elif is_recursive and uses[name] == 2 and is_pure and _is_limited_reader(node, name):
-            scope = scope.with_cte(name, WithQuery(None, streamed=_plan_recursive(name, query, scope)))
         elif uses[name] or name in writes:
             plan = _plan_recursive(name, query, scope) if is_recursive else scope.plan(query)
             queries.append((name, plan))
@@ -167,11 +165,6 @@ def _plan_with(node: exp.Expr, scope: Scope, request: Request) -> Operator:
     cost = sum(plan.estimate.cost for _, plan in queries)
     estimate = source.estimate._replace(cost=source.estimate.cost + cost, startup=source.estimate.startup + cost)
     return With(columns=source.columns, estimate=estimate, source=source, queries=tuple(queries), writes=writes)
-
-
-def _is_limited_reader(query: exp.Expr, name: str) -> bool:
-    """Tell whether a query has a LIMIT and begins with a query of WITH.  The limit may then be all that ends a recursion."""
-    return bool(query.args.get("limit")) and any(isinstance(item, exp.Table) and item.name == name for item in from_items(query)[:1])
 
 
 def _plan_recursive(name: str, union: exp.Expr, scope: Scope) -> Operator:
@@ -197,7 +190,5 @@ def _plan_reference(node: exp.Table, scope: Scope, request: Request) -> Operator
         raise NoOrderError
     if cte.inlined is not None:
         return filtered(_renamed(scope.plan(cte.inlined), names, scope), request.conditions, scope)
-    if cte.streamed is not None:
-        return filtered(_renamed(cte.streamed, names, scope), request.conditions, scope)
     scan = CteScan(columns=tuple(names), estimate=Estimate(cte.rows, cte.rows / 10), name=node.name)
     return filtered(scan, request.conditions, scope)

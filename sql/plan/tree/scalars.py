@@ -29,8 +29,6 @@ def plan_scalar(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.E
     def replace(part: exp.Expr) -> exp.Expr | None:
         if is_constant(part):
             return part
-        if isinstance(part, exp.Window):
-            raise EngineOnlyError("a window function")
         if isinstance(part, exp.Column) and part.name not in columns:
             if part.name not in scope.outer:
                 raise EngineOnlyError("this use of a grouped column")

@@ -22,6 +22,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.plan.estimate import StatisticsOf
 from dsdb.sql.plan.operators import Arguments, Operator
+from dsdb.sql.plan.tree.recursions import needs_lazy_steps
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
@@ -111,6 +112,8 @@ class Planning:
         """Counts the plans for items of FROM, of which most are discarded."""
         self.only_numbers = True
         """Whether nextval() is the only effect, and nothing can observe when it is called."""
+        self.lazy_recursions: set[str] = set()
+        """The names of the recursive queries that only the row executor may run."""
         self._numbers = itertools.count(1)
         for node in itertools.chain.from_iterable(tree.walk() for tree in trees):
             self._note(node)
@@ -127,6 +130,8 @@ class Planning:
             self.parameter_count = max(self.parameter_count, node.meta.get("parameter", 0))
         elif isinstance(node, exp.Alias) and "type" in node.this.meta:
             self.types[node.alias] = type_of(node.this)
+        elif isinstance(node, exp.CTE) and needs_lazy_steps(node):
+            self.lazy_recursions.add(node.alias)
         elif isinstance(node, exp.Merge):
             self.write_count += 1
         elif isinstance(node, exp.Values):
@@ -164,15 +169,11 @@ class Planning:
 
 
 class WithQuery(NamedTuple):
-    """A query of WITH.  inlined: its tree, if it is planned where it is used; else it runs once, and has so many `rows`.
-
-    streamed: its plan, if that gives its rows directly to its only reader.
-    """
+    """A query of WITH.  inlined: its tree, if it is planned where it is used; else it runs once, and has so many `rows`."""
 
     inlined: exp.Expr | None
     rows: float = 1.0
     has_effects: bool = False
-    streamed: Operator | None = None
 
 
 class Scope(msgspec.Struct, frozen=True, kw_only=True):
@@ -218,6 +219,9 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
 
     def suits_engine(self, node: exp.Expr) -> bool:
         """Tell whether the engine can run a query on its own."""
+        lazy = self.planning.lazy_recursions
+        if lazy and any(cte.alias in lazy for cte in node.find_all(exp.CTE)):
+            return False
         return not self.ctes_in(node) and not any(map(is_effect, node.walk())) and not any(self.read_present(node))
 
     def read_present(self, node: exp.Expr) -> list[bool]:

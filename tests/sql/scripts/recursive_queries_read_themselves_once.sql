@@ -86,3 +86,37 @@ SET
 WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL (WITH RECURSIVE q(n) AS (SELECT n FROM r UNION ALL SELECT n FROM q) SELECT n FROM q)) SELECT n FROM r LIMIT 3;
 ---
 0A000 the recursion of "q" has no end, which is not supported inside another recursive query
+
+WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r FOR UPDATE) SELECT n FROM r;
+---
+0A000 FOR UPDATE is not allowed with UNION/INTERSECT/EXCEPT
+
+# A recursion goes only as far as its readers want, also if they are several, or run for each outer row.
+
+WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r) SELECT (SELECT n FROM r WHERE n > 400 LIMIT 1) AS far, (SELECT n FROM r LIMIT 1) AS near;
+---
+far | near
+401 | 1
+SELECT 1
+
+WITH RECURSIVE r(n) AS (SELECT 1 UNION SELECT n + 1 FROM r), q AS (SELECT n FROM r) SELECT x, n FROM (VALUES (1), (3)) v(x), LATERAL (SELECT n FROM q WHERE n > x * 100 LIMIT 1) z ORDER BY x;
+---
+x | n
+1 | 101
+3 | 301
+SELECT 2
+
+# WITH can stand before VALUES.
+
+WITH x AS (SELECT 1 AS a) VALUES ((SELECT a FROM x)), (2);
+---
+column1
+1
+2
+SELECT 2
+
+SELECT 1 IN (WITH x AS (SELECT 1 AS a) VALUES ((SELECT a FROM x))) AS found;
+---
+found
+t
+SELECT 1

@@ -1,0 +1,197 @@
+"""Window functions.
+
+    rows ▸ sort by PARTITION BY and ORDER BY ▸ for each partition and call: the arguments ▸ the frames ▸ a value for each row
+
+An aggregate folds each distinct frame anew.  That work is metered, so the engine takes over long partitions with moving frames.
+
+Not here: RANGE with an offset, which only the engine has.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from itertools import groupby
+from typing import Any, NamedTuple, TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of, type_of
+from dsdb.sql.errors import NullNotAllowedError
+from dsdb.sql.execute.operators.expressions import Compile, compile_awaited
+from dsdb.sql.execute.operators.groups import ROWS_AT_ONCE_MAX, sorter, with_keys
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
+from dsdb.sql.execute.operators.steps import equality_key, projecting
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError, NthValueError, NtileError
+from dsdb.sql.functions.registry import Fold
+from dsdb.sql.plan.operators import Window
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.worker_thread import run_in_thread
+
+FOLDED_ROWS = 8
+"""Folding so many rows has a cost of 1."""
+_DEFAULT_FRAME = exp.WindowSpec(kind="RANGE", start="UNBOUNDED", start_side="PRECEDING")
+
+Frame: TypeAlias = tuple[range, ...]
+"""The places of a frame's rows in their partition.  EXCLUDE cuts it into several parts."""
+
+
+class Partition(NamedTuple):
+    """Sorted rows.  groups: the number of each row's group of peers.  edges: where each group begins, and where the last one ends."""
+
+    rows: list[Row]
+    groups: list[int]
+    edges: list[int]
+
+
+def compile_window(window: Window, compile_: Compile) -> Producer:
+    """Compile the calls over one PARTITION BY and ORDER BY.  The rows leave in that order."""
+    source, columns, width = compile_(window.source), window.source.columns, len(window.partition)
+    order = [*(exp.Ordered(this=key.copy()) for key in window.partition), *window.order]
+    keys, numbers_of = projecting([element.this for element in order], columns, compile_), sorter(order)
+    partition_of, peers_of = equality_key(list(map(type_of, window.partition))), equality_key([type_of(each.this) for each in order])
+    calls = [_compile_call(node, columns, compile_) for node in window.calls]
+
+    def partitions(rows: Sequence[Row], values: Sequence[Row]) -> list[Partition]:
+        found = []
+        for _, numbers in groupby(numbers_of(values), lambda number: partition_of(values[number][:width])):
+            found.append(part := Partition([], [], [0]))
+            for group, (_, peers) in enumerate(groupby(numbers, lambda number: peers_of(values[number]))):
+                part.rows.extend([rows[number] for number in peers])
+                part.groups.extend([group] * (len(part.rows) - part.edges[-1]))
+                part.edges.append(len(part.rows))
+        return found
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        rows, values = await with_keys(source, keys, run)
+        for part in await run_in_thread(partitions, rows, values) if len(rows) > ROWS_AT_ONCE_MAX else partitions(rows, values):
+            results = zip(*[await call(part, run) for call in calls])
+            if (wanted := await give([row + more for row, more in zip(part.rows, results)], run, consume, wanted)) <= 0:
+                break
+        return wanted
+
+    return produce
+
+
+def _compile_call(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Any]]]:
+    """Compile a call with OVER to a function that gives its value for each row of a partition."""
+    call = node.this.this if isinstance(node.this, exp.Filter) else node.this
+    overload, frames_of = OVERLOADS[call_of(call) or ""], _compile_frames(node.args.get("spec") or _DEFAULT_FRAME, compile_)
+    fold = None if overload.fold is None else overload.fold(list(map(type_of, call.expressions)), type_of(call))
+    arguments = projecting(call.expressions, columns, compile_)
+    condition = projecting([node.this.expression.this], columns, compile_) if call is not node.this else None
+
+    async def evaluate(part: Partition, run: Run) -> list[Any]:
+        if run.meter.spend(1 + len(part.rows) // 4):
+            await run.pause()
+        if condition is not None and fold is not None:
+            passes = [truth is True for (truth,) in await condition(part.rows, run)]
+            passed = iter(await arguments([row for row, is_kept in zip(part.rows, passes) if is_kept], run))
+            return await _folded(fold, [next(passed) if is_kept else None for is_kept in passes], await frames_of(part, run), run)
+        values = await arguments(part.rows, run)
+        if overload.name in _OF_PLACE:
+            return [_OF_PLACE[overload.name](at, part, values) for at in range(len(values))]
+        frames = await frames_of(part, run)
+        if fold is None:
+            return [_of_frame(overload.name, frame, own, values) for frame, own in zip(frames, values)]
+        return await _folded(fold, values, frames, run)
+
+    return evaluate
+
+
+def _compile_frames(spec: exp.Expr, compile_: Compile) -> Callable[[Partition, Run], Awaitable[list[Frame]]]:
+    """Compile a frame clause to a function that gives the frame of each row."""
+    start_of, end_of = _compile_offset(spec, "start", compile_), _compile_offset(spec, "end", compile_)
+    exclude = spec.text("exclude").upper()
+
+    async def frames(part: Partition, run: Run) -> list[Frame]:
+        start, end, size = await start_of(run), await end_of(run), len(part.rows)
+        units, edges = (range(size), range(size + 1)) if spec.args["kind"] == "ROWS" else (part.groups, part.edges)
+        last = len(edges) - 1
+        whole = [range(edges[min(max(unit + start, 0), last)], edges[min(max(unit + end + 1, 0), last)]) for unit in units]
+        if exclude in ("", "NO OTHERS"):
+            return [(frame,) for frame in whole]
+        return [_without(frame, at, part, exclude) for at, frame in enumerate(whole)]
+
+    return frames
+
+
+def _compile_offset(spec: exp.Expr, side: str, compile_: Compile) -> Callable[[Run], Awaitable[int]]:
+    """Compile the distance from a row to one end of its frame.  The function raises NullNotAllowedError, FrameOffsetError."""
+    bound, sign = spec.args.get(side), -1 if spec.text(f"{side}_side").upper() == "PRECEDING" else 1
+    given = compile_awaited(bound, (), compile_) if isinstance(bound, exp.Expr) else None
+    fixed = ALL if given is None and str(bound).upper() == "UNBOUNDED" else 0
+
+    async def offset(run: Run) -> int:
+        count: int | None = fixed if given is None else await given((), run)
+        if count is None:
+            raise NullNotAllowedError(f"frame {side}ing offset must not be null")
+        if count < 0:
+            raise FrameOffsetError(f"frame {side}ing offset must not be negative")
+        return sign * count
+
+    return offset
+
+
+def _without(frame: range, at: int, part: Partition, exclude: str) -> Frame:
+    """Apply EXCLUDE CURRENT ROW, GROUP or TIES to the frame of a row."""
+    begin, end = (at, at + 1) if exclude == "CURRENT ROW" else part.edges[part.groups[at] : part.groups[at] + 2]
+    own = range(at, at + 1) if exclude == "TIES" and at in frame else range(0)
+    return range(frame.start, min(begin, frame.stop)), own, range(max(end, frame.start), frame.stop)
+
+
+async def _folded(fold: Fold, values: Sequence[Row | None], frames: Sequence[Frame], run: Run) -> list[Any]:
+    """Fold each frame.  values: the arguments of each row; None if FILTER rejects it."""
+    found: list[Any] = []
+    for frame, same in groupby(frames):
+        rows = [row for places in frame for row in values[places.start : places.stop] if row is not None]
+        if run.meter.spend(1 + sum(map(len, frame)) // FOLDED_ROWS):
+            await run.pause()
+        found += [await run_in_thread(fold, rows) if len(rows) > ROWS_AT_ONCE_MAX else fold(rows)] * len(list(same))
+    return found
+
+
+def _of_frame(name: str, frame: Frame, own: Row, values: Sequence[Row]) -> Any:
+    """Evaluate first_value(), last_value() or nth_value().  own: the arguments of the row itself."""
+    number: Any = own[1] if name == "nth_value" else 1 if name == "first_value" else max(sum(map(len, frame)), 1)
+    if number is None:
+        return None
+    if number <= 0:
+        raise NthValueError("argument of nth_value must be greater than zero")
+    for places in frame:
+        if number <= len(places):
+            return values[places[number - 1]][0]
+        number -= len(places)
+    return None
+
+
+def _shifted(direction: int, at: int, values: Sequence[Sequence[Any]]) -> Any:
+    """Evaluate lag() or lead()."""
+    own = values[at]
+    offset = own[1] if len(own) > 1 else 1
+    if offset is None:
+        return None
+    other = at + direction * offset
+    return values[other][0] if 0 <= other < len(values) else own[2] if len(own) > 2 else None
+
+
+def _ntile(at: int, part: Partition, values: Sequence[Sequence[Any]]) -> int | None:
+    """Evaluate ntile().  The first buckets have one row more than the others."""
+    buckets: int | None = values[0][0]
+    if buckets is None:
+        return None
+    if buckets <= 0:
+        raise NtileError("argument of ntile must be greater than zero")
+    size, larger = divmod(len(values), buckets)
+    return 1 + (at // (size + 1) if at < larger * (size + 1) else (at - larger) // size)
+
+
+_OF_PLACE: dict[str, Callable[[int, Partition, Sequence[Row]], Any]] = {
+    "row_number": lambda at, part, values: at + 1,
+    "rank": lambda at, part, values: part.edges[part.groups[at]] + 1,
+    "dense_rank": lambda at, part, values: part.groups[at] + 1,
+    "percent_rank": lambda at, part, values: part.edges[part.groups[at]] / max(len(values) - 1, 1),
+    "cume_dist": lambda at, part, values: part.edges[part.groups[at] + 1] / len(values),
+    "ntile": _ntile,
+    "lag": lambda at, part, values: _shifted(-1, at, values),
+    "lead": lambda at, part, values: _shifted(+1, at, values),
+}
+"""The functions that ignore the frame.  Each takes a row's place, its partition, and the arguments of all rows."""

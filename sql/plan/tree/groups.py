@@ -1,0 +1,104 @@
+"""Plans aggregates and window functions over the rows of a plan.
+
+The row executor lacks statistical and ordered-set aggregates, and RANGE with an offset.  Usually the engine then runs the whole query.
+If the rows come from a write or from calls with effects, it gets these rows, and runs only this step (`EngineStep`).
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call_of
+from dsdb.sql.bind.queries.group_by import GROUPING, grouping_sets, is_same
+from dsdb.sql.bind.rewriting import is_volatile, rewritten
+from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.plan.operators import Aggregate, Estimate, Operator, Window
+from dsdb.sql.plan.tree.engine_parts import engine_step
+from dsdb.sql.plan.tree.scalars import is_immediate, plan_scalar, with_scalars
+from dsdb.sql.plan.tree.scope import Scope
+
+SORT_COST = 0.2
+"""Cost of sorting or grouping a row."""
+
+
+def blocking(source: Estimate) -> Estimate:
+    """Estimate an operator that needs all rows before it gives the first."""
+    cost = source.cost + source.rows * SORT_COST
+    return Estimate(source.rows, cost, cost, source.is_single)
+
+
+def aggregated(source: Operator, group: exp.Expr | None, aggregates: Mapping[str, exp.Expr], scope: Scope) -> Operator:
+    """Plan the keys of a GROUP BY, and aggregates by the names of their columns.  Raises EngineOnlyError."""
+    keys = {} if group is None else {key.name: key for key in group.find_all(exp.Column, bfs=False)}
+    sets = tuple([frozenset(key.name for key in each) for each in grouping_sets([] if group is None else group.expressions)])
+    # Each grouping set evaluates the arguments again.
+    is_repeated = len(sets) > 1 and any(is_volatile(node) for call in aggregates.values() for node in call.walk())
+    if is_repeated or not all(map(_is_by_rows, aggregates.values())):
+        return engine_step(source, {**keys, **aggregates}, scope, group)
+    calls = tuple([_planned(call, source.columns, scope) for call in aggregates.values()])
+    estimate = blocking(with_scalars(source.estimate, calls))
+    rows = sum(math.sqrt(estimate.rows) if each else 1.0 for each in sets)
+    return Aggregate(
+        columns=(*keys, *aggregates),
+        estimate=estimate._replace(rows=rows, is_single=len(sets) == 1 and (estimate.is_single or not keys)),
+        source=source,
+        keys=tuple([plan_scalar(key, source.columns, scope) for key in keys.values()]),
+        sets=sets,
+        aggregates=calls,
+    )
+
+
+def windowed(source: Operator, windows: Mapping[str, exp.Expr], scope: Scope) -> Operator:
+    """Add the values of calls with OVER to the rows of a plan, by the names of their columns.  Raises EngineOnlyError."""
+    if not all(_is_by_rows(node.this) and _suits_rows(node, scope) for node in windows.values()):
+        used = {
+            name: scope.planning.column(name) for name in source.columns if name in scope.planning.used and name in scope.planning.types
+        }
+        return engine_step(source, {**used, **windows}, scope)
+    left = dict(windows)
+    while left:
+        first = next(iter(left.values()))
+        names = [name for name, node in left.items() if node is first or is_same(_without_call(node), _without_call(first), may_miss=True)]
+        calls = tuple([_planned(left.pop(name), source.columns, scope) for name in names])
+        source = Window(
+            columns=(*source.columns, *names),
+            estimate=blocking(with_scalars(source.estimate, calls)),
+            source=source,
+            partition=tuple(calls[0].args.get("partition_by") or ()),
+            order=tuple(calls[0].args["order"].expressions if calls[0].args.get("order") else ()),
+            calls=calls,
+        )
+    return source
+
+
+def _without_call(window: exp.Expr) -> exp.Expr:
+    order = window.args.get("order")
+    return exp.Window(partition_by=[key.copy() for key in window.args.get("partition_by") or ()], order=order and order.copy())
+
+
+def _call_in(node: exp.Expr) -> exp.Expr:
+    """Return the call inside OVER and FILTER."""
+    return _call_in(node.this) if isinstance(node, exp.Window | exp.Filter) else node
+
+
+def _is_by_rows(node: exp.Expr) -> bool:
+    key = call_of(_call_in(node)) or ""
+    return key == GROUPING or OVERLOADS[key].fold is not None or OVERLOADS[key].kind is FunctionKind.WINDOW
+
+
+def _suits_rows(window: exp.Expr, scope: Scope) -> bool:
+    """Tell whether the row executor takes a frame.  Folding a moving one takes quadratic time, so it needs the budget of a trial."""
+    spec = window.args.get("spec")
+    offsets = [] if spec is None else [bound for side in ("start", "end") if isinstance(bound := spec.args.get(side), exp.Expr)]
+    if offsets and (window.args["spec"].args["kind"] == "RANGE" or not all(map(is_immediate, offsets))):
+        return False
+    is_moving = spec is not None or bool(window.args.get("order"))
+    return scope.is_trial or not is_moving or OVERLOADS[call_of(_call_in(window)) or ""].fold is None
+
+
+def _planned(node: exp.Expr, columns: Sequence[str], scope: Scope) -> exp.Expr:
+    """Plan the arguments and clauses of an aggregate or a window function."""
+    call = _call_in(node)
+    own = (node, call, call.parent) if call is not node else (node,)
+    return rewritten(node, lambda part: None if any(part is each for each in own) else plan_scalar(part, columns, scope))
