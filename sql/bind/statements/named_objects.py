@@ -1,7 +1,7 @@
 """Checks the user's rights on the objects that a schema change names, before it is planned.
 
-`ownership` checks what a statement has changed.  That alone would let others run statements that happen to change nothing, and learn about
-a table from their errors.
+`roles.ownership` of execution checks what a statement has changed.  That alone would let others run statements that happen to change
+nothing, and learn about a table from their errors.
 
 Invariants:
 - A schema change names only objects in schemas on which the user has USAGE, even if the user owns them.
