@@ -220,13 +220,13 @@ class Hooks:
         """Let nodes use an older version of the catalogue for a while after each change, beside others with the newest one."""
 
         def renew_catalog(original: Any) -> Any:
-            async def wrapped(node: Any, request: Any) -> Any:
+            async def wrapped(leases: Any, request: Any) -> Any:
                 await trio.sleep(chance.choice((0, 0.05, VERSION_DELAY_S)))
-                return await original(node, request)
+                return await original(leases, request)
 
             return wrapped
 
-        self.wrap(parts.NodeParts, "_renew_catalog", renew_catalog)
+        self.wrap(parts, "serve_catalog_renew", renew_catalog)
 
     def _count(self, name: str, is_so: bool = True) -> None:
         if is_so:
