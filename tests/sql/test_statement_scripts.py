@@ -70,7 +70,6 @@ def test_script(path: Path) -> None:
 
 def comparable(script: str) -> list[list[str]]:
     """Return the lines of the blocks that both executors must answer alike.  Without ORDER BY, they are sorted."""
-    script = re.sub(r"\ndetail: .*", "", script)  # the engine's errors lack their details
     left_out = re.compile(r"\bEXPLAIN\b|# Executors differ:")
     blocks = [block for block in script.strip().split("\n\n") if not left_out.search(block.split("\n---\n")[0])]
     return [block.split("\n") if "ORDER BY" in block else sorted(block.split("\n")) for block in blocks]

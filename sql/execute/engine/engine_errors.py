@@ -5,6 +5,7 @@ Invariants:
 - An error that shows a bug of dsdb (invalid text, an unknown name, an internal error of the engine) becomes an EngineFaultError.
 """
 
+import json
 import re
 from collections.abc import Callable
 
@@ -65,7 +66,8 @@ def _of_datetime(found: re.Match[str]) -> errors.SqlError:
 def _of_own(found: re.Match[str]) -> errors.SqlError:
     # Looked up only now, because modules that define errors may be imported later than this one.
     by_sqlstate = {known.sqlstate: known for known in errors.SqlError.__subclasses__()}
-    return by_sqlstate[found["sqlstate"]](found["message"])
+    message, detail, hint = (found["message"], None, None) if found["fields"] is None else json.loads(found["fields"])
+    return by_sqlstate[found["sqlstate"]](message, detail=detail, hint=hint)
 
 
 _FROM_PYTHON = r"(?s)^(?:Python exception occurred while executing the UDF: \w+: )?"
@@ -75,8 +77,8 @@ _Make = Callable[["re.Match[str]"], errors.SqlError]
 _RULES: tuple[tuple[re.Pattern[str], _Make], ...] = tuple(
     (re.compile(pattern), make)
     for pattern, make in (
-        # Errors that the binder makes the engine raise: error('[22003] …').
-        (_FROM_PYTHON + r"\[(?P<sqlstate>[0-9A-Z]{5})\] (?P<message>.*)", _of_own),
+        # Errors that the binder makes the engine raise: error('[22003] …').  A UDF gives a JSON list of message, detail and hint.
+        (_FROM_PYTHON + r"\[(?P<sqlstate>[0-9A-Z]{5})\](?: (?P<message>.*)|(?P<fields>\[[^\n]*\]))", _of_own),
         (r"Division by zero", lambda _: errors.DivisionByZeroError("division by zero")),
         (
             r"More than one row returned by a subquery",

@@ -8,6 +8,7 @@ Invariants:
 - An SQL error keeps its SQLSTATE through the engine, in brackets before the message (`engine_errors`).
 """
 
+import json
 import re
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -79,7 +80,7 @@ def _on_arrays(function: PythonUdf) -> Callable[..., pa.Array]:
             values = map(evaluate, *(_datums(column, type_) for column, type_ in zip(columns, function.arguments)))
             return _array(list(_bounded(values) if has_length else values), function.result)
         except SqlError as error:
-            raise UdfError(f"[{error.sqlstate}] {error.message}") from None
+            raise UdfError(f"[{error.sqlstate}]{json.dumps([error.message, error.detail, error.hint])}") from None
         except ValueRangeError as error:
             raise UdfError(f"[{'22003' if function.result.is_numeric else '22008'}] {error}") from None
 
