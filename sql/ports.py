@@ -15,7 +15,7 @@ Not here: the interfaces to the cluster itself (`cluster_ports`).
 import builtins
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 from typing import NamedTuple, Protocol, TypeVar
 
 import msgspec
@@ -172,6 +172,18 @@ class RowWait(StrEnum):
     """Leave the rows out."""
 
 
+class LockStrength(IntEnum):
+    """Strength of a row lock, as in PostgreSQL.  Two locks conflict if their values add up to UPDATE or more."""
+
+    KEY_SHARE = 0
+    """The row must not be deleted."""
+    SHARE = 1
+    """The row must not change."""
+    NO_KEY_UPDATE = 2
+    """The holder may change the row, except for its keys."""
+    UPDATE = 3
+
+
 class VersionBatch(NamedTuple):
     """Versions of rows as columns of equal length, by key, those of a key from the newest to the oldest."""
 
@@ -210,12 +222,17 @@ class Transaction(Protocol):
         """Read row values by key; None for a key without a row."""
 
     async def get_locked(
-        self, keys: Sequence[bytes], *, wait: RowWait = RowWait.WAIT, timeout_s: float | None = None
+        self,
+        keys: Sequence[bytes],
+        *,
+        wait: RowWait = RowWait.WAIT,
+        timeout_s: float | None = None,
+        strength: LockStrength = LockStrength.UPDATE,
     ) -> list[tuple[bool, bytes | None]]:
         """Lock rows until the transaction ends, then read them.  Return for each key whether it is locked, and the value.
 
         The read timestamp may move forward, once it is certain that no row read before has changed.
-        Raises RowLockedError; TransactionRetryError if a row that the transaction read before has changed.
+        Raises RowLockedError, DeadlockError; TransactionRetryError if a row that the transaction read before has changed.
         """
 
     def has_read(self, keys: Sequence[bytes]) -> bool:
@@ -479,6 +496,10 @@ class CommitDisturbedError(TransactionRetryError):
 
 class TransactionLateError(TransactionRetryError):
     """Another transaction blocked this one, and could not be aborted in time.  A retry may take as long."""
+
+
+class DeadlockError(TransactionRetryError):
+    """The wait for a lock was part of a deadlock, and was ended so that the others can go on.  The transaction keeps its other locks."""
 
 
 class RowLockedError(PortError):

@@ -90,6 +90,7 @@ PURE = (
         "dsdb.store.concurrency.latches",
         "dsdb.store.concurrency.lock_table",
         "dsdb.store.concurrency.timestamp_cache",
+        "dsdb.store.concurrency.wait_graph",
         "dsdb.store.leases.liveness",
         "dsdb.store.requests.evaluate",
     ),

@@ -37,6 +37,7 @@ from dsdb.sql.cluster_ports import (
 from dsdb.sql.ports import RangeUnavailableError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store import Store
+from dsdb.store.concurrency.wait_graph import Party, session_party
 
 ANSWER_S = 1.0
 """Time limit for a node's answer."""
@@ -168,6 +169,11 @@ class Activity:
         """Cancel the statement of a session of this node, or end the session."""
         session_id, secret = request.key or (request.session_id, None)
         return CancelReply(is_found=self._sessions().cancel(session_id, is_ended=request.is_ended, secret=secret))
+
+    def session_parties(self) -> list[tuple[Party, Party]]:
+        """Return the attempts that the sessions of this node run, each with the party of its session."""
+        found = self._sessions().open_transactions(self._clock.wall_ms() * 1000)
+        return [(info.attempt, session_party(process_id(info.node_id, info.session_id))) for info in found if info.attempt is not None]
 
     def _locks(self, now_us: int) -> list[LockInfo]:
         now = self._clock.now()

@@ -26,6 +26,7 @@ from dsdb.node.cluster.joining import MEET
 from dsdb.node.node_config import DRAIN_S, NodeConfig, StartError
 from dsdb.node.opening import OpenStore, open_store
 from dsdb.node.parts import NodeParts
+from dsdb.node.served_methods import serve_methods
 from dsdb.rpc import Refused, RpcError
 from dsdb.sql.memory_budget import ACCOUNT, Account
 from dsdb.storage.engine import Engine
@@ -159,6 +160,7 @@ class Node:
         parts = NodeParts(
             self._config, opened, self.address, self._clock, self._network, self._disk, self._worker, self._random, self._credentials
         )
+        serve_methods(parts)
         self.parts = parts
         self.node_id = parts.identity.node_id
         try:

@@ -9,7 +9,6 @@
 import logging
 import random
 from functools import partial
-from typing import Any
 
 import trio
 
@@ -24,11 +23,8 @@ from dsdb.coordinator.view import NodeState
 from dsdb.env import Address, Clock, Network, Offload
 from dsdb.env.tasks import BackgroundTasks, Work
 from dsdb.flow import (
-    FRAGMENT,
-    JOIN_PARTS,
     LEADERS,
     PART,
-    SURVEY,
     ExchangeBuffers,
     FragmentRunner,
     Gatherer,
@@ -40,25 +36,22 @@ from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
 from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, SchemaChanges, VersionCollector, VersionHolds
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
-from dsdb.node.activity import ACTIVITY, CANCEL, Activity
-from dsdb.node.cluster.administration import NODES, SET_NODE_STATE, Administration
+from dsdb.node.activity import Activity
+from dsdb.node.cluster.administration import Administration
 from dsdb.node.cluster.cluster_view import NodeClusterView
 from dsdb.node.cluster.joining import (
     CATALOG_RENEW,
-    JOIN,
-    MEET,
     CatalogRenewRequest,
     Membership,
     outdated_nodes,
-    serve_catalog_renew,
 )
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.cluster.range_bounds import RangeBounds
-from dsdb.node.cluster.range_checks import CHECK_RANGE, COPIES, RangeChecks
-from dsdb.node.cluster.range_descriptions import LED_RANGES, RangeDescriptions
+from dsdb.node.cluster.range_checks import RangeChecks
+from dsdb.node.cluster.range_descriptions import RangeDescriptions
 from dsdb.node.cluster.read_settings import ClusterSettings
-from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE, Recovery
-from dsdb.node.cluster.steering import SCATTER, UNDERWAY, Steering
+from dsdb.node.cluster.recovery import Recovery
+from dsdb.node.cluster.steering import Steering
 from dsdb.node.connections import ConnectionDispatcher
 from dsdb.node.duplicate import DuplicateSearch
 from dsdb.node.full_disks import describe_full_disks
@@ -71,11 +64,10 @@ from dsdb.node.roles import NodeRoles
 from dsdb.node.statistics_service import NodeStatistics
 from dsdb.node.store_directory import capacity_bytes
 from dsdb.node.timestamps import DeferredTimestamps, SystemRange
-from dsdb.node.transport import FRAME, SNAPSHOT, RpcTransport, SnapshotInstalled
+from dsdb.node.transport import RpcTransport
 from dsdb.oracle import Issuer, OracleClient
-from dsdb.oracle.server import serve_timestamps
-from dsdb.ranges import CHANGES_CALL, KV_CALL, Router
-from dsdb.rpc import Declined, Peers, Registry, RpcError, RpcServer
+from dsdb.ranges import Router
+from dsdb.rpc import Peers, Registry, RpcError, RpcServer
 from dsdb.rpc.server import Hello
 from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
@@ -90,10 +82,9 @@ from dsdb.storage import formats
 from dsdb.store.identity import keep_older_versions_out
 from dsdb.store.store import Store
 from dsdb.store.store_config import ROWS_CACHE_BYTES, StoreConfig
-from dsdb.store.store_messages import SnapshotHeader, StoreFrame, TransportError
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
-from dsdb.txn.after_commit import HURRY
+from dsdb.txn.locking.deadlocks import DeadlockDetector
 
 log = logging.getLogger("dsdb.node")
 
@@ -153,7 +144,7 @@ class NodeParts:
         self.lag = LoopLag()
         self.readiness = Readiness(self.oracle, clock)
         self.lease_changes = 0
-        self.rpc = RpcServer(self._registry())
+        self.rpc = RpcServer(Registry())
         self.rpc.cluster_id, self.rpc.node_id = self.identity.cluster_id, node_id
         self.rpc.is_given_up = lambda node_id: node_id in self.directory.given_up
         self.peers.on_refusal = self.membership.hear_refusal
@@ -175,6 +166,14 @@ class NodeParts:
         self.txn_counters = TxnCounters()
         self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers)
         self.lock_heartbeats = LockHeartbeats(self.router, self.oracle, self.tasks)
+        self.deadlocks = DeadlockDetector(
+            self.store.waits,
+            node_id,
+            self.peers,
+            nodes=lambda: [entry.node_id for entry in self.directory.entries()],
+            has_older_nodes=self.directory.has_outdated,
+            sessions=lambda: self.activity.session_parties(),
+        )
         resolver = ConflictResolver(self.router, self.oracle, self.txn_counters, self.cleaner.hurry)
         self.store.use_pusher(resolver)
         self.janitor = Janitor(self.store.abandoned_txns, self.router, self.oracle, resolver, self.cleaner, self.txn_counters, self.tasks)
@@ -412,6 +411,7 @@ class NodeParts:
             ("timestamps issued", self.issuer.run),
             ("commits cleaned up", self.cleaner.run),
             ("row locks", self.lock_heartbeats.run),
+            ("deadlocks", self.deadlocks.run),
             ("stages of queries", self.gatherer.serve),
             ("addresses of ranges", self.meta.run),
             ("known nodes", self.membership.run),
@@ -468,10 +468,11 @@ class NodeParts:
 
     async def _ask_for_report(self, node_id: NodeId, request: ReportRequest, timeout_s: float) -> ReportReply:
         if node_id == self.identity.node_id:
-            return await self._report(request)
+            return await self.report(request)
         return await self.peers.call(node_id, REPORT, request, timeout_s=timeout_s)
 
-    async def _report(self, request: ReportRequest) -> ReportReply:
+    async def report(self, request: ReportRequest) -> ReportReply:
+        """Take the coordinator's news, and return the report of this node's store."""
         self.administration.set_own_state(request.node_state)
         if request.system_range is not None:
             self.router.cache.update(request.system_range)
@@ -499,46 +500,6 @@ class NodeParts:
             advertised = Address(advertised.host, address.port)
         own, started_ms = self.identity, self.directory.next_start_ms(self.identity.node_id, self._clock.wall_ms())
         return NodeEntry(own.node_id, own.store_id, advertised.host, advertised.port, started_ms, config.locality, formats.CLUSTER)
-
-    def _registry(self) -> Registry:
-        registry = Registry()
-        registry.serve_calls(KV_CALL, self.store.serve, self.store.try_start)
-        registry.serve_calls(CHANGES_CALL, self.store.serve)
-        registry.serve_oneway(HURRY, self.cleaner.serve_hurry)
-        serve_timestamps(registry, self.issuer)
-        registry.serve_downloads(FRAGMENT, self.fragments.serve)
-        registry.serve_downloads(PART, self.exchange_buffers.serve)
-        registry.serve_downloads(JOIN_PARTS, self.joiner.serve)
-        registry.serve_downloads(SURVEY, self.statistics.surveys.serve)
-        registry.serve_calls(LEADERS, self.leaders.serve)
-        registry.serve_calls(JOIN, self.membership.serve_join)
-        registry.serve_calls(MEET, self.membership.serve_meet)
-        registry.serve_calls(CATALOG_RENEW, partial(serve_catalog_renew, self.leases))
-        registry.serve_calls(ACTIVITY, self.activity.serve)
-        registry.serve_calls(CANCEL, self.activity.serve_cancel)
-        registry.serve_calls(COPIES, self.range_checks.serve_copies)
-        registry.serve_calls(CHECK_RANGE, self.range_checks.serve_check)
-        registry.serve_calls(LED_RANGES, self.descriptions.serve)
-        registry.serve_calls(REPORT, self._report)
-        registry.serve_calls(UNDERWAY, self.steering.serve_underway)
-        registry.serve_calls(SCATTER, self.steering.serve_scatter)
-        registry.serve_calls(NODES, self.administration.serve_nodes)
-        registry.serve_calls(SET_NODE_STATE, self.administration.serve_set_node_state)
-        registry.serve_calls(RECOVERY_STATE, self.recovery.serve_state)
-        registry.serve_calls(RECOVER, self.recovery.serve_recover)
-        registry.serve_oneway(FRAME, self._receive_frame)
-        registry.serve_uploads(SNAPSHOT, self._receive_snapshot)
-        return registry
-
-    def _receive_frame(self, _: NodeId, frame: StoreFrame) -> None:
-        self.store.receive(frame)
-
-    async def _receive_snapshot(self, header: SnapshotHeader, chunks: Any) -> SnapshotInstalled:
-        try:
-            await self.store.receive_snapshot(header, chunks)
-        except TransportError as error:
-            raise Declined(str(error)) from error
-        return SnapshotInstalled()
 
     async def _ask_to_renew(self, version: int) -> None:
         async def ask(node_id: NodeId) -> None:

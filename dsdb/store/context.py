@@ -16,6 +16,7 @@ from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
 from dsdb.storage.engine.port import Engine, EngineSnapshot
 from dsdb.storage.errors import StorageError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.store.concurrency.waiter import Deadlines, LogWaits
 from dsdb.store.leases.closed_timestamps import ClosedTimestampReceiver, LateCommits
 from dsdb.store.leases.disk_health import DiskHealth
@@ -55,6 +56,8 @@ class StoreContext:
         self.delta_rows, self.folded_rows = DeltaRows(engine), FoldedRows(self.blocks)
         """Readers of rows in the engine's current state; a replica picks one (`Replica.rows`)."""
         self.deadlines = Deadlines()
+        self.waits = WaitGraph()
+        """Requests that wait for other transactions."""
         self.log_waits = LogWaits()
         """Requests that wait until a log index is applied here."""
         self.disk_health = DiskHealth(clock)

@@ -37,6 +37,7 @@ from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.lock_table import LockEntry
+from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.store.context import StoreContext
 from dsdb.store.founding import create_store
 from dsdb.store.identity import StoreIdentity, read_identity
@@ -295,6 +296,11 @@ class Store(LoopEvents):
     def use_pusher(self, pusher: TxnPusher) -> None:
         """Set the resolver of other transactions' intents.  Until then, requests that meet such intents fail."""
         self._context.txn_pusher = pusher
+
+    @property
+    def waits(self) -> WaitGraph:
+        """The waits at this node."""
+        return self._context.waits
 
     def write_counts(self) -> dict[RangeId, int]:
         """Return the number of writes applied in each range led here, since this store opened or the range was created."""

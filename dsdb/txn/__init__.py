@@ -9,7 +9,7 @@ from dsdb.txn.conflict_resolution import ConflictResolver
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.factory import AttemptIds, TransactionFactory
 from dsdb.txn.janitor import Janitor
-from dsdb.txn.row_locks import LockHeartbeats
+from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.transaction import KvTransaction, StageTransaction
 
 __all__ = [

@@ -12,7 +12,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.after_commit import TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
-from dsdb.txn.row_locks import LockHeartbeats
+from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.sender import PATIENCE_S, Sender
 from dsdb.txn.transaction import KvTransaction, TxnServices
 

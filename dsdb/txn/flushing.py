@@ -43,9 +43,9 @@ from dsdb.txn.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.buffer import Layer
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
+from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.port_errors import lost_error
 from dsdb.txn.read_spans import condense, spans_of_keys
-from dsdb.txn.row_locks import LockHeartbeats
 from dsdb.txn.sender import Sender
 
 PREWRITE_KEYS_MAX = 1_024

@@ -31,7 +31,7 @@ from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockWait, NewerReply
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError, SqlError
 from dsdb.sql.memory_budget import FREE_BYTES, Holding
-from dsdb.sql.ports import PortError, RowWait, TransactionRetryError, TransactionState, VersionBatch
+from dsdb.sql.ports import LockStrength, PortError, RowWait, TransactionRetryError, TransactionState, VersionBatch
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
@@ -46,6 +46,7 @@ from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.key_reads import KeyReads, read_in_one_range
 from dsdb.txn.limits import TxnLimits
+from dsdb.txn.locking.row_locks import LockHeartbeats, TxnLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import (
     below_threshold_error,
@@ -55,7 +56,6 @@ from dsdb.txn.port_errors import (
     port_error,
 )
 from dsdb.txn.read_spans import ReadSpans, UnrecordedReadSpans
-from dsdb.txn.row_locks import LockHeartbeats, TxnLocks
 from dsdb.txn.sender import FEW_ITEMS, Sender
 from dsdb.txn.span_scans import Cursor, SpanScans
 from dsdb.txn.value_cache import CACHED_KEYS_MAX, ValueCache
@@ -184,7 +184,12 @@ class KvTransaction(msgspec.Struct, eq=False):
         return [own[key].value if key in own else next(below) for key in keys]
 
     async def get_locked(
-        self, keys: Sequence[bytes], *, wait: RowWait = RowWait.WAIT, timeout_s: float | None = None
+        self,
+        keys: Sequence[bytes],
+        *,
+        wait: RowWait = RowWait.WAIT,
+        timeout_s: float | None = None,
+        strength: LockStrength = LockStrength.UPDATE,
     ) -> list[tuple[bool, bytes | None]]:
         """Lock keys, then read them.  Keys that this transaction has written need no lock."""
         if self._past is not None:

@@ -34,6 +34,7 @@ from dsdb.sql.ports import (
     DeadlineExceededError,
     KeyExistsError,
     LeafStage,
+    LockStrength,
     RowLockedError,
     RowWait,
     TransactionRetryError,
@@ -118,7 +119,12 @@ class LocalTransaction:
         return self._start_ts or self._read_ts
 
     async def get_locked(
-        self, keys: Sequence[bytes], *, wait: RowWait = RowWait.WAIT, timeout_s: float | None = None
+        self,
+        keys: Sequence[bytes],
+        *,
+        wait: RowWait = RowWait.WAIT,
+        timeout_s: float | None = None,
+        strength: LockStrength = LockStrength.UPDATE,
     ) -> list[tuple[bool, bytes | None]]:
         locks = self.store.locks
         locked = [locks.get(key, self) is self for key in keys]

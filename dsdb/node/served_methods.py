@@ -1,0 +1,74 @@
+"""The methods that a node serves to other nodes, and the part that serves each."""
+
+from functools import partial
+from typing import Any
+
+from dsdb.coordinator.store_reports import REPORT
+from dsdb.flow import (
+    FRAGMENT,
+    JOIN_PARTS,
+    LEADERS,
+    PART,
+    SURVEY,
+)
+from dsdb.node.activity import ACTIVITY, CANCEL
+from dsdb.node.cluster.administration import NODES, SET_NODE_STATE
+from dsdb.node.cluster.joining import (
+    CATALOG_RENEW,
+    JOIN,
+    MEET,
+    serve_catalog_renew,
+)
+from dsdb.node.cluster.range_checks import CHECK_RANGE, COPIES
+from dsdb.node.cluster.range_descriptions import LED_RANGES
+from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE
+from dsdb.node.cluster.steering import SCATTER, UNDERWAY
+from dsdb.node.parts import NodeParts
+from dsdb.node.transport import FRAME, SNAPSHOT, SnapshotInstalled
+from dsdb.oracle.server import serve_timestamps
+from dsdb.ranges import CHANGES_CALL, KV_CALL
+from dsdb.rpc import Declined
+from dsdb.store.store import Store
+from dsdb.store.store_messages import SnapshotHeader, TransportError
+from dsdb.txn.after_commit import HURRY
+from dsdb.txn.locking.deadlocks import WAITS
+
+
+def serve_methods(parts: NodeParts) -> None:
+    """Register the handlers of all methods with the node's RPC server."""
+    registry = parts.rpc.registry
+    registry.serve_calls(KV_CALL, parts.store.serve, parts.store.try_start)
+    registry.serve_calls(CHANGES_CALL, parts.store.serve)
+    registry.serve_calls(WAITS, parts.deadlocks.serve, parts.deadlocks.try_serve)
+    registry.serve_oneway(HURRY, parts.cleaner.serve_hurry)
+    serve_timestamps(registry, parts.issuer)
+    registry.serve_downloads(FRAGMENT, parts.fragments.serve)
+    registry.serve_downloads(PART, parts.exchange_buffers.serve)
+    registry.serve_downloads(JOIN_PARTS, parts.joiner.serve)
+    registry.serve_downloads(SURVEY, parts.statistics.surveys.serve)
+    registry.serve_calls(LEADERS, parts.leaders.serve)
+    registry.serve_calls(JOIN, parts.membership.serve_join)
+    registry.serve_calls(MEET, parts.membership.serve_meet)
+    registry.serve_calls(CATALOG_RENEW, partial(serve_catalog_renew, parts.leases))
+    registry.serve_calls(ACTIVITY, parts.activity.serve)
+    registry.serve_calls(CANCEL, parts.activity.serve_cancel)
+    registry.serve_calls(COPIES, parts.range_checks.serve_copies)
+    registry.serve_calls(CHECK_RANGE, parts.range_checks.serve_check)
+    registry.serve_calls(LED_RANGES, parts.descriptions.serve)
+    registry.serve_calls(REPORT, parts.report)
+    registry.serve_calls(UNDERWAY, parts.steering.serve_underway)
+    registry.serve_calls(SCATTER, parts.steering.serve_scatter)
+    registry.serve_calls(NODES, parts.administration.serve_nodes)
+    registry.serve_calls(SET_NODE_STATE, parts.administration.serve_set_node_state)
+    registry.serve_calls(RECOVERY_STATE, parts.recovery.serve_state)
+    registry.serve_calls(RECOVER, parts.recovery.serve_recover)
+    registry.serve_oneway(FRAME, lambda _, frame: parts.store.receive(frame))
+    registry.serve_uploads(SNAPSHOT, partial(_receive_snapshot, parts.store))
+
+
+async def _receive_snapshot(store: Store, header: SnapshotHeader, chunks: Any) -> SnapshotInstalled:
+    try:
+        await store.receive_snapshot(header, chunks)
+    except TransportError as error:
+        raise Declined(str(error)) from error
+    return SnapshotInstalled()
