@@ -4,7 +4,7 @@
             └─▶ StageRunner ─ run(leaf stage) ─▶ Arrow record batches      (queries: many rows)
 
 Invariants:
-- All reads of a transaction are at one timestamp, and include its own buffered writes.
+- Reads include the transaction's own writes.  All are at one timestamp, unless a weaker `Isolation` says otherwise.
 - Other transactions see no write before `commit`.  A large transaction stores writes earlier, by `flush`; `rollback` then removes them.
 
 A Transaction and a StageRunner raise the errors at the end of this file, SqlErrors, or Cancelled.
@@ -184,6 +184,16 @@ class LockStrength(IntEnum):
     UPDATE = 3
 
 
+class Isolation(StrEnum):
+    """What a commit checks.  Below SERIALIZABLE: only written keys, locked reads, and reads within `Transaction.checked`."""
+
+    SERIALIZABLE = "serializable"
+    REPEATABLE_READ = "repeatable read"
+    """Snapshot isolation: one read timestamp for the transaction."""
+    READ_COMMITTED = "read committed"
+    """One read timestamp for each statement."""
+
+
 class VersionBatch(NamedTuple):
     """Versions of rows as columns of equal length, by key, those of a key from the newest to the oldest."""
 
@@ -203,6 +213,21 @@ class SpanScan(NamedTuple):
 
 class Transaction(Protocol):
     """The reads and writes of one transaction: a single statement, a transaction block, or a change of the catalogue."""
+
+    isolation: Isolation
+    """SERIALIZABLE, unless it is set before the first read or write."""
+
+    def begin_statement(self) -> None:
+        """Under READ COMMITTED, let the next read take a new timestamp.  No read may be in progress."""
+
+    def checked(self) -> AbstractContextManager[None]:
+        """Read for a constraint: the commit fails if these rows have changed.  Under SERIALIZABLE that holds for all reads anyway.
+
+        At weaker levels they are read at a fresh timestamp, which the first of them takes: so wait for locks before.
+        """
+
+    async def exist(self, keys: Sequence[bytes]) -> list[bool]:
+        """Tell which keys have rows, as a checked read.  Other transactions may update these rows, but not remove them."""
 
     @property
     def start_ts(self) -> Timestamp | None:
@@ -232,7 +257,9 @@ class Transaction(Protocol):
         """Lock rows until the transaction ends, then read them.  Return for each key whether it is locked, and the value.
 
         The read timestamp may move forward, once it is certain that no row read before has changed.
-        Raises RowLockedError, DeadlockError; TransactionRetryError if a row that the transaction read before has changed.
+        Raises RowLockedError, DeadlockError; TransactionRetryError if a row that the transaction read before has changed.  Under READ
+        COMMITTED only the statement's reads count, and the error is StatementRetryError.  Under REPEATABLE READ, a row that is newer than
+        the read timestamp raises ConcurrentUpdateError, except within `checked`.  At both levels KEY_SHARE accepts updates, as in `exist`.
         """
 
     def has_read(self, keys: Sequence[bytes]) -> bool:
@@ -305,7 +332,7 @@ class Transaction(Protocol):
         """Forget a savepoint and all later ones.  The writes stay."""
 
     def rollback_to(self, savepoint: int) -> None:
-        """Drop the writes and savepoints after a savepoint.  The reads stay recorded."""
+        """Drop the writes and savepoints after a savepoint.  Under SERIALIZABLE the reads stay recorded."""
 
     def describe(self) -> "TransactionState":
         """Return the transaction's state and sizes."""
@@ -488,6 +515,17 @@ class TransactionRetryError(PortError):
     def __init__(self, message: str, key: bytes | None = None) -> None:
         super().__init__(message)
         self.key = key
+
+
+class StatementRetryError(TransactionRetryError):
+    """Under READ COMMITTED, a row that the statement read has changed: roll back to before the statement, and run it again.
+
+    The transaction keeps its locks.
+    """
+
+
+class ConcurrentUpdateError(TransactionRetryError):
+    """Under REPEATABLE READ, a row to be locked is newer than the transaction's read timestamp."""
 
 
 class CommitDisturbedError(TransactionRetryError):

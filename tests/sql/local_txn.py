@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 
 import duckdb
 import pyarrow as pa
@@ -31,12 +31,15 @@ from dsdb.sql.cluster_ports import (
 from dsdb.sql.execute.engine.engine_errors import sql_error
 from dsdb.sql.execute.engine.python_functions import EngineFunctions
 from dsdb.sql.ports import (
+    ConcurrentUpdateError,
     DeadlineExceededError,
+    Isolation,
     KeyExistsError,
     LeafStage,
     LockStrength,
     RowLockedError,
     RowWait,
+    StatementRetryError,
     TransactionRetryError,
     TransactionState,
     VersionBatch,
@@ -95,12 +98,49 @@ class LocalTransaction:
     def __init__(self, store: LocalStore, read_ts: Timestamp | None = None, start_ts: Timestamp | None = None) -> None:
         self.store = store
         self._read_ts = read_ts
-        self._log: list[tuple[bytes, bytes | None, bool]] = []
+        self._log: list[tuple[bytes, bytes | None, bool] | None] = []
+        """Key, value, and whether the key must be absent; None for a savepoint."""
         self.writes: dict[bytes, bytes | None] = {}
         """The last write of each key in the log."""
         self._read_spans: list[Span] = []
         self._start_ts = start_ts
         self._attempt = next(store.attempts).to_bytes(16)
+        self.isolation = Isolation.SERIALIZABLE
+        self._checks: list[tuple[int, Span, Timestamp]] = []
+        """Below SERIALIZABLE, what the commit checks: length of the log at the time, span, and since when."""
+        self._present: list[tuple[int, bytes]] = []
+        """Length of the log at the time, and a key that must still exist at the commit."""
+        self._is_checked = False
+
+    def begin_statement(self) -> None:
+        if self.isolation is Isolation.READ_COMMITTED:
+            self._start_ts, self._read_ts, self._read_spans = self.start_ts, None, []
+
+    @contextlib.contextmanager
+    def checked(self) -> Iterator[None]:
+        if self.isolation is Isolation.SERIALIZABLE:
+            yield
+            return
+        outer = self._read_ts or self.store.timestamp(), self._read_spans, self._is_checked
+        self._read_ts, self._read_spans, self._is_checked = self.store.timestamp(), [], True
+        try:
+            yield
+        finally:
+            self._check(self._read_spans)
+            self._read_ts, self._read_spans, self._is_checked = outer
+
+    def _check(self, spans: Iterable[Span]) -> None:
+        if self.isolation is not Isolation.SERIALIZABLE and self._read_ts is not None:
+            self._checks += [(len(self._log), span, self._read_ts) for span in spans]
+
+    async def exist(self, keys: Sequence[bytes]) -> list[bool]:
+        with self.checked():
+            with self.unrecorded():
+                found = [value is not None for value in await self.get(keys)]
+            stored = [(key, is_there) for key, is_there in zip(keys, found) if key not in self.writes]
+            self._present += [(len(self._log), key) for key, is_there in stored if is_there]
+            self._read_spans += [point_span(key) for key, is_there in stored if not is_there]
+        return found
 
     async def read_timestamp(self) -> Timestamp:
         if self._read_ts is None:
@@ -133,11 +173,15 @@ class LocalTransaction:
         locks.update({key: self for key, is_locked in zip(keys, locked) if is_locked})
         ts = await self.read_timestamp()
         if any(version is not None and version.ts > ts for version in (mvcc.newest(self.store.engine, key) for key in keys)):
+            if self.isolation is Isolation.REPEATABLE_READ and not self._is_checked:
+                raise ConcurrentUpdateError("a row has changed since the transaction began", keys[0])
             self._read_ts = self.store.timestamp()
+            error = StatementRetryError if self.isolation is Isolation.READ_COMMITTED else TransactionRetryError
             for span in self._read_spans:
                 changed = None if span.is_empty else mvcc.changed(self.store.engine, span, ts, View(self._read_ts))
                 if changed is not None:
-                    raise TransactionRetryError("a row that was read has changed", changed[0])
+                    raise error("a row that was read has changed", changed[0])
+        self._check(point_span(key) for key, is_locked in zip(keys, locked) if is_locked)
         return [(is_locked, value if is_locked else None) for is_locked, value in zip(locked, await self.get(keys))]
 
     is_full = False
@@ -210,6 +254,7 @@ class LocalTransaction:
     def _write(self, key: bytes, value: bytes | None, must_be_absent: bool) -> None:
         self._log.append((key, value, must_be_absent))
         self.writes[key] = value
+        self._check([point_span(key)])
 
     def insert(self, key: bytes, value: bytes) -> None:
         self._write(key, value, key not in self.writes)
@@ -221,11 +266,15 @@ class LocalTransaction:
         self._write(key, None, False)
 
     def savepoint(self, *, is_kept: bool = True) -> int:
-        return len(self._log)
+        self._log.append(None)
+        return len(self._log) - 1
 
     def rollback_to(self, savepoint: int) -> None:
-        del self._log[savepoint:]
-        self.writes = {key: value for key, value, _ in self._log}
+        del self._log[savepoint + 1 :]
+        if self.isolation is not Isolation.SERIALIZABLE:
+            self._checks = [check for check in self._checks if check[0] <= savepoint]
+            self._present = [check for check in self._present if check[0] <= savepoint]
+        self.writes = {key: value for key, value, _ in filter(None, self._log)}
 
     def describe(self) -> TransactionState:
         size = sum(len(key) + len(value or b"") for key, value in self.writes.items())
@@ -250,12 +299,17 @@ class LocalTransaction:
             self.store.before_commit(self)
         commit_ts = self.store.timestamp()
         engine = self.store.engine
-        if self._read_ts is not None:
-            for span in self._read_spans:
-                changed = None if span.is_empty else mvcc.changed(engine, span, self._read_ts, View(commit_ts))
-                if changed is not None:
-                    raise TransactionRetryError("a row that was read has changed", changed[0])
-        for key in sorted({key for key, _, must_be_absent in self._log if must_be_absent}):
+        checks = [(span, low) for _, span, low in self._checks]
+        if self._read_ts is not None and self.isolation is Isolation.SERIALIZABLE:
+            checks = [(span, self._read_ts) for span in self._read_spans]
+        for span, low in checks:
+            changed = None if span.is_empty else mvcc.changed(engine, span, low, View(commit_ts))
+            if changed is not None:
+                raise TransactionRetryError("a row that was read has changed", changed[0])
+        for _, key in self._present:
+            if mvcc.get_many(engine, [key], View(commit_ts)) == [None]:
+                raise TransactionRetryError("a row that was read has changed", key)
+        for key in sorted({key for key, _, must_be_absent in filter(None, self._log) if must_be_absent}):
             [stored] = mvcc.get_many(engine, [key], View(commit_ts))
             if stored is not None:
                 raise KeyExistsError(key)

@@ -98,7 +98,7 @@ def test_reading_only_changes_gives_the_same_catalogue_as_reading_all(seed: int,
             editor.write(txn)
             if chance.random() < 0.1:
                 # A node of an earlier release writes no list of changes.
-                txn._log = [entry for entry in txn._log if entry[0] != CHANGES_KEY]
+                txn._log = [entry for entry in txn._log if not entry or entry[0] != CHANGES_KEY]
                 txn.writes.pop(CHANGES_KEY, None)
             await txn.commit()
             whole = contents(await load_catalog(store.begin()))
