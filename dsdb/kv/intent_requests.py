@@ -116,6 +116,8 @@ class PrewriteRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     If the key exists, the error is KeyExists if it already existed at `read_ts`, else Conflict.
     """
     read_ts: Timestamp | None = None
+    is_checked: bool = False
+    """A key with a version above `read_ts` is a Conflict (rule 37).  Older nodes ignore this."""
 
 
 class PrewriteReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

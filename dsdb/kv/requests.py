@@ -162,6 +162,12 @@ class RefreshRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     spans: tuple[Span, ...]
     low: Timestamp
     high: Timestamp
+    lows: tuple[Timestamp, ...] = ()
+    """For each span its own low, at or above `low`; or empty (rule 36).  Older nodes ignore this, and find more conflicts."""
+
+    def low_of(self, at: int) -> Timestamp:
+        """Return the low of the span at a position."""
+        return self.lows[at] if self.lows else self.low
 
 
 class RefreshReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -17,8 +17,9 @@ Invariants:
 Sans-I/O.
 """
 
-from bisect import bisect_left, insort
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Sequence
+from operator import itemgetter
 
 import msgspec
 
@@ -148,6 +149,16 @@ class WriteBuffer(msgspec.Struct, eq=False):
         """Create a savepoint: return the current sequence, and start the next one."""
         self._sequence += 1
         return self._sequence - 1
+
+    @property
+    def sequence(self) -> int:
+        """The sequence of the next write."""
+        return self._sequence
+
+    def written_after(self, savepoint: int) -> list[tuple[bytes, int]]:
+        """Return the key and the sequence of each buffered write after a savepoint, oldest first."""
+        begin = bisect_right(self._journal, savepoint, key=itemgetter(2))
+        return [(key, sequence) for key, _, sequence in self._journal[begin:]]
 
     def open_mark(self) -> Mark:
         """Add a mark after the writes so far to `marks`.  The writes before it must not be rolled back while it is there."""

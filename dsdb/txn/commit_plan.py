@@ -1,12 +1,17 @@
 """The input of a commit: the writes and reads of one attempt, fixed when the client asks for the commit; and the refresh of its reads."""
 
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
 import msgspec
 
+from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.requests import RefreshRequest, Write
+from dsdb.kv.requests import ReadReply, ReadRequest, RefreshRequest, Write
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.counters import TxnCounters
+from dsdb.txn.key_reads import READ_KEYS_MAX
 from dsdb.txn.sender import Sender
 
 REFRESH_SPANS_MAX = 1_000
@@ -31,21 +36,54 @@ class CommitPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The first timestamp of the transaction's first attempt, if it has one yet."""
     holds_locks: bool = False
     """Other transactions may be waiting for this one."""
+    present: tuple[bytes, ...] = ()
+    """Keys that had rows at read_ts, and must have rows at the commit timestamp (rule 38).  Ascending; none of them is written."""
 
 
 async def refresh(sender: Sender, counters: TxnCounters, plan: CommitPlan, spans: tuple[Span, ...] | list[Span], high: Timestamp) -> None:
-    """Check in all ranges that the spans are unchanged up to `high`, and record them as read there (rule 7).
+    """Check in all ranges that the spans are unchanged up to `high`, and that the plan's present keys have rows there (rules 7 and 38).
 
-    Raises KvError, such as Conflict.  Leaseholders push or resolve the intents of other transactions first.
+    Both are recorded as read at `high`.  Raises KvError, such as Conflict.  Leaseholders push or resolve foreign intents first.
     """
     low = plan.read_ts
-    if low is None or high <= low or not spans:
+    if low is None or high <= low or not (spans or plan.present):
         return
     counters.refreshes += 1
-    await sender.send_by_range(
+    refresh_spans = partial(
+        sender.send_by_range,
         spans,
         sender.router.group_spans_by_range,
         lambda desc, group: RefreshRequest(desc.range_id, plan.attempt, group, low, high),
         items_max=REFRESH_SPANS_MAX,
         is_reading=True,
     )
+    if plan.present:
+        await all_hold(sender, [partial(refresh_present, sender, plan.attempt, plan.present, high), *([refresh_spans] if spans else [])])
+    else:
+        await refresh_spans()
+
+
+async def refresh_present(sender: Sender, attempt: AttemptId, keys: Sequence[bytes], high: Timestamp) -> None:
+    """Read keys (ascending) at `high`, and raise KvError Conflict if one has no row (rule 38)."""
+    while keys:
+        replies = await sender.send_by_range(
+            keys,
+            sender.router.group_keys_by_range,
+            lambda desc, group: ReadRequest(desc.range_id, group, high, attempt, may_cut=True),
+            items_max=READ_KEYS_MAX,
+            is_reading=True,
+        )
+        rest: list[bytes] = []
+        for group, reply in replies:
+            assert isinstance(reply, ReadReply)
+            if None in reply.values:
+                raise KvError(Conflict(group[reply.values.index(None)], high))
+            rest += group[len(reply.values) :]
+        keys = sorted(rest)
+
+
+async def all_hold(sender: Sender, refreshes: Sequence[Callable[[], Awaitable[object]]]) -> None:
+    """Run refreshes in one round.  Raises KvError after all have ended: a Conflict if there is one."""
+    failed = [result for result in await sender.round(refreshes) if isinstance(result, KvError)]
+    if failed:
+        raise next((error for error in failed if isinstance(error.detail, Conflict)), failed[0])

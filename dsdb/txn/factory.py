@@ -14,7 +14,8 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.sender import PATIENCE_S, Sender
-from dsdb.txn.transaction import KvTransaction, TxnServices
+from dsdb.txn.transaction import KvTransaction
+from dsdb.txn.writes import TxnServices
 
 PATIENCE_AGAIN_S = 5.0
 """Least patience of a repeated attempt, however long earlier ones took.  It exceeds the time of any fail-over."""

@@ -109,8 +109,10 @@ class FlushedWrites:
         """Return a sender with full patience for one operation."""
         return Sender(self._router, self._oracle)
 
-    async def flush(self, layers: Sequence[Layer], marks: Sequence[int], ts: Timestamp) -> None:
-        """Lay intents for the layers of a buffer, at `ts` or above.  marks: open savepoints, ascending.
+    async def flush(self, layers: Sequence[Layer], marks: Sequence[int], ts: Timestamp, *, is_checked: bool = False) -> None:
+        """Lay intents for the layers of a buffer, at `ts` or above.
+
+        marks: open savepoints, ascending.  is_checked: a key with a version above `ts` is a conflict (rule 37).
 
         After a KvError, ProgramLimitError or TransactionRetryError, the transaction can only be rolled back.
         """
@@ -129,7 +131,7 @@ class FlushedWrites:
         laid: set[bytes] = set()
         for layer, each in zip(layers, keys):
             if each:
-                await self._lay(layer, each, tuple([mark for mark in marks if mark < layer.sequence]), ts, laid)
+                await self._lay(layer, each, tuple([mark for mark in marks if mark < layer.sequence]), ts, laid, is_checked)
         self._counters.flushes += 1
         self.is_lost = False
 
@@ -173,7 +175,9 @@ class FlushedWrites:
         assert isinstance(reply, RecordReply)
         return reply.status
 
-    async def _lay(self, layer: Layer, keys: list[bytes], marks: tuple[int, ...], ts: Timestamp, laid: set[bytes]) -> None:
+    async def _lay(
+        self, layer: Layer, keys: list[bytes], marks: tuple[int, ...], ts: Timestamp, laid: set[bytes], is_checked: bool
+    ) -> None:
         meta, writes, sequence = self.meta, layer.writes, layer.sequence
         read_ts = ts
         # An earlier layer has already checked the keys that it wrote.
@@ -183,7 +187,7 @@ class FlushedWrites:
         def make(desc: RangeDescriptor, group: tuple[bytes, ...]) -> PrewriteRequest:
             values = tuple([writes[key].value for key in group])
             flags = bytes([key in absent for key in group]) if absent else b""
-            return PrewriteRequest(desc.range_id, meta, ts, group, values, sequence, marks, flags, read_ts)
+            return PrewriteRequest(desc.range_id, meta, ts, group, values, sequence, marks, flags, read_ts, is_checked)
 
         size = sum([len(key) + len(writes[key].value or b"") for key in keys])
         items_max = max(1, min(PREWRITE_KEYS_MAX, PREWRITE_BYTES * len(keys) // max(size, 1)))

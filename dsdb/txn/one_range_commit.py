@@ -60,7 +60,7 @@ class OneRangeCommit:
         entry = sender.router.cache.lookup(self._least)
         if entry is None or self._greatest >= entry.end_key:
             return None
-        if plan.reads and (plan.reads[0].start < entry.start_key or plan.reads[-1].end > entry.end_key):
+        if plan.present or (plan.reads and (plan.reads[0].start < entry.start_key or plan.reads[-1].end > entry.end_key)):
             return None
         ts = sender.oracle.fresh_nowait() if plan.read_ts is None else None
         first_ts = ts or self._recent_ts()
@@ -140,13 +140,14 @@ class OneRangeCommit:
         whole = Span(entry.start_key, entry.end_key)
         if self._greatest >= whole.end:
             return None
-        if not plan.reads or (whole.start <= plan.reads[0].start and plan.reads[-1].end <= whole.end):
+        if not plan.present and (not plan.reads or (whole.start <= plan.reads[0].start and plan.reads[-1].end <= whole.end)):
             # The usual case, in which thousands of spans need not be cut one by one.
             return self._request(entry, ts, plan.reads, has_other_reads=False)
         elsewhere = spans_outside(plan.reads, whole)
-        if elsewhere:
-            # The gateway chooses the timestamp, because only it can refresh the reads in other ranges.  It refreshes before each send,
-            # because a split may have moved some reads to another range.
+        has_other_reads = bool(elsewhere or plan.present)
+        if has_other_reads:
+            # The gateway chooses the timestamp, because only it refreshes present keys, and the reads in other ranges.  It refreshes
+            # before each send, because a split may have moved some reads to another range.
             ts = plan.read_ts if ts is None else ts
             assert ts is not None
             try:
@@ -157,7 +158,7 @@ class OneRangeCommit:
                     raise KvError(AmbiguousResult(str(error))) from error
                 raise
         local = tuple([span.clipped(whole) for span in plan.reads if span.overlaps(whole)])
-        return self._request(entry, ts, local, has_other_reads=bool(elsewhere))
+        return self._request(entry, ts, local, has_other_reads=has_other_reads)
 
     def _request(self, entry: CachedRange, ts: Timestamp | None, reads: tuple[Span, ...], *, has_other_reads: bool) -> CommitRequest:
         plan = self.plan

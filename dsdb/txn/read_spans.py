@@ -2,12 +2,13 @@
 
 Invariants:
 - They cover every key that was read, also where no row was found.  They may cover more.
+- A key in `present` must only keep a row (rule 38).  Once the transaction writes it, it becomes a span.
 - Their number is limited.  If there are too many, neighbours are joined, which may cause a needless restart, never a missed conflict.
 
 Sans-I/O.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 
 import msgspec
 
@@ -26,6 +27,8 @@ class ReadSpans(msgspec.Struct, eq=False):
     _keys: list[bytes] = []
     """Single keys that are not among the spans yet.  Most transactions only read, and never need their spans."""
     _is_merged: bool = True
+    present: frozenset[bytes] | set[bytes] = frozenset()
+    """Keys of which the transaction only knows that they have rows.  Others only read this."""
 
     def add(self, span: Span) -> None:
         """Add a span."""
@@ -41,6 +44,21 @@ class ReadSpans(msgspec.Struct, eq=False):
         self._keys += keys
         if len(self._keys) >= SPANS_MAX:
             self._merge()
+
+    def add_present(self, keys: Sequence[bytes]) -> None:
+        """Add keys that must keep their rows.  If there are too many, they must stay unchanged instead."""
+        if len(self.present) + len(keys) > SPANS_MAX:
+            self.add_keys(keys)
+        elif isinstance(self.present, set):
+            self.present.update(keys)
+        elif keys:
+            self.present = set(keys)
+
+    def note_written(self, keys: Container[bytes]) -> None:
+        """Turn present keys into spans before the transaction lays intents on them, which would hide the rows of others from it."""
+        if written := sorted([key for key in self.present if key in keys]):
+            self.present = set(self.present).difference(written)
+            self.add_keys(written)
 
     def merged(self) -> tuple[Span, ...]:
         """Return the spans, disjoint and ascending."""
@@ -66,6 +84,7 @@ class UnrecordedReadSpans:
         """Add them to the recorded spans after all."""
         for span in self.spans.merged():
             self._recorded.add(span)
+        self._recorded.add_present(sorted(self.spans.present))
 
 
 def merge(spans: Iterable[Span]) -> list[Span]:

@@ -40,7 +40,7 @@ class Writers(Bank):
         await third.get_locked([KEYS[0]])
         await third.rollback()
         assert younger_than(committed_at, second), f"through {name}, behind a commit"
-        assert younger_than(second._read_ts, third), f"through {name}, behind a read"
+        assert younger_than(second.read_ts, third), f"through {name}, behind a read"
 
 
 def younger_than(ts: Timestamp | None, txn: KvTransaction) -> bool:

@@ -13,7 +13,8 @@ Invariants:
 - The replica holds the lease when it evaluates a reply.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from itertools import repeat
 from typing import Any, TypeAlias
 
 import msgspec
@@ -327,7 +328,7 @@ def evaluate_commit(
         elif newest_ts <= request.read_ts:
             written = set(keys)
             searched = [span for span in searched if span.start not in written or span.end != span.start + b"\x00"]
-        _refresh(replica, request.reads, request.read_ts, ts, attempt, searched=searched)
+        _refresh(replica, request.reads, request.read_ts, ts, attempt, searched=zip(searched, repeat(request.read_ts)))
     if existing is not None:
         # The error tells the client that the key exists at this timestamp, which makes it a read.
         cache.note_key(existing, ts, None)
@@ -375,9 +376,18 @@ def _bound(
 
 
 def _refresh(
-    replica: Replica, spans: Sequence[Span], low: Timestamp, high: Timestamp, attempt: AttemptId, *, searched: Sequence[Span]
+    replica: Replica,
+    spans: Sequence[Span],
+    low: Timestamp,
+    high: Timestamp,
+    attempt: AttemptId,
+    *,
+    searched: Iterable[tuple[Span, Timestamp]],
 ) -> None:
-    """Record spans as read at `high`, unless one of `searched` has changed.  The caller knows that the others have not."""
+    """Record spans as read at `high`, unless one of `searched` has changed since its timestamp, which is `low` or later.
+
+    The caller knows that the others have not.
+    """
     threshold = replica.machine.state.threshold
     if low < threshold:
         # Garbage collection may have removed a deletion in (low, high].
@@ -386,10 +396,10 @@ def _refresh(
         replica.require_span(span)
     view = View(high, attempt, replica.passable, replica.committed)
     met: list[tuple[bytes, Intent]] = []
-    for span in searched:
+    for span, since in searched:
         try:
             replica.machine.provisional.check_refresh(span, high, attempt, replica.passable)
-            found = replica.rows.changed(span, low, view)
+            found = replica.rows.changed(span, since, view)
         except IntentsFoundError as error:
             met += error.intents
             continue
@@ -405,7 +415,8 @@ def refresh(replica: Replica, request: RefreshRequest) -> None:
     """Check that spans are unchanged in (low, high], and record them as read at `high` (rule 7).  Raises Blocked, IntentsMet, KvError."""
     for span in request.spans:
         check_span_read(replica, span, request.high)
-    _refresh(replica, request.spans, request.low, request.high, request.attempt, searched=request.spans)
+    searched = zip(request.spans, request.lows or repeat(request.low))
+    _refresh(replica, request.spans, request.low, request.high, request.attempt, searched=searched)
 
 
 def record_refresh(replica: Replica, request: RefreshRequest, spans: Sequence[Span]) -> None:

@@ -410,4 +410,4 @@ def _slice(request: PrewriteRequest, begin: int) -> Writes:
                 break
             end += 1
     keys, absent = request.keys[begin:end], request.absent[begin:end]
-    return Writes(keys, request.values[begin:end], request.sequence, request.marks, absent, request.read_ts)
+    return Writes(keys, request.values[begin:end], request.sequence, request.marks, absent, request.read_ts, request.is_checked)

@@ -301,7 +301,7 @@ class RequestServer:
                 with self._context.snapshot() as snapshot:
                     rows = replica.rows_of(snapshot)
                     while rest:
-                        for found in rows.changes(rest[0], request.low, view):
+                        for found in rows.changes(rest[0], request.low_of(-len(rest)), view):
                             if found is not None:
                                 raise KvError(Conflict(*found))
                             await trio.lowlevel.checkpoint()

@@ -18,7 +18,7 @@ from itertools import pairwise
 
 import msgspec
 
-from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError
+from dsdb.kv.errors import BelowThreshold, Conflict, InvalidRequest, KeyExists, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import (
     RECORD_SPANS_MAX,
@@ -92,6 +92,7 @@ class Writes(msgspec.Struct, frozen=True, gc=False):
     marks: tuple[int, ...] = ()
     absent: bytes = b""
     read_ts: Timestamp | None = None
+    is_checked: bool = False
 
 
 def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> PrewriteCommand | PrewriteReply:
@@ -125,6 +126,8 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
             kept = kept_writes(intent, writes.marks)
             if kept:
                 older.append((len(missing), kept))
+        elif writes.is_checked:
+            _check_unchanged(key, current, writes.read_ts or MIN_TIMESTAMP, threshold)
         if key in in_blocks:
             if not (writes.absent and writes.absent[at]):
                 raise own_block_error(key)
@@ -154,6 +157,15 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
         sequence=sequence,
         older=tuple(older),
     )
+
+
+def _check_unchanged(key: bytes, standing: KeyState, since: Timestamp, threshold: Timestamp) -> None:
+    """Raise KvError unless a key has no version above `since` (rule 37).  From then on, its intent keeps other writers out."""
+    if since < threshold:
+        # Garbage collection may have removed a deletion.
+        raise KvError(BelowThreshold(threshold))
+    if standing.ts > since:
+        raise KvError(Conflict(key, standing.ts))
 
 
 def kept_writes(intent: Intent, marks: Sequence[int]) -> tuple[tuple[int, bytes | None], ...]:

@@ -1,0 +1,156 @@
+"""What the commit of a transaction below SERIALIZABLE checks: keys and spans, each with its own low timestamp (rule 36).
+
+    written keys, locked reads, checked reads ─▶ `keys`, `spans`: no version may lie above the low
+    existence checks, locks FOR KEY SHARE     ─▶ `present`: must still have a row (rule 38)
+
+Invariants:
+- A check that is added again keeps the lower low, and the earlier place among the savepoints.
+- Their number is limited.  If there are too many, they are joined, which may cause a needless conflict, never a missed one.
+"""
+
+from bisect import bisect_right
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from functools import partial
+from typing import NamedTuple, TypeVar
+
+from dsdb.kv.descriptor import RangeDescriptor
+from dsdb.kv.ids import AttemptId
+from dsdb.kv.requests import RefreshRequest
+from dsdb.storage.keys import Span, key_after, point_span
+from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+from dsdb.txn.commit_plan import REFRESH_SPANS_MAX, all_hold, refresh_present
+from dsdb.txn.read_spans import SPANS_MAX, ReadSpans, condense, spans_of_keys
+from dsdb.txn.sender import Sender
+
+KEYS_MAX = 200_000
+"""Single keys, of some 150 bytes each: twice as many as one statement may lock."""
+
+K = TypeVar("K", bytes, Span)
+
+
+class Check(NamedTuple):
+    """low: the timestamp of the read; sequence: of the transaction's writes at that time, for rollbacks to savepoints."""
+
+    low: Timestamp
+    sequence: int
+    is_vacancy: bool = False
+    """A constraint has found the key absent, under a lock.  Writing it then depends on no older read."""
+
+
+class Checks:
+    """The checks of one attempt.  Each table is in the order in which its entries were added."""
+
+    __slots__ = ("keys", "oldest", "present", "spans")
+
+    def __init__(self) -> None:
+        self.keys: dict[bytes, Check] = {}
+        self.spans: dict[Span, Check] = {}
+        self.present: dict[bytes, Check] = {}
+        self.oldest = MAX_TIMESTAMP
+        """No low lies below it."""
+
+    def add_keys(self, keys: Iterable[bytes], check: Check) -> None:
+        """Add keys that must stay unchanged."""
+        self._add(self.keys, keys, check)
+
+    def add_present(self, keys: Iterable[bytes], check: Check) -> None:
+        """Add keys that must keep their rows."""
+        self._add(self.present, keys, check)
+
+    def add_reads(self, reads: ReadSpans, check: Check) -> None:
+        """Add all reads of a read snapshot."""
+        spans = reads.merged()
+        self._add(self.keys, [span.start for span in spans if span.end == key_after(span.start)], check)
+        self._add(self.spans, [span for span in spans if span.end != key_after(span.start)], check)
+        self._add(self.present, sorted(reads.present), check)
+
+    def _add(self, table: dict[K, Check], items: Iterable[K], check: Check) -> None:
+        for item in items:
+            known = table.setdefault(item, check)
+            if known is not check:
+                low = known.low if known.is_vacancy else min(known.low, check.low)
+                table[item] = Check(low, min(known.sequence, check.sequence), known.is_vacancy)
+        self.oldest = min(self.oldest, check.low)
+        if len(self.keys) + len(self.present) > KEYS_MAX or len(self.spans) > 2 * SPANS_MAX:
+            self._join()
+
+    def _join(self) -> None:
+        """Replace all checks by few spans, which no rollback removes."""
+        keys = sorted([*self.keys, *self.present])
+        spans = condense([*self.spans, *(spans_of_keys(keys, SPANS_MAX) if keys else ())], SPANS_MAX)
+        self.keys, self.present, self.spans = {}, {}, dict.fromkeys(spans, Check(self.oldest, 0))
+
+    def rollback_to(self, savepoint: int) -> None:
+        """Forget the checks after a savepoint: they protected writes that are discarded."""
+        for table in (self.keys, self.spans, self.present):
+            while table and next(reversed(table.values())).sequence > savepoint:
+                table.popitem()
+
+    def of_keys(self, keys: Collection[bytes]) -> "Checks":
+        """Return the checks of some single keys."""
+        chosen = Checks()
+        chosen.keys = {key: self.keys[key] for key in keys if key in self.keys}
+        chosen.present = {key: self.present[key] for key in keys if key in self.present}
+        return chosen
+
+    def remove(self, keys: Iterable[bytes]) -> None:
+        """Forget the checks of some single keys."""
+        for key in keys:
+            self.keys.pop(key, None)
+            self.present.pop(key, None)
+
+    def __bool__(self) -> bool:
+        return bool(self.keys or self.spans or self.present)
+
+    def has_any_below(self, ts: Timestamp) -> bool:
+        """Tell whether a refresh up to `ts` needs a request."""
+        return self.oldest < ts and any(check.low < ts for table in (self.keys, self.spans, self.present) for check in table.values())
+
+    def as_reads(self) -> ReadSpans:
+        """Return the checks without their lows, once they are refreshed up to one timestamp."""
+        reads = ReadSpans()
+        reads.add_keys(self.keys)
+        for span in self.spans:
+            reads.add(span)
+        reads.add_present([key for key in self.present if key not in self.keys])
+        return reads
+
+    async def refresh(self, sender: Sender, attempt: AttemptId, high: Timestamp) -> None:
+        """Refresh the checks from their lows up to `high`, in one round.  Raises KvError, such as Conflict."""
+        points = [(point_span(key), check.low) for key, check in sorted(self.keys.items()) if check.low < high]
+        spans = _disjoint([(span, check.low) for span, check in self.spans.items() if check.low < high])
+        refreshes: list[Callable[[], Awaitable[object]]] = [
+            partial(_refresh_spans, sender, attempt, some, high) for some in (points, spans) if some
+        ]
+        # A key that is unchanged since a read that found its row still has it.
+        present = [
+            key for key, check in self.present.items() if check.low < high and (key not in self.keys or self.keys[key].low > check.low)
+        ]
+        if present:
+            refreshes.append(partial(refresh_present, sender, attempt, sorted(present), high))
+        if refreshes:
+            await all_hold(sender, refreshes)
+
+
+def _disjoint(spans: Iterable[tuple[Span, Timestamp]]) -> list[tuple[Span, Timestamp]]:
+    """Join overlapping spans, at the lower of their lows; the result ascends."""
+    found: list[tuple[Span, Timestamp]] = []
+    for span, low in sorted(spans):
+        if found and span.start < found[-1][0].end:
+            last, last_low = found.pop()
+            span, low = Span(last.start, max(last.end, span.end)), min(low, last_low)
+        found.append((span, low))
+    return found
+
+
+async def _refresh_spans(sender: Sender, attempt: AttemptId, checks: Sequence[tuple[Span, Timestamp]], high: Timestamp) -> None:
+    """Refresh disjoint, ascending spans, each from its low."""
+    starts = [span.start for span, _ in checks]
+
+    def make(desc: RangeDescriptor, group: tuple[Span, ...]) -> RefreshRequest:
+        # The spans of a group are cut at the bounds of ranges.
+        lows = tuple([checks[bisect_right(starts, span.start) - 1][1] for span in group])
+        return RefreshRequest(desc.range_id, attempt, group, min(lows), high, lows)
+
+    spans = [span for span, _ in checks]
+    await sender.send_by_range(spans, sender.router.group_spans_by_range, make, items_max=REFRESH_SPANS_MAX, is_reading=True)

@@ -1,0 +1,123 @@
+"""The state of a transaction under READ COMMITTED or REPEATABLE READ (rules 36 and 37).
+
+    plain reads ──▶ the statement's read snapshot; the commit ignores them
+    written keys ─▶ `Checks`, from the timestamp of that snapshot ─┐
+    locked and checked reads ─▶ `Checks`, from their timestamps ───┴─▶ refresh up to one timestamp ─▶ commit as a serializable
+                                                                                                      transaction with these reads
+Invariants:
+- Before the statement's timestamp changes, the keys written so far are noted with the old one.
+- The commit timestamp lies at or above every timestamp at which the transaction has read.
+- A key leaves the checks only by a rollback, or when a flush checks it and lays an intent.
+"""
+
+from collections.abc import Sequence
+
+from dsdb.kv.ids import AttemptId
+from dsdb.sql.ports import Isolation
+from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+from dsdb.txn.buffer import WriteBuffer
+from dsdb.txn.counters import TxnCounters
+from dsdb.txn.isolation.checks import Check, Checks
+from dsdb.txn.isolation.read_snapshot import ReadSnapshot
+from dsdb.txn.sender import Sender
+
+LATEST_AGE_MAX_S = 0.1
+"""If the last read is older, checks are refreshed up to a fresh timestamp, at which the commit is less likely to be bumped."""
+
+
+class WeakLevel:
+    """One for each attempt below SERIALIZABLE."""
+
+    __slots__ = ("_buffer", "_latest_at_s", "_noted_to", "checked", "checks", "isolation", "latest", "statement")
+
+    def __init__(self, isolation: Isolation, statement: ReadSnapshot, buffer: WriteBuffer) -> None:
+        self.isolation = isolation
+        self.statement = statement
+        """The snapshot of plain reads.  Under REPEATABLE READ all statements share it."""
+        self.checked: list[ReadSnapshot] = []
+        """The snapshots of checked reads in progress, the innermost last."""
+        self.checks = Checks()
+        self._buffer = buffer
+        self._noted_to = 0
+        """Writes up to this sequence are among the checks, unless their statement has read nothing."""
+        self.latest: Timestamp | None = None
+        """The highest timestamp of any read."""
+        self._latest_at_s = 0.0
+        """Time at which it was taken, by this node's clock."""
+
+    @property
+    def oldest(self) -> Timestamp | None:
+        """The timestamp since which garbage collection must keep versions (rule 31)."""
+        oldest = min(self.checks.oldest if self.checks else MAX_TIMESTAMP, self.statement.ts or self.latest or MAX_TIMESTAMP)
+        return None if oldest == MAX_TIMESTAMP else oldest
+
+    def note_timestamp(self, ts: Timestamp, now_s: float) -> None:
+        """Note a new timestamp of reads.  The first one of a statement also serves its plain reads."""
+        if self.latest is None or ts > self.latest:
+            self.latest, self._latest_at_s = ts, now_s
+        if self.statement.ts is None:
+            self.statement.ts, self.statement.taken_at_s = ts, now_s
+
+    def note_writes(self) -> None:
+        """Add the keys that were written since the last call to the checks, from the statement's timestamp."""
+        written, low = self._buffer.written_after(self._noted_to), self.statement.ts
+        if written:
+            self._noted_to = self._buffer.savepoint()
+        if low is not None:
+            by_sequence: dict[int, list[bytes]] = {}
+            for key, sequence in written:
+                by_sequence.setdefault(sequence, []).append(key)
+            for sequence, keys in by_sequence.items():
+                self.checks.add_keys(keys, Check(low, sequence))
+
+    def note_locked(self, keys: Sequence[bytes], values: Sequence[bytes | None], ts: Timestamp, snapshot: ReadSnapshot | None) -> None:
+        """Add a locked read at `ts` to the checks.  snapshot: in which it was made; None for an existence check."""
+        check = Check(ts, self._buffer.sequence)
+        if snapshot is self.statement:
+            self.checks.add_keys(keys, check)
+            return
+        present = [key for key, value in zip(keys, values) if value is not None]
+        absent = [key for key, value in zip(keys, values) if value is None]
+        (self.checks.add_present if snapshot is None else self.checks.add_keys)(present, check)
+        self.checks.add_keys(absent, check._replace(is_vacancy=snapshot is not None))
+
+    def begin_statement(self) -> ReadSnapshot:
+        """Return the snapshot of the next statement."""
+        if self.isolation is Isolation.READ_COMMITTED:
+            self.note_writes()
+            self.statement = ReadSnapshot()
+        return self.statement
+
+    def close(self, checked: ReadSnapshot) -> None:
+        """Add the reads of a snapshot of checked reads to the checks, and empty it."""
+        if checked.ts is not None:
+            self.checks.add_reads(checked.reads, Check(checked.ts, checked.sequence))
+        empty = ReadSnapshot()
+        checked.ts, checked.reads, checked.values = None, empty.reads, empty.values
+
+    async def before_flush(self, sender: Sender, attempt: AttemptId, ts: Timestamp) -> None:
+        """Refresh the checks of the buffered keys up to `ts`, from which their flush checks them (rule 37).  Raises KvError."""
+        self.note_writes()
+        await self.checks.of_keys(self._buffer.by_key).refresh(sender, attempt, ts)
+
+    def after_flush(self, ts: Timestamp, *, may_be_unchecked: bool) -> None:
+        """Forget the checks of the buffered keys, which have intents now.  may_be_unchecked: older nodes may have laid them."""
+        self.checks.remove(self._buffer.by_key)
+        if may_be_unchecked:
+            self.checks.add_keys(self._buffer.by_key, Check(ts, 0))
+
+    async def settle(self, sender: Sender, counters: TxnCounters, attempt: AttemptId) -> ReadSnapshot:
+        """Refresh all checks up to one timestamp, and return them as the reads of a serializable transaction.  Raises KvError."""
+        self.note_writes()
+        for checked in self.checked:
+            self.close(checked)
+        checks, ts, taken_at_s = self.checks, self.latest, self._latest_at_s
+        if ts is None:
+            return ReadSnapshot()
+        # Keys that must be absent are read at this timestamp, so it must not precede the last statement.
+        if self.statement.ts is None or (sender.now() - taken_at_s > LATEST_AGE_MAX_S and checks.has_any_below(ts)):
+            ts, taken_at_s = await sender.fresh(), sender.now()
+        if checks.has_any_below(ts):
+            counters.refreshes += 1
+            await checks.refresh(sender, attempt, ts)
+        return ReadSnapshot(ts, taken_at_s, checks.as_reads())

@@ -1,0 +1,420 @@
+"""The reads of a transaction: at a timestamp from the oracle, under its own writes, and recorded for the refresh at its commit.
+
+    get (`key_reads`), scan (`span_scans`) ──▶ the timestamp of the `ReadSnapshot` ──▶ leaseholders ──▶ buffered writes are merged in
+    get_locked ──▶ a newer version? ──┬─ SERIALIZABLE: refresh all reads, and move the timestamp
+                                      ├─ READ COMMITTED: refresh the statement's reads, and move it; else StatementRetryError
+                                      └─ REPEATABLE READ: ConcurrentUpdateError
+
+Invariants:
+- The oracle issued every read timestamp after the transaction began.  A read of the past is an exception: it writes nothing, has no owner
+  in the timestamp cache, and lies below an issued timestamp (rule 3).
+- A read sees all writes so far, and must end before the next flush.  A read through `reader` sees the writes before its mark, whatever is
+  written or flushed meanwhile (rule 35).
+
+Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
+"""
+
+import contextlib
+import operator
+from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from contextlib import AbstractContextManager
+from itertools import compress
+from typing import Any, NamedTuple, TypeAlias
+
+import msgspec
+
+from dsdb.kv.errors import BelowThreshold, Conflict, KvError
+from dsdb.kv.ids import AttemptId
+from dsdb.kv.lock_requests import LockWait, NewerReply
+from dsdb.sql.errors import InvalidTransactionStateError
+from dsdb.sql.ports import (
+    ConcurrentUpdateError,
+    Isolation,
+    LockStrength,
+    RowWait,
+    StatementRetryError,
+    TransactionRetryError,
+    VersionBatch,
+)
+from dsdb.storage.keys import Span
+from dsdb.storage.timestamp import Timestamp
+from dsdb.txn.buffer import Mark, Overlay
+from dsdb.txn.change_reads import ChangesAsked, read_changes
+from dsdb.txn.commit_plan import CommitPlan, refresh
+from dsdb.txn.isolation.read_snapshot import CACHED_KEYS_MAX, ReadSnapshot, ValueCache
+from dsdb.txn.isolation.weak_level import WeakLevel
+from dsdb.txn.key_reads import KeyReads, read_in_one_range
+from dsdb.txn.marked_reader import MarkedReader
+from dsdb.txn.port_errors import (
+    changes_collected_error,
+    future_read_error,
+)
+from dsdb.txn.read_spans import UnrecordedReadSpans
+from dsdb.txn.sender import FEW_ITEMS
+from dsdb.txn.span_scans import Cursor, SpanScans
+from dsdb.txn.writes import TxnWrites
+
+MOVES_MAX = 20
+"""Times that one locking read may move the read timestamp before the transaction must run again."""
+
+_NO_CONTEXT = contextlib.nullcontext()
+_Locked: TypeAlias = dict[bytes, tuple[bool, bytes | None]]
+"""For each key whether it is locked, and its value."""
+
+
+class _LockAsked(NamedTuple):
+    """The terms of a locking read.  until: time limit by this node's clock."""
+
+    wait: LockWait
+    until: float | None
+    strength: LockStrength
+
+
+class TxnReads(TxnWrites, eq=False):
+    """The part of `KvTransaction` that reads."""
+
+    _snapshot: ReadSnapshot = msgspec.field(default_factory=ReadSnapshot)
+    """The snapshot that reads use now."""
+    _weak: WeakLevel | None = None
+    """None under SERIALIZABLE."""
+
+    @property
+    def start_ts(self) -> Timestamp | None:
+        """The age of the transaction, for locks and intents: the first timestamp of its first attempt."""
+        return (None if self._locks is None else self._locks.start_ts) or self._start_ts or self._snapshot.ts
+
+    @property
+    def owner(self) -> AttemptId | None:
+        """The attempt that owns the reads in the timestamp cache; None if it reads the past."""
+        return self.attempt if self._past is None else None
+
+    # ---- Isolation ----
+
+    @property
+    def isolation(self) -> Isolation:
+        """The isolation level.  It can be set until the first read.  A read of the past has one timestamp at every level."""
+        return Isolation.SERIALIZABLE if self._weak is None else self._weak.isolation
+
+    @isolation.setter
+    def isolation(self, level: Isolation) -> None:
+        if level is not self.isolation and self._past is None:
+            if self._snapshot.ts is not None or (self._weak is not None and self._weak.latest is not None):
+                raise InvalidTransactionStateError("the isolation level cannot change after the transaction has read")
+            self._weak = None if level is Isolation.SERIALIZABLE else WeakLevel(level, self._snapshot, self._buffer)
+
+    def begin_statement(self) -> None:
+        """Under READ COMMITTED, let the next read take a new timestamp."""
+        if self._weak is not None:
+            assert self._snapshot is self._weak.statement, "not within `checked`"
+            self._start_ts = self.start_ts
+            self._snapshot = self._weak.begin_statement()
+
+    def checked(self) -> AbstractContextManager[None]:
+        """Read at a fresh timestamp, and check these reads at the commit (rule 36).  Under SERIALIZABLE nothing changes."""
+        return _NO_CONTEXT if self._weak is None else self._checked(self._weak)
+
+    @contextlib.contextmanager
+    def _checked(self, weak: WeakLevel) -> Iterator[None]:
+        outer, inner = self._snapshot, ReadSnapshot(sequence=self._buffer.sequence)
+        self._snapshot = inner
+        weak.checked.append(inner)
+        try:
+            yield
+        finally:
+            self._snapshot = outer
+            weak.checked.remove(inner)
+            weak.close(inner)
+
+    def rollback_to(self, savepoint: int) -> None:
+        """Discard the writes after a savepoint, and all later savepoints.  Below SERIALIZABLE, also the checks after it."""
+        super().rollback_to(savepoint)
+        if self._weak is not None:
+            self._weak.checks.rollback_to(savepoint)
+        if self._undo_to is not None:
+            self._forget_values()
+
+    # ---- Reading ----
+
+    @property
+    def read_ts(self) -> Timestamp | None:
+        """The timestamp of reads; None if the next read will fetch a new one."""
+        return self._past if self._snapshot.ts is None else self._snapshot.ts
+
+    async def read_timestamp(self) -> Timestamp:
+        """Return the timestamp of reads; the first call takes it from the oracle.  Raises RangeUnavailableError."""
+        snapshot = self._snapshot
+        return await self._take_timestamp(snapshot) if snapshot.ts is None else snapshot.ts
+
+    async def _take_timestamp(self, snapshot: ReadSnapshot) -> Timestamp:
+        ts = self._past
+        if ts is None or ts > self._sender.oracle.latest:
+            try:
+                fresh = await self._sender.fresh()
+            except KvError as error:
+                raise self.port_error(error) from error
+            if ts is not None and ts > fresh:
+                raise future_read_error()
+            ts = fresh if ts is None else ts
+        if snapshot.ts is not None:
+            return snapshot.ts  # another read has set it meanwhile
+        self._set_read_ts(snapshot, ts)
+        return ts
+
+    def note_read(self, span: Span) -> None:
+        """Record a span that a leaf stage reads for this transaction."""
+        self._snapshot.reads.add(span)
+
+    def overlay(self, spans: Sequence[Span], mark: Mark | None = None) -> Overlay:
+        """Return the writes that are buffered now, or were at a mark, in disjoint, ascending spans, for a leaf stage that reads them."""
+        return self._buffer.overlay(spans, mark)
+
+    async def begin_read(self, spans: Sequence[Span]) -> Timestamp:
+        """Prepare a read of spans by a leaf stage, and return its timestamp.  Raises PortError."""
+        await self._undo_flushed()
+        await self._unpack(spans)
+        return await self.read_timestamp()
+
+    def get(self, keys: Sequence[bytes], mark: Mark | None = None) -> Coroutine[Any, Any, list[bytes | None]]:
+        """Read values by key.  mark: see only the writes up to it."""
+        written = self._buffer.by_key
+        if self._flushed is None and (not written or (mark is None and written.keys().isdisjoint(keys))):
+            return self._get_stored(keys, mark)
+        return self._get_with_writes(keys, mark)
+
+    async def _get_with_writes(self, keys: Sequence[bytes], mark: Mark | None) -> list[bytes | None]:
+        if self._flushed is not None:
+            await self._undo_flushed()
+            await self._unpack_at(keys)
+        own = {key: write for key in keys if (write := self._buffer.get(key, mark)) is not None}
+        below = iter(await self._get_stored([key for key in keys if key not in own], mark))
+        return [own[key].value if key in own else next(below) for key in keys]
+
+    async def exist(self, keys: Sequence[bytes]) -> list[bool]:
+        """Tell which keys have rows.  The commit checks that these still have one, and that the others are unchanged (rule 38)."""
+        if self._flushed is not None and self._weak is None:
+            # A row may be one of its own, which a rollback to a savepoint removes.
+            return [value is not None for value in await self.get(keys)]
+        with self.checked():
+            if self._flushed is not None:
+                await self._undo_flushed()
+                await self._unpack_at(keys)
+            snapshot, own = self._snapshot, self._buffer.by_key
+            found = {key: snapshot.values[key] is not None for key in keys if key in snapshot.values}
+            asked = [key for key in keys if key not in own and key not in found and key not in snapshot.reads.present]
+            found.update(zip(asked, [value is not None for value in await self._get_stored(asked, None, is_recorded=False)]))
+            snapshot.reads.add_present([key for key in asked if found[key]])
+            snapshot.reads.add_keys([key for key in asked if not found[key]])
+        return [own[key].value is not None if key in own else found.get(key, True) for key in keys]
+
+    async def get_locked(
+        self,
+        keys: Sequence[bytes],
+        *,
+        wait: RowWait = RowWait.WAIT,
+        timeout_s: float | None = None,
+        strength: LockStrength = LockStrength.UPDATE,
+    ) -> list[tuple[bool, bytes | None]]:
+        """Lock keys, then read them.  Keys that this transaction has written need no lock."""
+        if self._past is not None:
+            raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
+        if self._flushed is not None:
+            await self._undo_flushed()
+            await self._unpack_at(keys)
+        rest = sorted({key for key in keys if self._buffer.get(key) is None})
+        ask = _LockAsked(LockWait(wait.value), None if timeout_s is None else self._sender.now() + timeout_s, strength)
+        try:
+            found = await (self._lock(rest, ask, self._snapshot) if self._weak is None else self._lock_weakly(rest, ask, self._weak))
+        except KvError as error:
+            raise self.port_error(error) from error
+        return [found[key] if (own := self._buffer.get(key)) is None else (True, own.value) for key in keys]
+
+    async def _lock(self, rest: list[bytes], ask: _LockAsked, snapshot: ReadSnapshot | None) -> _Locked:
+        """Lock keys (ascending), and read them in a snapshot; without one, at fresh timestamps as existence checks.  Raises KvError."""
+        found: _Locked = {}
+        moves = 0
+        while rest:
+            current = snapshot or ReadSnapshot()
+            count, reply = await self._own_locks().read(rest, current.ts, ask.wait, ask.until)
+            if isinstance(reply, NewerReply):
+                moves += 1
+                if moves > MOVES_MAX:
+                    raise TransactionRetryError("other transactions changed locked rows too often", rest[0])
+                await self._move_read_ts(current, reply.ts, rest[0])
+                continue
+            if current.ts is None:
+                self._set_read_ts(current, reply.ts)
+            group, rest = rest[:count], rest[count:]
+            found.update(zip(group, zip(reply.locked, reply.values)))
+            locked, values = list(compress(group, reply.locked)), list(compress(reply.values, reply.locked))
+            current.reads.add_keys(locked)
+            current.values.keep(locked, values)
+            if self._weak is not None:
+                self._weak.note_locked(locked, values, reply.ts, snapshot)
+        return found
+
+    async def _lock_weakly(self, keys: list[bytes], ask: _LockAsked, weak: WeakLevel) -> _Locked:
+        current, statement, is_repeatable = self._snapshot, weak.statement, weak.isolation is Isolation.REPEATABLE_READ
+        if ask.strength is LockStrength.KEY_SHARE:
+            found = await self._lock(keys, ask, None)
+            if current is statement:
+                # A query must not return a row that is gone, nor under REPEATABLE READ a newer one.
+                kept = [key for key, (_, value) in found.items() if value is not None] if is_repeatable else []
+                gone = [key for key, (is_locked, value) in found.items() if is_locked and value is None]
+                found |= await self._lock(gone, ask, statement)
+                found.update(zip(kept, [(True, value) for value in await self._get_stored(kept, None)]))
+            return found
+        if is_repeatable or current is statement:
+            return await self._lock(keys, ask, current)
+        # The statement's writes are checked from its own timestamp, so that must pass the rows for which it has waited.
+        found = await self._lock(keys, ask, statement)
+        if current.ts is not None and statement.ts is not None and current.ts < statement.ts:
+            weak.close(current)
+            self._set_read_ts(current, statement.ts)
+        return found
+
+    async def _move_read_ts(self, snapshot: ReadSnapshot, above: Timestamp, key: bytes) -> None:
+        """Move a snapshot above the newer version of a locked key, after a refresh of its reads (rules 5 and 7).  Raises KvError."""
+        weak = self._weak
+        if weak is not None and (snapshot is not weak.statement or snapshot.ts is None):
+            weak.close(snapshot)  # the commit refreshes these reads
+            return
+        if weak is not None and weak.isolation is Isolation.REPEATABLE_READ:
+            raise ConcurrentUpdateError("another transaction changed a row after this transaction had begun", key)
+        ts = await self._sender.fresh(above=above)
+        if snapshot.ts is not None:
+            plan = self._plan(snapshot, None, has_writes=False)
+            try:
+                await refresh(self._sender, self._services.counters, plan, plan.reads, ts)
+            except KvError as error:
+                if weak is not None and isinstance(error.detail, Conflict):
+                    raise StatementRetryError("another transaction changed a row that this statement had read", error.detail.key) from error
+                raise
+        if weak is not None:
+            weak.note_writes()
+        self._set_read_ts(snapshot, ts)
+
+    def has_read(self, keys: Sequence[bytes]) -> bool:
+        """Tell whether `get` would return these keys from the cache, without a request."""
+        return all(map(self._snapshot.values.__contains__, keys))
+
+    @contextlib.contextmanager
+    def unrecorded(self) -> Iterator[UnrecordedReadSpans]:
+        """Keep reads out of the spans that a refresh covers, until the context ends."""
+        snapshot = self._snapshot
+        reads, cached = snapshot.reads, snapshot.values
+        found = UnrecordedReadSpans(reads)
+        snapshot.reads, snapshot.values = found.spans, ValueCache()
+        try:
+            yield found
+        finally:
+            snapshot.reads, snapshot.values = reads, cached
+
+    async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
+        """Read keys and values of a span, in ascending or descending key order."""
+        return (await self.scan_many([(span, limit, reverse)]))[0]
+
+    async def scan_many(self, scans: Sequence[tuple[Span, int | None, bool]], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
+        """Read spans, each with a limit and a direction.  mark: see only the writes up to it."""
+        if self._flushed is not None or self._past is not None:
+            await self.begin_read([span for span, _, _ in scans])
+        snapshot = self._snapshot
+        overlay, ts = self._buffer.overlay, snapshot.ts
+        cursors = [Cursor(span, limit, reverse, overlay((span,), mark)) for span, limit, reverse in scans]
+        if wanted := [cursor for cursor in cursors if cursor.limit != 0 and cursor.span.start < cursor.span.end]:
+            try:
+                ts = await SpanScans(self._sender, self.owner, ts, None if mark is None else mark.sequence).run(wanted)
+            except KvError as error:
+                raise self.port_error(error) from error
+            if snapshot.ts is None:
+                self._set_read_ts(snapshot, ts)
+            elif snapshot.ts != ts:
+                # Another read of the transaction has set the timestamp meanwhile.
+                return await self.scan_many(scans, mark)
+            for cursor in wanted:
+                snapshot.reads.add(cursor.covered())
+        return [cursor.rows for cursor in cursors]
+
+    @contextlib.contextmanager
+    def reader(self) -> Iterator[MarkedReader]:
+        """Open a view of the transaction that reads the writes so far, and no later ones."""
+        mark = self._buffer.open_mark()
+        try:
+            yield MarkedReader(self, mark)
+        finally:
+            self._buffer.marks.remove(mark)
+
+    async def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncIterator[VersionBatch]:
+        """Read the versions of a span with after < ts ≤ until."""
+        try:
+            if until > self._sender.oracle.latest and until > await self._sender.fresh():
+                raise future_read_error()
+            async for batch in read_changes(self._sender, span, ChangesAsked(after, until, with_base)):
+                yield batch
+        except KvError as error:
+            if isinstance(error.detail, BelowThreshold):
+                raise changes_collected_error(after, error.detail.threshold) from error
+            raise self.port_error(error) from error
+
+    # ---- Reads, range by range ----
+
+    async def _get_stored(self, keys: Sequence[bytes], mark: Mark | None, *, is_recorded: bool = True) -> list[bytes | None]:
+        if not keys:
+            return []
+        snapshot = self._snapshot
+        cache = snapshot.values
+        # The cache has the newest flushed writes, which a reader at a mark may not see.
+        if cache and (mark is None or self._flushed is None) and self.has_read(keys):
+            return list(map(cache.__getitem__, keys))
+        sequence, reply = None if mark is None else mark.sequence, None
+        try:
+            if self._past is None and len(keys) <= FEW_ITEMS and (len(keys) == 1 or all(map(operator.lt, keys, keys[1:]))):
+                reply = await read_in_one_range(self._sender, self.attempt, tuple(keys), snapshot.ts, sequence)
+            if reply is not None:
+                ts, values = reply.ts, list(reply.values)
+            else:
+                known = snapshot.ts if self._past is None else await self.read_timestamp()
+                reads = KeyReads(self._sender, self.owner, keys, known, sequence)
+                ts, values = reads.peek() or await reads.finish()
+        except KvError as error:
+            raise self.port_error(error) from error
+        if snapshot.ts is None:
+            self._set_read_ts(snapshot, ts)
+        elif snapshot.ts != ts:
+            # Another read of the transaction has set the timestamp meanwhile.
+            return await self._get_stored(keys, mark, is_recorded=is_recorded)
+        if not is_recorded:
+            return values
+        snapshot.reads.add_keys(keys)
+        if mark is not None and self._flushed is not None:
+            snapshot.values.clear()
+        elif len(keys) <= CACHED_KEYS_MAX:
+            snapshot.values.keep(keys, values)
+        return values
+
+    def _set_read_ts(self, snapshot: ReadSnapshot, ts: Timestamp) -> None:
+        # Another node may have issued it.  Later transactions of this gateway must still count as younger (rule 30).
+        self._sender.oracle.observe(ts)
+        snapshot.ts, snapshot.taken_at_s = ts, self._sender.now()
+        if self._weak is not None:
+            self._weak.note_timestamp(ts, snapshot.taken_at_s)
+
+    def _forget_values(self) -> None:
+        """Empty the caches of values, because flushed writes have changed."""
+        for snapshot in (self._snapshot,) if self._weak is None else (self._weak.statement, *self._weak.checked):
+            snapshot.values.clear()
+
+    def _plan(self, snapshot: ReadSnapshot, deadline: Timestamp | None, *, has_writes: bool = True) -> CommitPlan:
+        reads = snapshot.reads
+        if reads.present:
+            reads.note_written(self._buffer.by_key)
+        return CommitPlan(
+            attempt=self.attempt,
+            writes=self._buffer.writes() if has_writes else (),
+            read_ts=snapshot.ts,
+            read_age_s=0.0 if snapshot.ts is None else self._sender.now() - snapshot.taken_at_s,
+            reads=reads.merged(),
+            present=tuple(sorted(reads.present)) if reads.present else (),
+            deadline=deadline,
+            start_ts=self.start_ts,
+            holds_locks=self._locks is not None and self._locks.holds_any,
+        )

@@ -1,0 +1,193 @@
+"""The writes of a transaction: its buffer, its savepoints, and the upkeep of the writes that it has flushed.
+
+Invariants:
+- Flushed writes that were rolled back are overwritten before the next read, flush or commit (rule 29).
+- The transaction's own blocks are unpacked before it reads or changes their rows (rule 33).
+
+Not here: all that needs a timestamp: reads, the flush and the commit (`transaction`).
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+
+import msgspec
+
+from dsdb.env.disk import Offload
+from dsdb.kv.errors import BelowThreshold, KvError
+from dsdb.kv.ids import AttemptId
+from dsdb.sql.errors import InvalidTransactionStateError, SqlError
+from dsdb.sql.memory_budget import FREE_BYTES, Holding
+from dsdb.sql.ports import PortError
+from dsdb.storage.keys import Span, point_span
+from dsdb.storage.timestamp import Timestamp
+from dsdb.txn.after_commit import TxnCleaner
+from dsdb.txn.buffer import WriteBuffer
+from dsdb.txn.counters import TxnCounters
+from dsdb.txn.flushing import FlushedWrites
+from dsdb.txn.limits import TxnLimits
+from dsdb.txn.locking.row_locks import LockHeartbeats, TxnLocks
+from dsdb.txn.port_errors import (
+    below_threshold_error,
+    port_error,
+)
+from dsdb.txn.sender import Sender
+
+WRITE_BYTES = 400
+"""Memory that a buffered write takes beside its key and value."""
+
+
+class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
+    """What the transactions of a node share.  worker: a thread for long computations; without one they run on the event loop."""
+
+    counters: TxnCounters
+    cleaner: TxnCleaner
+    heartbeats: LockHeartbeats
+    limits: TxnLimits
+    worker: Offload | None
+    has_older_nodes: Callable[[], bool]
+
+
+class TxnWrites(msgspec.Struct, eq=False):
+    """The base of `KvTransaction`."""
+
+    _services: TxnServices
+    _sender: Sender
+    attempt: AttemptId
+    _past: Timestamp | None
+    """Timestamp of a read-only transaction that reads the past."""
+    _start_ts: Timestamp | None
+    """Age of the transaction, from its first attempt or statement."""
+    _buffer: WriteBuffer = msgspec.field(default_factory=WriteBuffer)
+    _flushed: FlushedWrites | None = None
+    """Intents laid before the commit, if any."""
+    _holding: Holding | None = None
+    """Memory of the buffer, once that is large."""
+    _locks: TxnLocks | None = None
+    """Row locks, from the first lock or flush on."""
+    _marks: Sequence[int] = ()
+    """Sequences of open savepoints, ascending.  Flushed intents keep the writes that a rollback to them needs."""
+    _undo_to: int | None = None
+    """Savepoint to which flushed writes were rolled back, while their intents still have to be overwritten."""
+    _undo_sequence: int = 0
+    """Sequence of the intents that overwrite them.  It is taken at the rollback, so that all later writes have a higher one."""
+    _is_undo_lossy: bool = False
+    """The savepoint `_undo_to` was not kept, so the writes before it are unknown, and the transaction can only be rolled back."""
+
+    def _own_locks(self) -> TxnLocks:
+        if self._locks is None:
+            self._locks = TxnLocks(self._services.heartbeats, self._sender, self.attempt, self._start_ts)
+        return self._locks
+
+    def port_error(self, error: KvError) -> PortError | SqlError:
+        """Translate an error of a range for SQL execution."""
+        if self._past is not None and isinstance(error.detail, BelowThreshold):
+            return below_threshold_error(error.detail.threshold)
+        return port_error(error)
+
+    # ---- Writing ----
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Buffer a write."""
+        self._write(key, value)
+
+    def insert(self, key: bytes, value: bytes) -> None:
+        """Buffer a write of a key that must not exist."""
+        self._write(key, value, must_be_absent=True)
+
+    def delete(self, key: bytes) -> None:
+        """Buffer a deletion."""
+        self._write(key, None)
+
+    def _write(self, key: bytes, value: bytes | None, *, must_be_absent: bool = False) -> None:
+        if self._past is not None:
+            raise InvalidTransactionStateError("a transaction that reads the past cannot write")
+        self._buffer.put(key, value, must_be_absent=must_be_absent)
+
+    def savepoint(self, *, is_kept: bool = True) -> int:
+        """Create a savepoint after the writes so far, and return it.
+
+        is_kept: the transaction may continue after a rollback to it, until `release`.  Otherwise a rollback may leave it unable to
+        continue.
+        """
+        mark = self._buffer.savepoint()
+        if is_kept:
+            self._marks = [*self._marks, mark]
+        return mark
+
+    def release(self, savepoint: int) -> None:
+        """Remove a savepoint and all later ones; the writes stay."""
+        self._marks = [mark for mark in self._marks if mark < savepoint]
+
+    def rollback_to(self, savepoint: int) -> None:
+        """Discard the writes after a savepoint, and all later savepoints."""
+        self._marks = [mark for mark in self._marks if mark <= savepoint]
+        self._buffer.rollback_to(savepoint)
+        if self._flushed is not None and self._flushed.sequence > savepoint and (self._undo_to is None or savepoint < self._undo_to):
+            self._undo_to, self._is_undo_lossy = savepoint, savepoint not in self._marks
+            self._undo_sequence = self._buffer.savepoint()
+
+    async def rollback(self) -> None:
+        """Do as `give_up`."""
+        self.give_up()
+
+    def give_up(self) -> None:
+        """Discard the writes.  Locks are released, and flushed intents removed, in the background."""
+        self._buffer.clear()
+        self._free_memory()
+        if self._locks is not None:
+            self._locks.end()
+        if self._flushed is not None:
+            self._flushed.abort_later()
+
+    # ---- Flushed writes ----
+
+    @property
+    def is_full(self) -> bool:
+        """The buffer is so large, or its node so short of memory, that it should be flushed before more writes."""
+        keys, size, limits = len(self._buffer.by_key), self._buffer.size_bytes, self._services.limits
+        if size >= limits.flush_bytes or keys >= limits.flush_keys:
+            return True
+        if size + keys * WRITE_BYTES <= FREE_BYTES:
+            return False
+        self._holding = self._holding or Holding()
+        return not self._holding.cover(size + keys * WRITE_BYTES)
+
+    def _free_memory(self) -> None:
+        if self._holding is not None:
+            self._holding.close()
+
+    @property
+    def has_flushed(self) -> bool:
+        """The transaction has laid intents, so it must be committed or rolled back."""
+        return self._flushed is not None
+
+    async def _undo_flushed(self) -> None:
+        """Overwrite flushed writes that were rolled back.  Raises PortError."""
+        if self._undo_to is None or self._flushed is None:
+            return
+        async with self._flushed.read_lock:
+            if (to := self._undo_to) is None:
+                return  # another read has done it
+            if self._is_undo_lossy:
+                # The writes before this savepoint are lost, so the transaction must not continue.
+                self._flushed.is_lost = True
+            try:
+                if self._flushed.block_sequence > to:
+                    await self._flushed.unpack(self._flushed.block_spans)
+                await self._flushed.roll_back(to, self._undo_sequence)
+            except KvError as error:
+                raise self.port_error(error) from error
+            self._undo_to = None
+
+    async def _unpack_at(self, keys: Iterable[bytes]) -> None:
+        if self._flushed is not None and self._flushed.block_spans:
+            spans = self._flushed.block_spans
+            await self._unpack([point_span(key) for key in keys if any(span.contains(key) for span in spans)])
+
+    async def _unpack(self, spans: Sequence[Span]) -> None:
+        """Replace blocks of this transaction by single rows before it reads or changes them.  Raises PortError, SqlError."""
+        if self._flushed is not None and self._flushed.block_spans:
+            try:
+                async with self._flushed.read_lock:
+                    await self._flushed.unpack(spans)
+            except KvError as error:
+                raise self.port_error(error) from error

@@ -1,0 +1,231 @@
+"""READ COMMITTED, REPEATABLE READ and existence checks on whole nodes: what each reads, and what fails its commit (rules 36 to 38)."""
+
+import contextlib
+from collections.abc import AsyncIterator, Iterable
+
+import msgspec
+import pytest
+
+from dsdb.sql.errors import InvalidTransactionStateError
+from dsdb.sql.ports import ConcurrentUpdateError, Isolation, LockStrength, StatementRetryError, TransactionRetryError
+from dsdb.storage.keys import Span
+from dsdb.store.transactions import intents
+from dsdb.txn import KvTransaction
+from dsdb.txn.isolation import checks
+from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+
+SERIALIZABLE, REPEATABLE_READ, READ_COMMITTED = Isolation
+WEAK = (REPEATABLE_READ, READ_COMMITTED)
+A, NEAR_A, B, C = ROWS[0], ROWS[1], ROWS[len(ROWS) // 2], ROWS[-1]
+"""A, B and C lie in three ranges."""
+UNUSED, ABSENT = ROWS[2:4]
+AROUND_ABSENT = Span(ABSENT, ROWS[4])
+
+
+async def change(cluster: Cluster, keys: Iterable[bytes], value: bytes | None = b"other") -> None:
+    txn = cluster.begin(1)
+    for key in keys:
+        txn.delete(key) if value is None else txn.put(key, value)
+    await txn.commit()
+
+
+async def lose_locks(txn: KvTransaction) -> None:
+    """Release the locks behind the transaction's back, as a lease move does."""
+    txn._own_locks().end()
+
+
+@contextlib.asynccontextmanager
+async def fresh(cluster: Cluster, level: Isolation) -> AsyncIterator[KvTransaction]:
+    """Reset the rows, and begin a transaction."""
+    await change(cluster, [A, NEAR_A, B, C], b"old")
+    await change(cluster, [ABSENT], None)
+    txn = cluster.begin()
+    txn.isolation = level
+    yield txn
+    await txn.rollback()
+
+
+async def commits(cluster: Cluster, txn: KvTransaction) -> bool:
+    """Commit after a read of others, so that the transaction cannot take its place before their earlier writes."""
+    await cluster.begin(2).get([A, NEAR_A, B, C])
+    try:
+        await txn.commit()
+    except TransactionRetryError:
+        return False
+    return True
+
+
+async def snapshots(cluster: Cluster) -> None:
+    for level in Isolation:
+        async with fresh(cluster, level) as txn:
+            assert await txn.get([A]) == [b"old"]
+            await change(cluster, [A, B])
+            assert await txn.get([B]) == [b"old"]
+            txn.begin_statement()
+            assert await txn.get([A, B]) == [b"other" if level is READ_COMMITTED else b"old"] * 2
+            with txn.checked():
+                assert await txn.get([B]) == [b"old" if level is SERIALIZABLE else b"other"]
+            txn.put(C, b"mine")
+            assert await commits(cluster, txn) == (level is not SERIALIZABLE)
+            with pytest.raises(InvalidTransactionStateError):
+                txn.isolation = READ_COMMITTED if level is SERIALIZABLE else SERIALIZABLE
+
+
+async def lost_updates(cluster: Cluster) -> None:
+    """A written key is checked from the timestamp of its own statement, whichever way the transaction commits."""
+    for level in WEAK:
+        for others in ([NEAR_A], [B], ROWS[4:24]):
+            for changed in (A, UNUSED, C):
+                async with fresh(cluster, level) as txn:
+                    await txn.get([A])
+                    txn.put(A, b"mine")
+                    await change(cluster, [changed])
+                    txn.begin_statement()
+                    await txn.get([C])
+                    for key in [*others, C] if changed == C else others:
+                        txn.put(key, b"mine")
+                    try:
+                        if txn.is_full:
+                            await txn.flush()
+                        is_committed = await commits(cluster, txn)
+                    except TransactionRetryError:
+                        is_committed = False
+                    assert is_committed == (changed != A and (changed != C or level is READ_COMMITTED)), (level, others, changed)
+
+
+async def locked_reads(cluster: Cluster) -> None:
+    async with fresh(cluster, REPEATABLE_READ) as txn:
+        await txn.get([B])
+        await change(cluster, [A])
+        with pytest.raises(ConcurrentUpdateError):
+            await txn.get_locked([A])
+    async with fresh(cluster, READ_COMMITTED) as txn:
+        await txn.get([C])
+        txn.begin_statement()
+        await txn.get([B])
+        await change(cluster, [A, C])
+        assert await txn.get_locked([A]) == [(True, b"other")]
+        mark = txn.savepoint()
+        txn.put(B, b"stale")
+        await change(cluster, [B, C])
+        with pytest.raises(StatementRetryError):
+            await txn.get_locked([C])
+        txn.rollback_to(mark)
+        txn.begin_statement()
+        assert await txn.get_locked([B, C]) == [(True, b"other")] * 2
+        txn.put(B, b"mine")
+        assert await commits(cluster, txn)
+    for level in WEAK:
+        async with fresh(cluster, level) as txn:
+            await txn.get_locked([A])
+            await lose_locks(txn)
+            await change(cluster, [A])
+            txn.begin_statement()
+            await txn.get([B])
+            txn.put(B, b"mine")
+            assert not await commits(cluster, txn)
+
+
+async def checked_reads(cluster: Cluster) -> None:
+    for level in WEAK:
+        for is_rolled_back in (False, True):
+            async with fresh(cluster, level) as txn:
+                mark = txn.savepoint()
+                with txn.checked():
+                    assert await txn.scan(AROUND_ABSENT) == []
+                await change(cluster, [ABSENT])
+                if is_rolled_back:
+                    txn.rollback_to(mark)
+                txn.begin_statement()
+                await txn.get([B])
+                txn.put(B, b"mine")
+                assert await commits(cluster, txn) == is_rolled_back
+        async with fresh(cluster, level) as txn:
+            await txn.get([B])
+            await change(cluster, [A], None)
+            with txn.checked():
+                assert await txn.get_locked([A]) == [(True, None)]
+            txn.put(A, b"mine")
+            assert await commits(cluster, txn)
+
+
+async def existence(cluster: Cluster) -> None:
+    for level in Isolation:
+        for written in ([NEAR_A], [B], [B, C]):
+            for key, value in ((A, b"other"), (A, None), (ABSENT, b"other")):
+                async with fresh(cluster, level) as txn:
+                    assert await txn.exist([A, ABSENT]) == [True, False]
+                    await change(cluster, [key], value)
+                    for each in written:
+                        txn.put(each, b"mine")
+                    assert await commits(cluster, txn) == (key == A and value is not None), (level, written, key, value)
+        async with fresh(cluster, level) as txn:
+            await txn.exist([A])
+            await change(cluster, [A], None)
+            txn.begin_statement()
+            for key in (A, B):
+                txn.put(key, b"mine")
+            assert not await commits(cluster, txn), "its own intent does not count"
+
+
+async def key_share(cluster: Cluster) -> None:
+    for level in WEAK:
+        async with fresh(cluster, level) as txn:
+            await txn.get([B])
+            await change(cluster, [A, B])
+            await change(cluster, [C], None)
+            [(_, value)] = await txn.get_locked([A], strength=LockStrength.KEY_SHARE)
+            assert value == (b"old" if level is REPEATABLE_READ else b"other")
+            with pytest.raises(ConcurrentUpdateError if level is REPEATABLE_READ else StatementRetryError):
+                await txn.get_locked([C], strength=LockStrength.KEY_SHARE)
+            await lose_locks(txn)
+            await change(cluster, [A])
+            txn.put(NEAR_A, b"mine")
+            assert await commits(cluster, txn)
+
+
+async def old_versions(cluster: Cluster) -> None:
+    async with fresh(cluster, READ_COMMITTED) as txn:
+        first = await txn.read_timestamp()
+        txn.begin_statement()
+        second = await txn.read_timestamp()
+        assert first < second == txn.describe().read_timestamp
+        txn.put(A, b"mine")
+        txn.begin_statement()
+        assert second < await txn.read_timestamp()
+        assert txn.describe().read_timestamp == second
+
+
+def test_each_level_reads_and_checks_what_it_promises() -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
+        for part in (snapshots, lost_updates, locked_reads, checked_reads, existence, key_share, old_versions):
+            await part(cluster)
+
+    on_nodes(body)
+
+
+def test_no_update_is_lost_if_checks_are_joined_or_leaseholders_ignore_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
+        with monkeypatch.context() as patch:
+            patch.setattr(checks, "KEYS_MAX", 3)
+            async with fresh(cluster, READ_COMMITTED) as txn:
+                await txn.get_locked(ROWS[:8])
+                await lose_locks(txn)
+                await change(cluster, [ROWS[5]])
+                txn.begin_statement()
+                txn.put(B, b"mine")
+                assert not await commits(cluster, txn)
+        factory = cluster.of(cluster.hosts[0]).transactions
+        factory._services = msgspec.structs.replace(factory._services, has_older_nodes=lambda: True)
+        monkeypatch.setattr(intents, "_check_unchanged", lambda *_: None)
+        for changed in (A, C):
+            async with fresh(cluster, READ_COMMITTED) as txn:
+                await txn.get([A])
+                await change(cluster, [changed])
+                txn.put(A, b"mine")
+                await txn.flush()
+                assert await commits(cluster, txn) == (changed == C)
+
+    on_nodes(body)
