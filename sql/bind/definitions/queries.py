@@ -85,7 +85,10 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
         table, ids = msgspec.structs.astuple(state.named[position_of(node) or 0])
         if not is_virtual(table):
             binder.access.check_schema(table)
-        columns = tuple([(number, table.column_by_id(number).name) for engine_name, number in ids.items() if engine_name in used])
+        # `t AS u (x, y)` names columns by their places, so it needs them all.
+        listed = [column.column_id for column in table.columns if not column.hidden][: len(node.alias_column_names)]
+        needed = [number for engine_name, number in ids.items() if engine_name in used or number in listed]
+        columns = tuple([(number, table.column_by_id(number).name) for number in needed])
         references.append(ViewReference(table_id=table.table_id, schema=node.db, name=table.name, columns=columns))
     return StoredQuery(text, tuple(references), bound)
 

@@ -3,10 +3,11 @@
     stored            SELECT t.a FROM public.t
     t renamed         SELECT u.a FROM public.u
     a renamed, too    SELECT u.b AS a FROM public.u
-    the same with USING, NATURAL, or a text of a released version:     SELECT a FROM (SELECT b AS a FROM public.u) AS t
+    the same with USING, NATURAL, or a text of a released version:     SELECT a FROM (SELECT u.b AS a FROM public.u) AS t
 
 Invariants:
 - A shown text defines an equal expression or query, in a session with the search_path that it was shown for.
+- A query that is created from the text for a dump is shown as the same text.
 """
 
 import contextlib
@@ -143,16 +144,9 @@ class _Tables:
     def __init__(self, tree: exp.Expr, names: Names) -> None:
         self._tree = tree
         self._names = names
-        own = set() if isinstance(tree, exp.Query | exp.Values) else set(map(id, own_columns(tree)))
-        self._columns = [node for node in tree.find_all(exp.Column) if id(node) not in own]
-        joins = list(tree.find_all(exp.Join))
-        self._bare = {node.name for node in self._columns if not node.table}
-        """Names without a table, which could stand for the column of any table."""
-        self._bare.update(name.name for join in joins for name in join.args.get("using") or ())
-        self._takes_all = any(join.args.get("method") for join in joins) or any(
-            item.is_star for select in tree.find_all(exp.Select) for item in select.expressions
-        )
-        """Whether NATURAL or `*` depends on which columns a table has."""
+        self._own = set() if isinstance(tree, exp.Query | exp.Values) else set(map(id, own_columns(tree)))
+        self._columns = [node for node in tree.find_all(exp.Column) if id(node) not in self._own]
+        self._bare = self._bare_names(tree)
         self._ctes = {cte.alias for cte in tree.find_all(exp.CTE)}
         self._aliases = {alias.name for alias in tree.find_all(exp.TableAlias)}
 
@@ -169,7 +163,7 @@ class _Tables:
             is_sure = not others and len({each and each.table_id for each in references}) == 1
             qualified = [column for column in self._columns if column.table == name and not column.is_star] if is_sure else None
             found = [(node, each, table) for node, each in zip(nodes, references) if each and (table := self._table_of(each))]
-            if found and qualified is not None and all(self._may_rename(*each) for each in found):
+            if found and qualified is not None and not any(self._is_misread(*each) for each in found):
                 table = found[0][2]
                 is_free = not any(node.alias for node in nodes) and table.name not in taken and name not in self._bare
                 taken.add(table.name)
@@ -185,16 +179,20 @@ class _Tables:
     def _table_of(self, reference: ViewReference) -> TableDescriptor | None:
         return self._names.catalog.table_by_id(reference.table_id)
 
-    def _changed(self, reference: ViewReference, table: TableDescriptor) -> set[str]:
-        """Return the names that stand for other columns of a table than when the text was stored."""
-        present = {(column.column_id, column.name) for column in table.columns if not column.hidden}
-        return {name for _, name in present.symmetric_difference(reference.columns)}
+    def _bare_names(self, tree: exp.Expr) -> set[str]:
+        """Return the names without a table, which could stand for the column of any table."""
+        names = {node.name for node in tree.find_all(exp.Column) if not node.table and id(node) not in self._own}
+        return names | {name.name for join in tree.find_all(exp.Join) for name in join.args.get("using") or ()}
 
-    def _may_rename(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> bool:
-        """Tell whether the query keeps its meaning if only the names of qualified columns change."""
-        changed = self._changed(reference, table)
-        has_list = bool(node.args.get("alias") and node.args["alias"].columns)
-        return not changed or not (self._takes_all or has_list or changed & self._bare)
+    def _is_misread(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> bool:
+        """Tell whether renamed or unused columns may change the meaning of a query, even if its qualified names follow them."""
+        present = {(column.column_id, column.name) for column in table.columns if not column.hidden}
+        changed = {name for _, name in present.symmetric_difference(reference.columns)}
+        reader = node.find_ancestor(exp.Select) or self._tree
+        takes_all = any(join.args.get("method") for join in reader.find_all(exp.Join)) or any(
+            item.is_star for select in reader.find_all(exp.Select) for item in select.expressions
+        )
+        return bool(changed and (takes_all or node.alias_column_names or changed & self._bare_names(reader)))
 
     def _put_name(self, node: exp.Table, table: TableDescriptor, *, alias: str | None) -> None:
         if alias not in (None, table.name) and not node.alias:
@@ -206,13 +204,14 @@ class _Tables:
 
     def _put_columns(self, node: exp.Table, reference: ViewReference, table: TableDescriptor) -> None:
         """Name a table, in a sub-query that has its columns under their stored names if these have changed."""
-        if not self._changed(reference, table):
+        is_renamed = any(table.column_by_id(number).name != old for number, old in reference.columns)
+        if not is_renamed and not self._is_misread(node, reference, table):
             self._put_name(node, table, alias=node.alias_or_name)
             return
         alias, joins = node.args.get("alias") or exp.TableAlias(this=node.this.copy()), node.args.get("joins")
         inner = exp.Table(this=node.this.copy(), sample=node.args.get("sample"))
         self._put_name(inner, table, alias=None)
-        outputs = [_aliased(exp.Column(this=identifier(table.column_by_id(number).name)), old) for number, old in reference.columns]
+        outputs = [_aliased(_column(table.name, table.column_by_id(number).name), old) for number, old in reference.columns]
         select = exp.Select(expressions=outputs or [exp.Literal.number(1)], from_=exp.From(this=inner))
         node.replace(exp.Subquery(this=select, alias=alias, joins=joins))
 
@@ -254,8 +253,12 @@ def _with_output_names(tree: exp.Expr, view: TableDescriptor) -> exp.Expr:
 
 def _wrapped(tree: exp.Expr, view: TableDescriptor, names: list[str]) -> exp.Expr:
     alias = exp.TableAlias(this=identifier(view.name), columns=list(map(identifier, names)))
-    outputs = [exp.Column(this=identifier(name), table=identifier(view.name)) for name in names]
+    outputs = [_column(view.name, name) for name in names]
     return exp.Select(expressions=outputs, from_=exp.From(this=exp.Subquery(this=tree, alias=alias)))
+
+
+def _column(table: str, name: str) -> exp.Column:
+    return exp.Column(this=identifier(name), table=identifier(table))
 
 
 def _aliased(item: exp.Expr, name: str) -> exp.Expr:
