@@ -6,6 +6,7 @@
 | asleep | a gateway is stopped just after it has sent its commit, until the janitor has ended the transaction and removed its record |
 | echo | copies of flushes arrive after the transaction has written the same keys again, or has committed |
 | unlaid | no copy of the request for one block arrives until its gateway has given up; all other requests do |
+| relaid | the first request for each block gets no answer, so that its gateway sends it again |
 | orphan | a gateway dies just after it has sent its commit or a flush |
 | hot | a range with two lists is read so often that load splits it; in such a run ranges are also split by size |
 
@@ -37,14 +38,16 @@ if TYPE_CHECKING:
     from tests.sim.protocol_sim import Simulation
 
 HOT = "hot"
-UNLAID = "unlaid"
-"""Seeds with ingests draw this fault in addition."""
+AIMED_AT_BLOCKS = ("unlaid", "relaid")
+"""Seeds with ingests draw these faults in addition."""
 AIMED_AT_PARALLEL_COMMITS = ("orphan", "unheard", "asleep")
 AIMED_AT_FLUSHES = ("orphan", "echo", HOT)
 """Seeds draw some of these in addition.  The second list is for seeds whose transactions flush, which have few parallel commits."""
 AIMED = (*AIMED_AT_PARALLEL_COMMITS, *AIMED_AT_FLUSHES)
 COMMIT_S = 2.0
 """How long a fault waits for a suitable commit."""
+RELAID_BLOCKS = 5
+"""The fault `relaid` ends after so many blocks."""
 ASLEEP_S = (16.0, 19.0)
 """Longer than the janitor takes to remove an abandoned record."""
 HOT_S = 5.0
@@ -84,7 +87,8 @@ class Aims:
             "asleep": self._put_to_sleep,
             "echo": self._echo,
             HOT: self._heat,
-            UNLAID: self._keep_block_back,
+            "unlaid": self._keep_block_back,
+            "relaid": self._lose_replies_to_blocks,
         }
 
     # ---- Commits that others finish ----
@@ -222,6 +226,22 @@ class Aims:
             await trio.sleep(PATIENCE_S + 1.0)
         self._network.keeps_back = None
         self._network.release()
+
+    async def _lose_replies_to_blocks(self, _: "Host") -> None:
+        seen: set[tuple[bytes, bytes]] = set()
+
+        def is_first_copy(request: Any) -> bool:
+            if not isinstance(request, LayBlockRequest) or (request.meta.attempt, request.first_key) in seen:
+                return False
+            seen.add((request.meta.attempt, request.first_key))
+            return True
+
+        self._network.loses_reply = is_first_copy
+        with trio.move_on_after(COMMIT_S):
+            while len(seen) < RELAID_BLOCKS:
+                self._clients.burst(0.05)
+                await trio.sleep(0.1)
+        self._network.loses_reply = None
 
     # ---- Splits by load ----
 

@@ -35,7 +35,7 @@ from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports import PortError
 from dsdb.storage.keys import SYSTEM_END
-from tests.sim.protocol_aims import AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, UNLAID, Aims
+from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, Aims
 from tests.sim.protocol_clients import KINDS, LIST_KEYS, RANGES, SPLIT_KEYS
 from tests.sim.protocol_coordinated import COORDINATED, Coordinated
 from tests.sim.protocol_members import DEPARTURE, ELASTIC, Members
@@ -122,7 +122,7 @@ def draw(
     own_aimed = AIMED_AT_PARALLEL_COMMITS if staged_keys is None and flush_keys is None else AIMED_AT_FLUSHES
     own_elastic = tuple(chance.sample(ELASTIC, chance.randint(1, len(ELASTIC)))) * 3 if elastic else ()
     return Mix(
-        faults=faults or own_faults + own_aimed + own_elastic + ((UNLAID,) if ingests else ()),
+        faults=faults or own_faults + own_aimed + own_elastic + (AIMED_AT_BLOCKS if ingests else ()),
         clients=clients or own_clients,
         delay_ms=delay_ms,
         staged_keys=staged_keys,

@@ -115,6 +115,8 @@ class Network:
         self.keeps_back: Callable[[Any], bool] | None = None
         """Chooses requests to hold back until `release`.  Their callers see a broken connection."""
         self._kept_back: list[tuple[Any, Callable[[], None]]] = []
+        self.loses_reply: Callable[[Any], bool] | None = None
+        """Chooses requests that arrive, while their callers see a broken connection."""
         self.snapshot_trouble = 0.0
         """Probability that a chunk of a Raft snapshot, or the answer to a part, is lost, repeated or damaged."""
         self.snapshot_watch: trio.Event | None = None
@@ -274,7 +276,9 @@ class Network:
             come = partial(self._transmit, source, target, lambda: self._serve(source, target, call, method, request), late_s=0.0005)
             self._kept_back.append((request, come))
             return
-        if self.loss or self.lateness:
+        if self.loses_reply is not None and self.loses_reply(request):
+            what = "reply"
+        elif self.loss or self.lateness:
             # Simulate a broken connection: the request or its answer is lost, or the request arrives after its caller has given up.
             at = self._chance.random()
             what = "late" if at < self.lateness else self._chance.choice(("request", "reply")) if at < self.lateness + self.loss else ""

@@ -17,6 +17,7 @@ SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
     (4, 25.0, ("gateway", "power")),
     (18, 15.0, ("storm", "late")),
     (14, 25.0, ("crash", "split")),
+    (1, 10.0, ("relaid",)),
 )
 AT_LEAST = 3
 """Least count of each rare event over all seeds."""
