@@ -63,7 +63,8 @@ class PsycopgClient:
                 cursor.execute(sql, parameters or None, binary=self._driver == "binary")
                 return self._answer(cursor)
         except psycopg.Error as error:
-            return Answer(error.sqlstate or NO_ANSWER, f"{error.diag.message_primary or error}  {error.diag.internal_query or ''}".strip())
+            parts = (error.diag.message_primary or str(error), error.diag.message_detail, error.diag.internal_query)
+            return Answer(error.sqlstate or NO_ANSWER, "  ".join(filter(None, parts)))
 
     def _copy(self, cursor: Any, sql: str, parameters: Row) -> Answer:
         lines: list[bytes] = []

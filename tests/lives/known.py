@@ -27,6 +27,7 @@ class Known(NamedTuple):
     reason: str
 
 
+_UPDATES = "UPDATE|MERGE|WITH (written|job)"
 _BAD_ROW = "2[123]...|42501 new row"
 _NOT_ALLOWED = "42501 (permission denied|must be)|25006|42P07|42701|42710"
 """A missing right, a read-only transaction, or a name that is taken."""
@@ -35,7 +36,7 @@ _TWO_ERRORS = "Of two errors in one statement, each database reports the one tha
 
 KNOWN = (
     Known(
-        r"UPDATE|DELETE|COPY|ALTER TABLE|INSERT.*(\), \(|SELECT)", _BAD_ROW, _BAD_ROW,
+        rf"{_UPDATES}|DELETE|COPY|ALTER TABLE|INSERT.*(\), \(|SELECT)", _BAD_ROW, _BAD_ROW,
         "Of several bad rows, each database reports the one that it meets first, and tables have no order.",
     ),
     Known(
@@ -58,7 +59,7 @@ KNOWN = (
     ),
     Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
     Known(
-        "UPDATE", "ok", "23505",
+        _UPDATES, "ok", "23505",
         "dsdb checks unique keys at the end of the statement, as the standard says; PostgreSQL does after each row.",
     ),
     Known(
@@ -82,12 +83,12 @@ KNOWN = (
         "Every role may use all types, and find any relation in the catalogue, as in released versions.",
     ),
     Known(
-        "UPDATE|DELETE|INSERT", "", "428C9 column .* can only be updated to DEFAULT",
+        f"{_UPDATES}|DELETE|INSERT", "", "428C9 column .* can only be updated to DEFAULT",
         "The action of a foreign key may change an identity column; in PostgreSQL it fails, even if no row refers to the key.",
     ),
     Known("COPY", "", "0A000 COPY FROM not supported with row-level", "dsdb applies policies to the rows of COPY FROM."),
     Known(
-        "INSERT|WITH written AS \\(INSERT", "23503", "23505",
+        "(WITH written .*|MERGE .*)?INSERT", "23503", "23505",
         "dsdb checks a row's foreign keys before its unique keys, which it checks with the write.",
     ),
     Known(

@@ -31,8 +31,8 @@ REFUSED = "0A000"
 ALWAYS_WRONG = ("XX000", "XX001", NO_ANSWER)
 SESSION_START = "SET app.shop = '1'"
 """Defaults, views and policies read this setting."""
-_READS = ("SELECT", "SHOW", "WITH", "FETCH", "COPY (", "EXPLAIN")
-_WRITES = ("INSERT", "UPDATE", "DELETE", "COPY", "EXECUTE")
+_READS = ("SELECT", "SHOW", "WITH found", "WITH RECURSIVE", "FETCH", "COPY (", "EXPLAIN")
+_WRITES = ("INSERT", "UPDATE", "DELETE", "MERGE", "WITH written", "WITH job", "COPY", "EXECUTE")
 
 COMMANDS: dict[str, Callable[..., str | None]] = {}
 

@@ -6,7 +6,7 @@ from tests.lives.contents import read_rows
 from tests.lives.draw import Draw, kind, listed
 from tests.lives.families.tables import keyable
 from tests.lives.families.writes import parameter
-from tests.lives.life import Life, command, expect_rows
+from tests.lives.life import ALWAYS_WRONG, Life, command, expect_rows
 from tests.lives.script import Command, Statement, call
 
 
@@ -33,6 +33,50 @@ def select_parameters(draw: Draw) -> Statement:
     if column.sort == "int" and draw.chance(0.4):
         return Statement(f"SELECT * FROM {draw.name(relation)} WHERE {column} = ANY ($1)", ([1, 2, 3, 20],))
     return Statement(f"SELECT * FROM {draw.name(relation)} WHERE {column} {draw.one('=', '>=')} $1", (parameter(draw, column),))
+
+
+@kind(4)
+def select_with_other_literals(draw: Draw) -> Iterator[str | Statement]:
+    """Repeat a query with other constants, so that it meets its own plan in the cache, and then with a parameter."""
+    relation = draw.relation("rvm")
+    column, shown = draw.pick(relation.columns), draw.pick(relation.columns)
+    rest = f"AS e, * FROM {draw.name(relation)} WHERE {column} {draw.one('=', '=', '>=', '<>')}"
+    for _ in range(3):
+        yield f"SELECT {shown} = {draw.value(shown)} {rest} {draw.constant(column)}"
+    yield Statement(f"SELECT {shown} = $1 {rest} $2", (parameter(draw, shown), parameter(draw, column)))
+
+
+@kind(5)
+def nest_queries(draw: Draw) -> str:
+    outer, inner = draw.relation("rvm"), draw.relation("rvm")
+    column = draw.pick(outer.columns)
+    match, rows = draw.matching(column, inner.columns), f"{draw.name(outer)} AS p"
+    others = f"FROM {draw.name(inner)} AS q{draw.where(inner.columns, 'q.')}"
+    related = f"FROM {draw.name(inner)} AS q WHERE q.{match} {draw.one('=', '=', '<')} p.{column}"
+    operation = draw.one("UNION", "INTERSECT", "EXCEPT") + draw.maybe(" ALL")
+    return draw.one(
+        f"SELECT * FROM {rows} WHERE {draw.maybe('NOT ')}EXISTS (SELECT {related} AND {draw.condition(inner.columns, 'q.')})",
+        f"SELECT *, {column} {draw.maybe('NOT ')}IN (SELECT {match} {others}) AS e FROM {rows}",
+        f"SELECT *, (SELECT count(*) {related}) FROM {rows}{draw.where(outer.columns)}",
+        f"SELECT p.*, n FROM {rows} LEFT JOIN LATERAL (SELECT 1 AS n {related} LIMIT 2) AS first ON true",
+        f"SELECT count(*) FROM (SELECT {column} FROM {rows} {operation} SELECT {match} {others}) AS combined",
+        f"WITH found AS (SELECT {match} AS k {others}) SELECT p.*, k, (SELECT count(k) FROM found) "
+        f"FROM {rows} FULL JOIN found ON k = {column}",
+        f"SELECT *, rank() OVER (ORDER BY {column}), count(*) OVER (PARTITION BY {draw.pick(outer.columns)}) FROM {rows}",
+    )
+
+
+@kind(2)
+def lock_rows(draw: Draw) -> str:
+    table, other = draw.relation(), draw.relation("rv")
+    column, lock = draw.pick(table.columns), f"FOR {draw.one('UPDATE', 'SHARE')}"
+    joined = f"LEFT JOIN {draw.name(other)} AS q ON p.{column} = q.{draw.matching(column, other.columns)}"
+    locked = f"SELECT * FROM {draw.name(other)}{draw.where(other.columns)} {lock}{draw.maybe(' SKIP LOCKED')}"
+    return draw.one(
+        f"SELECT * FROM {draw.name(table)} AS p {joined} {lock} OF p{draw.maybe(' SKIP LOCKED')}",
+        f"SELECT count(*) FROM ({locked}) AS locked",
+        f"WITH found AS ({locked}) SELECT * FROM found",
+    )
 
 
 @kind(2)
@@ -93,6 +137,21 @@ def read_by_cursor(draw: Draw) -> Iterator[str]:
     yield f"DELETE FROM {draw.name(table)} WHERE {draw.condition(table.columns)}"
     yield "FETCH ALL FROM reader"
     yield "CLOSE reader"
+
+
+@kind(2)
+def explain_again(draw: Draw) -> Command:
+    texts = [step.sql for step in draw.life.script[-20:] if isinstance(step, Statement) and not step.parameters]
+    return call("explain", draw.pick(text for text in texts if text.startswith(("SELECT", "WITH", "INSERT", "UPDATE", "DELETE", "MERGE"))))
+
+
+@command
+def explain(life: Life, sql: str) -> str:
+    """Print the plan of a statement.  It may fail, because the schema has changed, but not with an internal error."""
+    state = life.inspector.ours.run(f"EXPLAIN {sql}").sqlstate
+    if state in ALWAYS_WRONG:
+        life.ask(f"EXPLAIN {sql}")
+    return state
 
 
 @kind()

@@ -36,6 +36,13 @@ def set_own_setting(draw: Draw) -> str:
 
 
 @kind()
+def use_setting_for_rows(draw: Draw) -> str:
+    """Change a setting for some rows, and read it for all."""
+    change = f"CASE WHEN n = {draw.one(1, 2, 4)} THEN set_config('app.shop', n::text, {draw.one('true', 'false')}) END"
+    return f"SELECT n, {change} AS changed, current_setting('app.shop') AS shop FROM generate_series(1, 3) AS n"
+
+
+@kind()
 def set_read_only(draw: Draw) -> Iterator[str]:
     if draw.chance(0.4):
         yield "SET default_transaction_read_only = on"

@@ -79,13 +79,18 @@ def insert_series(draw: Draw) -> str:
     return f"{_into(draw, table, columns)} SELECT {listed(items)} FROM generate_series({first}, {first + 24}) AS series (i)"
 
 
-@kind(2)
-def insert_query(draw: Draw) -> str:
-    table, source = draw.relation(), draw.relation("rvm")
+def _insert_from(draw: Draw, table: Relation, source: Relation) -> str:
+    """Return an INSERT of a query over the columns of a source, up to its FROM."""
     columns = _given(draw, table, takes_numbers=False)
     sorts = {column.sort for column in source.columns} - {"enum"}
     items = [draw.expression(each.sort, source.columns) if each.sort in sorts else draw.value(each) for each in columns]
-    return f"{_into(draw, table, columns)} SELECT {listed(items)} FROM {draw.name(source)}{draw.where(source.columns)}"
+    return f"{_into(draw, table, columns)} SELECT {listed(items)} FROM"
+
+
+@kind(2)
+def insert_query(draw: Draw) -> str:
+    source = draw.relation("rvm")
+    return f"{_insert_from(draw, draw.relation(), source)} {draw.name(source)}{draw.where(source.columns)}"
 
 
 def _assignment(draw: Draw, table: Relation, column: Column) -> str:
@@ -126,6 +131,32 @@ def write_by_other_table(draw: Draw) -> str:
     )
 
 
+@kind(2)
+def return_source_columns(draw: Draw) -> str:
+    """Return columns of a source that has at most one row for each changed row."""
+    table, other = draw.relation(), draw.relation("rvm")
+    column = draw.pick(table.columns)
+    match, change = draw.matching(column, other.columns), _assignment(draw, table, draw.pick(_settable(draw, table)))
+    source = f"(SELECT {match} AS k, count(*) AS n FROM {draw.name(other)}{draw.where(other.columns)} GROUP BY 1) AS q"
+    write = draw.one(f"UPDATE {draw.name(table)} AS p SET {change} FROM", f"DELETE FROM {draw.name(table)} AS p USING")
+    return f"{write} {source} WHERE p.{column} = q.k RETURNING {draw.one('q.n, p.*', 'q.n + 1 AS next', 'p.*, q.k IS NULL AS lost')}"
+
+
+@kind(3)
+def take_job(draw: Draw) -> str:
+    """Change the first rows that are not locked, as a job queue does."""
+    table = draw.relation()
+    name, key = draw.name(table), draw.pick(each for each in table.columns if each.is_unique)
+    change = _assignment(draw, table, draw.pick(_settable(draw, table)))
+    lock = f"FOR {draw.one('UPDATE', 'NO KEY UPDATE', 'SHARE')}{draw.one('', ' SKIP LOCKED', ' SKIP LOCKED', ' NOWAIT')}"
+    first = f"SELECT {key} AS k FROM {name}{draw.where(table.columns)} ORDER BY 1{draw.maybe(' DESC')} LIMIT"
+    return draw.one(
+        f"UPDATE {name} SET {change} WHERE {key} = ({first} 1 {lock}) RETURNING *",
+        f"DELETE FROM {name} WHERE {key} IN ({first} 2 {lock}) RETURNING *",
+        f"WITH job AS ({first} 2 {lock}) UPDATE {name} SET {change} FROM job WHERE {key} = job.k RETURNING *",
+    )
+
+
 @kind(4)
 def merge(draw: Draw) -> str:
     table, other = draw.relation(), draw.relation("rvm")
@@ -157,6 +188,25 @@ def write_in_with(draw: Draw) -> str:
 
 
 @kind(2)
+def move_rows(draw: Draw) -> str:
+    """Insert the rows that a DELETE of the same statement returns."""
+    table = draw.relation()
+    source = draw.pick(each for each in draw.schema.of_kind("r") if each != table)
+    removal = f"DELETE FROM {draw.name(source)}{draw.where(source.columns)} RETURNING *"
+    return f"WITH written AS ({removal}) {_insert_from(draw, table, source)} written{_returning(draw)}"
+
+
+@kind(2)
+def insert_through_view(draw: Draw) -> str:
+    # A view does not tell whether its table has a counter, so the statement must give the id.
+    view = draw.pick(each for each in draw.schema.of_kind("v") if "id" in [column.name for column in each.columns])
+    columns = [each for each in view.columns if not each.name.startswith("computed") or draw.chance(0.1)]
+    values = listed(draw.value(each) for each in columns)
+    ending = draw.maybe(" ON CONFLICT DO NOTHING") + _returning(draw)
+    return f"INSERT INTO {draw.name(view)} ({listed(columns)}) OVERRIDING SYSTEM VALUE VALUES ({values}){ending}"
+
+
+@kind(3)
 def write_through_view(draw: Draw) -> str:
     view = draw.relation("v")
     column = draw.pick(view.columns)
@@ -168,6 +218,20 @@ def write_through_view(draw: Draw) -> str:
 def delete(draw: Draw) -> str:
     table = draw.relation()
     return f"DELETE FROM {draw.name(table)}{draw.where(table.columns) or draw.where(table.columns)}{_returning(draw)}"
+
+
+@kind(3)
+def write_with_other_literals(draw: Draw) -> Iterator[str]:
+    """Repeat a statement with other constants, so that it meets its own plan in the cache."""
+    table = draw.relation()
+    name, given = draw.name(table), _given(draw, table)
+    changed, key = draw.pick(_settable(draw, table)), draw.pick(table.key or table.columns)
+    into = _into(draw, table, given) if draw.chance(0.5) else ""
+    for _ in range(3):
+        if draw.session.theirs.status == "failed" or (draw.life.sequences_may_differ and draw.schema.has_sequence_defaults):
+            return
+        update = f"UPDATE {name} SET {changed} = {draw.value(changed)} WHERE {key} = {draw.constant(key)}"
+        yield f"{f'{into} VALUES ({listed(map(draw.value, given))})' if into else update} RETURNING *"
 
 
 @kind(3)
