@@ -28,7 +28,7 @@ class Known(NamedTuple):
 
 
 _UPDATES = "UPDATE|MERGE|WITH (written|job)"
-_BAD_ROW = "2[123]...|42501 new row"
+_BAD_ROW = "2[123]...|42501 new row|44000"
 _NOT_ALLOWED = "42501 (permission denied|must be)|25006|42P07|42701|42710"
 """A missing right, a read-only transaction, or a name that is taken."""
 _BAD_STATEMENT = "42(?!501 new row)|0A000|2B|3F|55000|25006"
@@ -88,8 +88,8 @@ KNOWN = (
     ),
     Known("COPY", "", "0A000 COPY FROM not supported with row-level", "dsdb applies policies to the rows of COPY FROM."),
     Known(
-        "(WITH written .*|MERGE .*)?INSERT", "23503", "23505",
-        "dsdb checks a row's foreign keys before its unique keys, which it checks with the write.",
+        "(WITH written .*|MERGE .*)?INSERT", "23503|44000", "23505",
+        "dsdb checks a row's foreign keys and a view's CHECK OPTION before its unique keys, which it checks with the write.",
     ),
     Known(
         "", "", "42501 permission denied for schema .*SELECT .* FROM ONLY",
