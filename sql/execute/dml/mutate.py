@@ -65,7 +65,7 @@ class _Mutation:
         self._write = write = mutate.write
         self._source = SourceRows(mutate, compile_)
         self._actions = [CompiledAction(action, write, mutate.scalars, mutate.source.columns, compile_) for action in write.actions]
-        self._conflict = None if write.conflict is None else OnConflict(mutate, compile_)
+        self._conflict = None if write.conflict is None else OnConflict(mutate, self._actions[0], compile_)
         updates = [action for action in write.actions if action.command == UPDATE]
         self._positions = write.rules.with_generated([position for action in updates for position in action.assigned])
         """Positions of the columns that updates may change."""

@@ -60,6 +60,8 @@ class CompiledAction:
         self._numbered = [NumberedColumn(each, write) for each in action.numbered]
         self._old_checks = checks(action.old_checks, columns)
         self._new_checks, self._view_checks = checks(action.new_checks, write.names), checks(action.view_checks, write.names)
+        self._only_proposes = action.command == INSERT and write.conflict is not None
+        """Whether ON CONFLICT decides which of the new rows are inserted.  It then calls `check_view` for those."""
 
     async def split(self, rows: Sequence[Row], run: Run) -> tuple[Sequence[Row], Sequence[Row]]:
         """Return the rows that satisfy the action's condition, and the others."""
@@ -84,9 +86,13 @@ class CompiledAction:
         if self._new_checks:
             await _check(self._new_checks, made, run)
         self._rules.check_rows(made, run.values)
-        if self._view_checks:
-            await _check(self._view_checks, made, run)
+        if self._view_checks and not self._only_proposes:
+            await self.check_view(made, run)
         return made
+
+    async def check_view(self, rows: Sequence[Row], run: Run) -> None:
+        """Check new rows against the CHECK OPTION of the views that they are written through.  Raises SqlError 44000."""
+        await _check(self._view_checks, rows, run)
 
     def _assigned(self, rows: Sequence[Row], values: Sequence[Row]) -> list[list[Datum]]:
         positions, changed = self.action.positions, [list(row[: self._width]) for row in rows]

@@ -36,10 +36,10 @@ UPSERTED_ROWS_LOCKED_MAX = 64
 class OnConflict:
     """The compiled ON CONFLICT of a write."""
 
-    def __init__(self, mutate: Mutate, compile_: Compile) -> None:
+    def __init__(self, mutate: Mutate, insert: CompiledAction, compile_: Compile) -> None:
         write = mutate.write
         assert write.conflict is not None, "the write has the clause"
-        self._target, self._writer = write.target, write.writer
+        self._target, self._writer, self._insert = write.target, write.writer, insert
         self._arbiters, update, excluded = write.conflict
         self._update = None if update is None else CompiledAction(update, write, mutate.scalars, (*write.names, *excluded), compile_)
         self._positions = write.rules.with_generated(() if update is None else update.assigned)
@@ -96,6 +96,8 @@ class OnConflict:
             touched.add(owner)
             changes.append((old, changed))
             written.append(changed)
+        if new:
+            await self._insert.check_view(new, run)
         known = self._arbiters
         if changes:
             await self._writer.update(changes, self._positions, statement)

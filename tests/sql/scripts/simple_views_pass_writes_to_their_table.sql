@@ -208,3 +208,21 @@ DELETE 1
 ALTER VIEW own ALTER n SET DEFAULT 1;
 ---
 0A000 ALTER VIEW … ALTER COLUMN is not supported
+
+# CHECK OPTION applies to the rows that ON CONFLICT writes, and not to those that it skips or replaces.
+
+CREATE TABLE k (id INT PRIMARY KEY, n INT); INSERT INTO k VALUES (1, 1); CREATE VIEW low AS SELECT * FROM k WHERE n < 5 WITH CHECK OPTION; INSERT INTO low VALUES (1, 9), (2, 2) ON CONFLICT DO NOTHING; INSERT INTO low VALUES (1, 9) ON CONFLICT (id) DO UPDATE SET n = 3;
+---
+CREATE TABLE
+INSERT 0 1
+CREATE VIEW
+INSERT 0 1
+INSERT 0 1
+
+INSERT INTO low VALUES (1, 1) ON CONFLICT (id) DO UPDATE SET n = 9;
+---
+44000 new row violates check option for view "low"
+
+INSERT INTO low VALUES (3, 9) ON CONFLICT DO NOTHING;
+---
+44000 new row violates check option for view "low"
