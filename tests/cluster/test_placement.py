@@ -74,7 +74,8 @@ def test_tables_move_to_their_placements_without_errors_for_writers(cluster: Clu
             return len(placed) == 1 and len(placed[0]) == count and placed[0] <= among and is_led_there
 
         wait_until(is_there, timeout_s=PATIENCE_S)
-        assert all(map(are_on_machines_of_their_own, cluster.replicas()))
+        # A move adds a replica before it removes one, so a move within a machine has two there for a moment.
+        wait_until(lambda: all(map(are_on_machines_of_their_own, cluster.replicas())), timeout_s=PATIENCE_S)
         writer.wait_acknowledged(5)
 
     everywhere = {1, 2, 3, 4, 5, 6}
