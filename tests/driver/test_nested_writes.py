@@ -86,3 +86,13 @@ def test_a_statement_does_not_read_the_writes_that_it_has_flushed(database: Conn
         change = f"UPDATE wide_{executor} SET body = repeat(md5(id::text), 125) RETURNING id"
         assert connection.execute(f"WITH u AS ({change}) SELECT (SELECT count(*) FROM u), ({total})").fetchall() == [(5000, 0)]
         assert connection.execute(total).fetchall() == [(20_000_000,)]
+
+
+@pytest.mark.parametrize("executor", ["rows", "engine"])
+def test_the_tag_of_a_streamed_result_has_its_count(database: Connection, executor: str) -> None:
+    with database.clone() as connection:
+        connection.execute(f"SET executor = {executor}; CREATE TEMP TABLE counted (n INT PRIMARY KEY)")
+        written = connection.execute("INSERT INTO counted SELECT generate_series(1, 3000) RETURNING n")
+        assert (len(written.fetchall()), written.statusmessage) == (3000, "INSERT 0 3000")
+        read = connection.execute("SELECT a.n FROM counted AS a JOIN counted AS b USING (n) ORDER BY -a.n")
+        assert (len(read.fetchall()), read.statusmessage) == (3000, "SELECT 3000")

@@ -278,7 +278,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
                     size = min(batch.nbytes, self._limits.batch_bytes)
                     for parts in arrow.of(batch, size if self._answers.cover(size) else FREE_BYTES // 2):
                         await self._send_batch(stream, parts)
-        tag = result.tag if result.row_count is not None else f"{result.tag} {rows}"
+        tag = result.tag if result.batches is None else f"{result.tag} {rows}"
         self._queue(Complete(stream=stream, tag=tag, row_count=rows, more=more, transaction=self._state.status))
 
     async def _send_batch(self, stream: int, parts: list[bytes | pa.Buffer]) -> None:
