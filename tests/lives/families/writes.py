@@ -152,7 +152,7 @@ def take_job(draw: Draw) -> str:
     first = f"SELECT {key} AS k FROM {name}{draw.where(table.columns)} ORDER BY 1{draw.maybe(' DESC')} LIMIT"
     return draw.one(
         f"UPDATE {name} SET {change} WHERE {key} = ({first} 1 {lock}) RETURNING *",
-        f"DELETE FROM {name} WHERE {key} IN ({first} 2 {lock}) RETURNING *",
+        f"WITH job AS MATERIALIZED ({first} 2 {lock}) DELETE FROM {name} WHERE {key} IN (SELECT k FROM job) RETURNING *",
         f"WITH job AS ({first} 2 {lock}) UPDATE {name} SET {change} FROM job WHERE {key} = job.k RETURNING *",
     )
 
