@@ -1,12 +1,13 @@
 """The known differences between dsdb and PostgreSQL, each with its reason.  A fault never belongs here: mend it.
 
-The generator avoids eight more, as their results cannot be compared:
+The generator avoids nine more, as their results cannot be compared:
 - Values of SERIAL and identity columns: each node takes its own numbers.  Statements give these values themselves.
 - Numbers that a failed write took from a sequence: both databases stop at different rows.  `\\align_sequences` follows.
 - Errors in a WHERE: whether a row is tested depends on the plan.  Conditions cannot fail.
 - Types of computed decimals: dsdb gives `n * 0.5` a precision and a scale, to compute it fast.  Views name a precision.
 - New types of generated columns that round: dsdb computes the values again, and PostgreSQL casts the rounded ones.
 - A sequence between RESTART WITH and the first nextval: dsdb stores only the next value, and shows the one before it as called.
+- `IN (SELECT … LIMIT 2 FOR UPDATE)` in a write: PostgreSQL may run the sub-query for each row, and then changes more than two.
 - REVOKE from an owner: dsdb warns that owners keep all rights.
 - Objects that temporary ones of other sessions use: only its own session knows a temporary object, so it prevents no DROP.
 """
@@ -27,7 +28,8 @@ class Known(NamedTuple):
     reason: str
 
 
-_BAD_ROW = "2[123]...|42501 new row"
+_UPDATES = "UPDATE|MERGE|WITH (written|job)"
+_BAD_ROW = "2[123]...|42501 new row|44000"
 _NOT_ALLOWED = "42501 (permission denied|must be)|25006|42P07|42701|42710"
 """A missing right, a read-only transaction, or a name that is taken."""
 _BAD_STATEMENT = "42(?!501 new row)|0A000|2B|3F|55000|25006"
@@ -35,7 +37,7 @@ _TWO_ERRORS = "Of two errors in one statement, each database reports the one tha
 
 KNOWN = (
     Known(
-        r"UPDATE|DELETE|COPY|ALTER TABLE|INSERT.*(\), \(|SELECT)", _BAD_ROW, _BAD_ROW,
+        rf"{_UPDATES}|DELETE|COPY|ALTER TABLE|INSERT.*(\), \(|SELECT)", _BAD_ROW, _BAD_ROW,
         "Of several bad rows, each database reports the one that it meets first, and tables have no order.",
     ),
     Known(
@@ -58,7 +60,7 @@ KNOWN = (
     ),
     Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
     Known(
-        "UPDATE", "ok", "23505",
+        _UPDATES, "ok", "23505",
         "dsdb checks unique keys at the end of the statement, as the standard says; PostgreSQL does after each row.",
     ),
     Known(
@@ -82,13 +84,13 @@ KNOWN = (
         "Every role may use all types, and find any relation in the catalogue, as in released versions.",
     ),
     Known(
-        "UPDATE|DELETE|INSERT", "", "428C9 column .* can only be updated to DEFAULT",
+        f"{_UPDATES}|DELETE|INSERT", "", "428C9 column .* can only be updated to DEFAULT",
         "The action of a foreign key may change an identity column; in PostgreSQL it fails, even if no row refers to the key.",
     ),
     Known("COPY", "", "0A000 COPY FROM not supported with row-level", "dsdb applies policies to the rows of COPY FROM."),
     Known(
-        "INSERT|WITH written AS \\(INSERT", "23503", "23505",
-        "dsdb checks a row's foreign keys before its unique keys, which it checks with the write.",
+        "(WITH written .*|MERGE .*)?INSERT", "23503|44000", "23505",
+        "dsdb checks a row's foreign keys and a view's CHECK OPTION before its unique keys, which it checks with the write.",
     ),
     Known(
         "", "", "42501 permission denied for schema .*SELECT .* FROM ONLY",
