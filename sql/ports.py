@@ -23,6 +23,7 @@ import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
@@ -296,6 +297,13 @@ class Transaction(Protocol):
 
     def delete(self, key: bytes) -> None:
         """Buffer a deletion."""
+
+    def defer(self, command: Notification | ListenChange) -> None:
+        """Add a command to `channel_commands`, also if the transaction reads the past.  Raises ProgramLimitError."""
+
+    @property
+    def channel_commands(self) -> ChannelCommands | None:
+        """Its LISTEN, UNLISTEN and NOTIFY; None before the first.  `commit` sends the notifications, and ignores the others."""
 
     @property
     def is_full(self) -> bool:

@@ -9,7 +9,7 @@
 Invariants:
 - A statement that may have run is never sent twice.
 - A statement above the node's size limit is refused here (54000), before anything is sent.
-- After a reconnect the driver runs the session's SET statements again.
+- After a reconnect the driver runs the session's SET statements again, but not LISTEN (`notifications`).
 - The lock is held for a whole exchange.  Only `cancel` ignores it, so that another thread can call it.
 - The state of the transaction is the one in the node's last answer (`Wire.transaction`), so it costs no request.
 
@@ -38,6 +38,7 @@ from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Io
 from dsdb.driver.kept_settings import KeptSettings
 from dsdb.driver.named_tables import with_files
+from dsdb.driver.notifications.waiting import Notifications
 from dsdb.driver.outcomes import UNDONE, encode_execute, error_of_message, lost_alone, lost_in_pipeline, lost_in_transaction, lost_reading
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.parameters.pipelines import Runs, encode_pipeline, packed
@@ -59,7 +60,7 @@ _LOST_SAVEPOINT = "of a lost transaction"
 """No savepoint has this name, so that going back to it fails the transaction."""
 
 
-class Connection(ConnectionExtensions):
+class Connection(ConnectionExtensions, Notifications):
     """A PEP 249 connection.  Threads may share it; their statements run one after the other."""
 
     def __init__(self, target: Target, node: EmbeddedNode | None = None, io: Io = BLOCKING) -> None:
@@ -447,15 +448,12 @@ class Connection(ConnectionExtensions):
         return self._reconnect()
 
     def _reconnect(self) -> Wire:
-        self._wire.close()
-        notices = self._wire.notices
+        lost = self._wire
+        lost.close()
+        lost.backlog.check(once=True)
         wire = self._wire = open_wire(self._target, self._io)
-        wire.notices = notices
-        for sql, (types, values) in self._settings.committed.items():
-            wire.send(encode_execute(wire, Execute(stream=wire.side.open_stream(), sql=sql, types=types, values=values)))
-            message = wire.receive()
-            if type(message) is ErrorMessage:
-                raise error_of_message(message)
+        wire.notices, wire.backlog = lost.notices, lost.backlog
+        self._settings.restore(wire)
         if self._is_lost:
             # The new session refuses what the program still sends for the lost transaction.
             for sql in ("BEGIN", f'ROLLBACK TO SAVEPOINT "{_LOST_SAVEPOINT}"'):

@@ -80,6 +80,11 @@ class EncryptedSocket:
         except HandshakeError as error:
             raise ConnectionError(str(error)) from None
 
+    @property
+    def has_unread(self) -> bool:
+        """Whether bytes have left the socket that `recv` has not returned."""
+        return not self._channel.is_drained
+
     def fileno(self) -> int:
         """Return the socket's number, for `select`."""
         return self._socket.fileno()

@@ -2,7 +2,10 @@
 
 from typing import Any
 
+from dsdb.driver.outcomes import encode_execute, error_of_message
 from dsdb.driver.statement_text import is_setting
+from dsdb.driver.wire import Wire
+from dsdb.protocol.messages import ErrorMessage, Execute
 
 SETTINGS_MAX = 100
 
@@ -28,3 +31,11 @@ class KeptSettings:
             self.committed.update(self.uncommitted)
         if not in_transaction:
             self.uncommitted.clear()
+
+    def restore(self, wire: Wire) -> None:
+        """Run the committed statements in a new session.  Raises DatabaseError, WireClosedError."""
+        for sql, (types, values) in self.committed.items():
+            wire.send(encode_execute(wire, Execute(stream=wire.side.open_stream(), sql=sql, types=types, values=values)))
+            message = wire.receive()
+            if type(message) is ErrorMessage:
+                raise error_of_message(message)

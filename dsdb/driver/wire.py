@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from dsdb.driver.errors import DatabaseError, OperationalError, error_of
 from dsdb.driver.io import Io
+from dsdb.driver.notifications.backlog import Backlog
 from dsdb.driver.passwords import password_for
 from dsdb.driver.target import Target
 from dsdb.protocol.errors import ProtocolError
@@ -31,7 +32,10 @@ from dsdb.protocol.messages import (
     Complete,
     ErrorMessage,
     Hello,
+    Listening,
     Notice,
+    Notification,
+    Pong,
     Proof,
     Rows,
     ServerMessage,
@@ -65,6 +69,8 @@ _DONT_WAIT = int(getattr(socket, "MSG_DONTWAIT", 0))
 """0 on Windows, which lacks the flag."""
 _PEEK = int(socket.MSG_PEEK) | _DONT_WAIT
 _WAIT_ALL = int(socket.MSG_WAITALL)
+_NOTHING = Pong()
+"""Stands for a message where none has arrived."""
 
 
 def _aligned(frame_bytes: int) -> memoryview:
@@ -145,6 +151,7 @@ class Wire:
         self._read_at = -math.inf
         self.side = ClientSide()
         self.notices: list[NoticeText] = []
+        self.backlog = Backlog()
         self.is_closed = False
         # The state of the session's transaction, from the node's last answer.  If the socket breaks, this transaction is lost.
         self.transaction = TransactionStatus.NONE
@@ -203,7 +210,7 @@ class Wire:
 
     def _shake_hands(self, target: Target, exchange: "ClientExchange | None") -> None:
         first = "" if exchange is None else exchange.first()
-        hello = Hello(user=target.user, database=target.database, options=dict(target.options), scram=first)
+        hello = Hello(user=target.user, database=target.database, options=dict(target.options), scram=first, takes_notifications=True)
         self._socket.sendall(SQL_MAGIC + encode_message(hello))
         message = self.receive()
         if isinstance(message, Challenge) and exchange is not None:
@@ -233,11 +240,13 @@ class Wire:
             self.close()
             raise
 
-    def receive(self) -> ServerMessage:
-        """Return the next message.  Notices are kept in `notices` instead.  Raises WireClosedError."""
+    def receive(self, may_wait: bool = True) -> ServerMessage:
+        """Return the next message.  Notices and notifications are kept in `notices` and `backlog` instead.  Raises WireClosedError."""
         try:
             while True:
                 while not self._waiting:
+                    if not (may_wait or self._has_input()):
+                        return _NOTHING
                     self._read()
                 message = self._waiting.popleft()
                 self.side.receive(message)
@@ -247,10 +256,13 @@ class Wire:
                 if type(message) is Notice:
                     self.keep_notice(message.message, message.sqlstate, message.severity)
                     continue
+                if type(message) is Notification or type(message) is Listening:
+                    self.backlog.add(message)
+                    continue
                 if type(message) is ErrorMessage:
                     if message.stream == SESSION_STREAM:
-                        self.close()
                         self.last_word = message
+                        self.close()
                         raise WireClosedError(message.message, message)
                     self.transaction = message.transaction
                 return message
@@ -307,22 +319,36 @@ class Wire:
 
     def is_usable(self) -> bool:
         """Return whether the connection is open, as far as the client can tell without a request.  Call this only between statements."""
-        if self.is_closed or self._waiting:
-            return False
-        if time.monotonic() - self._read_at < _JUST_NOW_S:
-            return True
+        if self._waiting or time.monotonic() - self._read_at >= _JUST_NOW_S:
+            self.poll()
+        return not self.is_closed
+
+    def poll(self) -> None:
+        """Receive what has arrived between statements: notifications, or the end of the session."""
         try:
-            if not _DONT_WAIT and not select.select([self._socket], [], [], 0)[0]:
-                return True
-            # Between statements a node sends only a final error message.
-            if self._socket.recv(1, _PEEK):
-                self.receive()
-        except BlockingIOError:
-            return True
-        except (OSError, WireClosedError):
-            pass
+            if self.is_closed or (self.receive(False) is _NOTHING and not (self.backlog.is_full and not self.transaction)):
+                return
+        except WireClosedError:
+            return
         self.close()
-        return False
+
+    def _has_input(self) -> bool:
+        """Tell whether a read would find bytes, or the end of the connection.  Raises OSError."""
+        if self.backlog.is_full:
+            return False
+        if not isinstance(self._socket, socket.socket) and self._socket.has_unread:
+            return True
+        if not _DONT_WAIT:
+            return bool(select.select([self._socket], [], [], 0)[0])
+        try:
+            self._socket.recv(1, _PEEK)
+        except BlockingIOError:
+            return False
+        return True
+
+    def fileno(self) -> int:
+        """Return the socket's number, -1 if it is closed."""
+        return self._socket.fileno()
 
     @property
     def is_forked(self) -> bool:
@@ -334,6 +360,7 @@ class Wire:
         if self.is_closed:
             return
         self.is_closed = True
+        self.backlog.end_session("it broke" if self.last_word is None else self.last_word.message)
         # After a fork the parent process still uses the session.
         if politely and not self.is_forked:
             try:

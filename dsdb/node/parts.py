@@ -8,6 +8,7 @@
 
 import logging
 import random
+from contextlib import suppress
 from functools import partial
 
 import trio
@@ -85,6 +86,9 @@ from dsdb.store.store_config import ROWS_CACHE_BYTES, StoreConfig
 from dsdb.tls.credentials import NodeCredentials
 from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
 from dsdb.txn.locking.deadlocks import DeadlockDetector
+from dsdb.txn.notifications.delivery import NotificationDelivery
+from dsdb.txn.notifications.removal import NotificationRemoval
+from dsdb.txn.notifications.sending import ANNOUNCE, Announcement
 
 log = logging.getLogger("dsdb.node")
 
@@ -187,6 +191,7 @@ class NodeParts:
             limits=self._config.transactions,
             worker=worker,
             has_older_nodes=self.directory.has_outdated,
+            announce=self._announce,
         )
 
     def _wire_cluster(self, own: NodeEntry) -> None:
@@ -389,6 +394,7 @@ class NodeParts:
             backups=NodeBackups(self.identity.cluster_id),
             full_disks=partial(describe_full_disks, self.store, self.directory, self.peers),
             audit=self.audit,
+            sent_notifications_share=self.transactions.notifier.usage,
         )
         self.executor = StatementExecutor(services)
         leads, limits = partial(self.store.holds_lease, SYSTEM_RANGE), limits_of_node(self._config.query_bytes)
@@ -428,6 +434,8 @@ class NodeParts:
             ("schedules", self.schedules.run),
             ("old versions", self.version_collector.run),
             ("statistics", self.statistics.run),
+            ("notifications", NotificationDelivery(self.services.listeners, self.transactions).run),
+            ("old notifications", NotificationRemoval(self.router, self.transactions, self.store, self.tasks).run),
             ("sessions", self.sessions.run),
         ):
             await self.tasks.start(nursery, name, run)
@@ -512,6 +520,13 @@ class NodeParts:
             for entry in self.directory.entries():
                 if entry.node_id != self.identity.node_id and self.peers.is_connected(entry.node_id):
                     nursery.start_soon(ask, entry.node_id)
+
+    def _announce(self, commit: Announcement) -> None:
+        self.services.listeners.expect(commit.ts, commit.channels)
+        for entry in self.directory.entries():
+            if entry.node_id != self.identity.node_id and not self.directory.is_outdated(entry.node_id):
+                with suppress(RpcError):
+                    self.peers.send(entry.node_id, ANNOUNCE, commit)
 
     async def _run_leases(self) -> None:
         """Keep the catalogue lease until cancelled.  Retry while the cluster cannot serve."""

@@ -32,6 +32,7 @@ from dsdb.store.store import Store
 from dsdb.store.store_messages import SnapshotHeader, TransportError
 from dsdb.txn.after_commit import HURRY
 from dsdb.txn.locking.deadlocks import WAITS
+from dsdb.txn.notifications.sending import ANNOUNCE
 
 
 def serve_methods(parts: NodeParts) -> None:
@@ -41,6 +42,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(CHANGES_CALL, parts.store.serve)
     registry.serve_calls(WAITS, parts.deadlocks.serve, parts.deadlocks.try_serve)
     registry.serve_oneway(HURRY, parts.cleaner.serve_hurry)
+    registry.serve_oneway(ANNOUNCE, lambda _, commit: parts.services.listeners.expect(commit.ts, commit.channels))
     serve_timestamps(registry, parts.issuer)
     registry.serve_downloads(FRAGMENT, parts.fragments.serve)
     registry.serve_downloads(PART, parts.exchange_buffers.serve)

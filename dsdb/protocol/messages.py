@@ -19,6 +19,7 @@
                      ◀──────────────────   Rows 3
     Execute 4        ──────────────────▶                                              a statement with many lists of parameters
                      ◀──────────────────   Rows 4 …                                    each for one or more runs
+                     ◀──────────────────   Listening | Notification                    at any time, if the Hello allows it
     Bye              ──────────────────▶
 
 The statements of a session run one after another, in the order of their Execute.  A client may send more of them before the first answer.
@@ -74,13 +75,15 @@ class TableInput(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     """Opens a session.
 
-    options: settings, as SET takes them; scram: the first message of SCRAM-SHA-256 (`dsdb.sql.scram`), empty without a password.
+    options: settings, as SET takes them; scram: the first message of SCRAM-SHA-256 (`dsdb.sql.scram`), empty without a password;
+    takes_notifications: the client knows the messages Listening and Notification.  Otherwise the node refuses LISTEN.
     """
 
     user: str
     database: str
     options: dict[str, str] = {}
     scram: str = ""
+    takes_notifications: bool = False
 
 
 class Execute(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=2):
@@ -279,8 +282,24 @@ class Challenge(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=
     scram: str
 
 
+class Listening(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=74):
+    """The session has begun to listen on a channel, or listens on none any more.  It precedes the answer of the commit that did so."""
+
+    is_listening: bool
+
+
+class Notification(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=75):
+    """A notification on a channel that the session listens on.  pid: process id of the session that sent it."""
+
+    channel: str
+    payload: str
+    pid: int
+
+
 ClientMessage: TypeAlias = Hello | Execute | Credit | Cancel | Ping | Bye | TableBatch | TableEnd | Proof
-ServerMessage: TypeAlias = Welcome | Rows | Schema | Batch | Complete | ErrorMessage | Notice | Pong | TableCredit | Challenge
+ServerMessage: TypeAlias = (
+    Welcome | Rows | Schema | Batch | Complete | ErrorMessage | Notice | Pong | TableCredit | Challenge | Listening | Notification
+)
 
 BATCH_HEAD_BYTES = 16
 """Size of the frame up to the Arrow message of a `Batch`, so that a reader can align the columns."""

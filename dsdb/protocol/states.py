@@ -28,7 +28,9 @@ from dsdb.protocol.messages import (
     ErrorMessage,
     Execute,
     Hello,
+    Listening,
     Notice,
+    Notification,
     Ping,
     Pong,
     Proof,
@@ -87,6 +89,8 @@ NODE_TRANSITIONS: dict[tuple[SessionPhase, type], SessionPhase] = {
     (_READY, ErrorMessage): _CLOSED,
     (_READY, Pong): _READY,
     (_READY, Notice): _READY,
+    (_READY, Listening): _READY,
+    (_READY, Notification): _READY,
 }
 """Messages that a client accepts on stream 0."""
 

@@ -10,7 +10,8 @@ of the connection is noticed:
     watcher                                     └─ read ─ Cancel 2 ▸ interrupt ─ read ─ Execute 3 ▸ hand over, end
 
 Invariants:
-- At most one task reads the connection at any time, and only the connection's own task writes to it.
+- At most one task reads the connection at any time, and at most one writes to it: the connection's own task or, while that waits for a
+  listener's next statement, a task that sends notifications.
 - Either a whole message is sent, or the connection ends.
 - Memory per client is limited to one read, `waiting_bytes_max` of messages, one answer (or one message of a stream), and what the
   session's budget allows: a large request, and the tables of one statement (`inputs`).
@@ -20,6 +21,7 @@ Not here: permission to connect (`dsdb.node`), and the messages themselves (`nat
 
 import abc
 from collections import deque
+from contextlib import suppress
 from typing import Generic, TypeVar
 
 import pyarrow as pa
@@ -32,11 +34,14 @@ from dsdb.session.link import Link
 from dsdb.session.session import Session
 from dsdb.sql.errors import ProtocolViolationError, SqlError
 from dsdb.sql.memory_budget import FREE_BYTES, Holding
+from dsdb.sql.notifications import Notification
 
 JOINED_BYTES_MAX = 64 << 10
 """Answers up to this size are joined for one system call.  Above it the copy costs more."""
 REQUEST_TIMES = 4
 """A request takes so many times its size while it is parsed and run."""
+NOTIFICATION_BYTES = 256 << 10
+"""Notifications that are sent at once."""
 
 Message = TypeVar("Message")
 
@@ -53,6 +58,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
         self.session = session
         self._limits = limits
         session.watch = self._watch
+        self._listener = session.state.listener
         # Messages that were read and wait for their turn.
         self._inbox = inbox
         # Their bytes, with those of the running statement, and the memory that they take.
@@ -94,6 +100,10 @@ class ClientConnection(abc.ABC, Generic[Message]):
     @abc.abstractmethod
     async def _send_final_error(self, error: SqlError) -> None:
         """Send the error that ends the session."""
+
+    @abc.abstractmethod
+    def _queue_notification(self, notification: Notification) -> None:
+        """Queue a notification for the client."""
 
     # The connection's own task.
 
@@ -179,14 +189,50 @@ class ClientConnection(abc.ABC, Generic[Message]):
             raise ClientGoneError
         await trio.lowlevel.checkpoint_if_cancelled()
 
+    # Notifications.
+
+    async def _queue_due_notifications(self) -> None:
+        """Between transactions, queue the notifications that were committed before the answer that follows.  Ignores a cancellation."""
+        if self.session.state.transaction is None:
+            await self._listener.catch_up()
+            for notification in self._listener.take(NOTIFICATION_BYTES):
+                self._queue_notification(notification)
+
+    async def _read_beside_notifications(self) -> Message | None:
+        """Return the next message.  Another task sends notifications meanwhile, because a client may not read while it sends."""
+        listener, is_read = self._listener, False
+
+        async def send() -> None:
+            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+                while not is_read:
+                    listener.wake = trio.Event()
+                    for notification in listener.take(NOTIFICATION_BYTES):
+                        self._queue_notification(notification)
+                    await self._flush()
+                    if listener.queue:
+                        listener.wake.set()
+                    await listener.wake.wait()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(send)
+            message = await self._read_message(may_notify=False)
+            is_read = True
+            if listener.wake is not None:
+                listener.wake.set()
+            if message is None:
+                nursery.cancel_scope.cancel()
+        return message
+
     # Reading.
 
-    async def _read_message(self) -> Message | None:
-        """Return the next message, None at the end of the session."""
+    async def _read_message(self, may_notify: bool = True) -> Message | None:
+        """Return the next message, None at the end of the session.  may_notify: between transactions, send notifications meanwhile."""
         if not self._inbox:
             self._inbox_bytes = 0
             if self._requests.size and not self._announced_bytes:
                 self._requests.close()
+            if self._listener.channels and may_notify and not self.session.running_id and self.session.state.transaction is None:
+                return await self._read_beside_notifications()
         while not self._inbox:
             if self._fault is not None or self._is_at_end:
                 return None

@@ -165,9 +165,17 @@ class Session:
 
     def shut_down(self, *, at_once: bool) -> None:
         """End the session with 57P01, at once or after its statement."""
-        self.ending = ShutdownError("the node is stopping", hint="Connect to another node of the cluster.")
+        self.end_with(ShutdownError("the node is stopping", hint="Connect to another node of the cluster."), at_once=at_once)
+
+    def end_with(self, error: SqlError, *, at_once: bool = False) -> None:
+        """End the session with an error, at once or after its statement."""
+        self.ending = error
         if at_once or not self.running_id:
-            self.interrupt(self.ending)
+            self.interrupt(error)
+
+    def allow_listening(self) -> None:
+        """Record that the client can receive notifications."""
+        self.state.listener.disconnect = self.end_with
 
     def sweep(self, now: float) -> None:
         """Stop the running statement after its timeout.  If it has run for a while, start to read the connection."""

@@ -13,6 +13,7 @@ from dsdb.txn.after_commit import TxnCleaner
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
+from dsdb.txn.notifications.sending import Announcement, NotificationSender
 from dsdb.txn.sender import PATIENCE_S, Sender
 from dsdb.txn.transaction import KvTransaction
 from dsdb.txn.writes import TxnServices
@@ -49,12 +50,14 @@ class TransactionFactory:
         limits: TxnLimits | None = None,
         worker: Offload | None = None,
         has_older_nodes: Callable[[], bool] = lambda: False,
+        announce: Callable[[Announcement], None] = lambda _: None,
     ) -> None:
-        """worker: a thread for long computations; without one they run on the event loop."""
+        """worker: a thread for long computations; without one they run on the event loop.  announce: tells all nodes of notifications."""
         self._router = router
         self._oracle = oracle
         self._attempts = attempts
         self.counters = counters
+        self.notifier = NotificationSender(lambda: oracle.latest, announce)
         self._services = TxnServices(
             counters=counters,
             cleaner=cleaner,
@@ -62,6 +65,7 @@ class TransactionFactory:
             limits=limits or TxnLimits(),
             worker=worker,
             has_older_nodes=has_older_nodes,
+            notifier=self.notifier,
         )
 
     @property

@@ -16,7 +16,7 @@ Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
 
 import contextlib
 import operator
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from collections.abc import AsyncGenerator, Coroutine, Iterator, Sequence
 from contextlib import AbstractContextManager
 from itertools import compress
 from typing import Any, NamedTuple, TypeAlias
@@ -343,7 +343,7 @@ class TxnReads(TxnWrites, eq=False):
         finally:
             self._buffer.marks.remove(mark)
 
-    async def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncIterator[VersionBatch]:
+    async def changes(self, span: Span, after: Timestamp, until: Timestamp, *, with_base: bool = False) -> AsyncGenerator[VersionBatch]:
         """Read the versions of a span with after < ts ≤ until."""
         try:
             if until > self._sender.oracle.latest and until > await self._sender.fresh():

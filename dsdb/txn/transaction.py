@@ -139,6 +139,9 @@ class KvTransaction(TxnReads, eq=False):
         Cancellation: waits for the outcome, within the transaction's patience, because a commit that may have taken effect must not be
         reported as cancelled.
         """
+        if self.channel_commands is not None and (notifications := self.channel_commands.take_notifications()):
+            await self._raise_commit_ts()
+            return await self._services.notifier.commit(self, notifications, deadline)
         if not self._buffer.by_key and self._flushed is None:
             if self._locks is not None:
                 self._locks.end()
@@ -168,6 +171,18 @@ class KvTransaction(TxnReads, eq=False):
         self._sender.oracle.observe(committed_at)
         self._end_commit(True)
         return committed_at
+
+    async def _raise_commit_ts(self) -> None:
+        """Make the commit lie above all that has ended so far, also a LISTEN or another notifier (rule 45).  Raises PortError, SqlError."""
+        try:
+            if self._weak is None:
+                await self._move_read_ts(self._snapshot, self._sender.oracle.latest, b"")
+            else:
+                self._weak.note_timestamp(await self._sender.fresh(), self._sender.now())
+        except KvError as error:
+            found = self.port_error(error)
+            self._services.counters.note_end(found)
+            raise found from error
 
     async def _settle(self, weak: WeakLevel) -> ReadSnapshot:
         """Return the reads that the commit must refresh, all at one timestamp.  Raises PortError, SqlError."""

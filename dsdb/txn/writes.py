@@ -16,6 +16,7 @@ from dsdb.kv.errors import BelowThreshold, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.memory_budget import FREE_BYTES, Holding
+from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports import PortError
 from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
@@ -25,6 +26,7 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats, TxnLocks
+from dsdb.txn.notifications.sending import NotificationSender
 from dsdb.txn.port_errors import (
     below_threshold_error,
     port_error,
@@ -44,6 +46,7 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     limits: TxnLimits
     worker: Offload | None
     has_older_nodes: Callable[[], bool]
+    notifier: NotificationSender
 
 
 class TxnWrites(msgspec.Struct, eq=False):
@@ -71,6 +74,8 @@ class TxnWrites(msgspec.Struct, eq=False):
     """Sequence of the intents that overwrite them.  It is taken at the rollback, so that all later writes have a higher one."""
     _is_undo_lossy: bool = False
     """The savepoint `_undo_to` was not kept, so the writes before it are unknown, and the transaction can only be rolled back."""
+    channel_commands: ChannelCommands | None = None
+    """LISTEN, UNLISTEN and NOTIFY, from the first one on."""
 
     def _own_locks(self) -> TxnLocks:
         if self._locks is None:
@@ -97,6 +102,11 @@ class TxnWrites(msgspec.Struct, eq=False):
         """Buffer a deletion."""
         self._write(key, None)
 
+    def defer(self, command: Notification | ListenChange) -> None:
+        """Keep a LISTEN, UNLISTEN or NOTIFY for the commit."""
+        self.channel_commands = self.channel_commands or ChannelCommands()
+        self.channel_commands.add(command, self._buffer.savepoint())
+
     def _write(self, key: bytes, value: bytes | None, *, must_be_absent: bool = False) -> None:
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot write")
@@ -121,6 +131,8 @@ class TxnWrites(msgspec.Struct, eq=False):
         """Discard the writes after a savepoint, and all later savepoints."""
         self._marks = [mark for mark in self._marks if mark <= savepoint]
         self._buffer.rollback_to(savepoint)
+        if self.channel_commands is not None:
+            self.channel_commands.rollback_to(savepoint)
         if self._flushed is not None and self._flushed.sequence > savepoint and (self._undo_to is None or savepoint < self._undo_to):
             self._undo_to, self._is_undo_lossy = savepoint, savepoint not in self._marks
             self._undo_sequence = self._buffer.savepoint()

@@ -33,7 +33,7 @@ async def drop_temporary(session: SessionState, services: Services) -> None:
 
 
 class DiscardPlan:
-    """DISCARD, and UNLISTEN, which has nothing to do."""
+    """DISCARD."""
 
     is_writing = is_reading = False
 
@@ -52,6 +52,7 @@ class DiscardPlan:
             await session.cursors.close_all()
             session.reset_settings(with_identity=True)
             session.prepared.clear()
+            execution.services.listeners.remove(session.listener)
         if what in (Discarded.ALL, Discarded.SEQUENCES):
             session.sequence_values.clear()
             session.last_sequence = None

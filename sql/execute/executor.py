@@ -37,6 +37,7 @@ from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.ddl.alter.rewrite import BlockNeededError
 from dsdb.sql.execute.discard import drop_temporary
 from dsdb.sql.execute.next_runs import may_run_together
+from dsdb.sql.execute.notifications.commit import changing_channels, notify_alone
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.execute.prepared.execute import CALLS, check_columns, resolve_execute
@@ -243,7 +244,19 @@ class StatementExecutor:
 
 def _commit(execution: Execution, plan: Plan) -> Awaitable[None] | None:
     """End a statement's transaction within its catalogue's lease."""
+    if execution.txn.channel_commands is not None:
+        return _commit_with_channels(execution, plan)
     return _commit_writes(execution) if plan.is_writing else execution.check_lease() if plan.is_reading else None
+
+
+async def _commit_with_channels(execution: Execution, plan: Plan) -> None:
+    async with changing_channels(execution.session, execution.services, execution.txn):
+        if plan.is_writing:
+            await _commit_writes(execution)
+            return
+        if plan.is_reading:
+            await execution.check_and_release_catalog()
+        await notify_alone(execution.session, execution.services, execution.txn)
 
 
 async def _commit_writes(execution: Execution) -> None:

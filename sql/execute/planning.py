@@ -45,6 +45,7 @@ from dsdb.sql.execute.ddl.schedules import SchedulePlan
 from dsdb.sql.execute.discard import DiscardPlan
 from dsdb.sql.execute.dml.deferred_constraints import SetConstraintsPlan
 from dsdb.sql.execute.dml.write_plan import WritePlan
+from dsdb.sql.execute.notifications.statements import ChannelPlan
 from dsdb.sql.execute.objects.comments import COMMENTED_OBJECTS, plan_object_comment
 from dsdb.sql.execute.objects.new_tables import plan_create_table
 from dsdb.sql.execute.objects.statements import plan_object
@@ -84,6 +85,7 @@ from dsdb.sql.parse.roles.policy_statements import PolicyStatement
 from dsdb.sql.parse.roles.role_statements import RoleStatement
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
+from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
@@ -289,6 +291,8 @@ def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: Ses
 
 def _plan_command(command: Command, binder: StatementBinder, session: SessionState) -> Plan:
     match command:
+        case ChannelStatement():
+            return ChannelPlan(command)
         case SetConstraints():
             return SetConstraintsPlan(command)
         case _ if isinstance(command, FeedStatement):

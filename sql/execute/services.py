@@ -26,6 +26,7 @@ from dsdb.sql.cluster_ports import ClusterSteering, ClusterView
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.execute.notifications.listeners import Listeners
 from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.sequences.value_blocks import OwnSequences, SequenceCache
 from dsdb.sql.execute.session_state import SessionState
@@ -156,6 +157,7 @@ class Services:
         follower_read_ts: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP,
         backups: BackupService | None = None,
         full_disks: Callable[[], str | None] = lambda: None,
+        sent_notifications_share: Callable[[], float] = lambda: 0.0,
     ) -> None:
         self.catalogs = catalogs
         self.begin = begin
@@ -180,6 +182,9 @@ class Services:
         self.full_disks = full_disks
         """Sentences that name the nodes whose disks take no writes; None if none is known."""
         self.sequences = SequenceCache(begin)
+        self.listeners = Listeners()
+        self.sent_notifications_share = sent_notifications_share
+        """How much this node has used of its limit for sending notifications, from 0 to 1."""
         self.run_alone: Callable[[SessionState, ParsedStatement, Sequence[Parameter], TransactionJob], Awaitable[Result]] | None = None
         """Runs the statement of a job.  The executor sets it."""
         self.is_stopping = False

@@ -13,6 +13,7 @@ from dsdb.sql.catalog.temporary import NO_OBJECTS
 from dsdb.sql.errors import UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.execute.cursors.open_cursors import OpenCursors
+from dsdb.sql.execute.notifications.listeners import Listener
 from dsdb.sql.execute.roles.memory_limits import check_within
 from dsdb.sql.execute.setting_kinds import DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
 from dsdb.sql.execute.setting_values import RoleIds, Settings
@@ -93,6 +94,8 @@ class SessionState:
         self._new_chars = 0
         self.cursors = OpenCursors()
         """Its cursors, and the results that its client still reads."""
+        self.listener = Listener()
+        """Its channels, and the notifications that wait for its client."""
         self.temporary = NO_OBJECTS
         """Its temporary tables, views and sequences."""
         self.has_committed = False
@@ -143,6 +146,7 @@ class SessionState:
         self.prepared.clear()
         self._prepared_memory.close()
         self.cursors = OpenCursors()
+        self.listener.close()
 
     def fail_transaction(self) -> None:
         """Mark the open transaction, if there is one, as failed."""

@@ -61,6 +61,7 @@ from dsdb.sql.parse.session.cursors import (
     parse_fetch,
 )
 from dsdb.sql.parse.session.explain_options import ExplainOptions, parse_explain_options
+from dsdb.sql.parse.session.notifications import CHANNEL_VERBS, ChannelStatement, parse_channel_statement
 from dsdb.sql.parse.session.prepared import (
     DeallocateStatement,
     ExecuteStatement,
@@ -127,6 +128,7 @@ SessionCommand: TypeAlias = ShowStatement | SetStatement | DiscardStatement | De
 """Commands that concern the session alone."""
 Command: TypeAlias = (
     SessionCommand
+    | ChannelStatement
     | ObjectStatement
     | RoleStatement
     | RightsStatement
@@ -494,8 +496,10 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return parse_fetch(words, is_move=verb == "MOVE")
     if verb == "CLOSE":
         return parse_close(words)
-    if verb in ("DISCARD", "UNLISTEN"):
-        return parse_discard(words, verb)
+    if verb == "DISCARD":
+        return parse_discard(words)
+    if verb in CHANNEL_VERBS:
+        return parse_channel_statement(words, verb)
     if verb in ("EXPLAIN", "DESCRIBE"):
         return _parse_explain(words, sql)
     if verb in ("SET", "RESET"):

@@ -28,14 +28,13 @@ SCRIPTS = Path(__file__).with_name("scripts")
 RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
 LACKING = {
-    "dagster_runs": "NOTIFY",
     "django_workers": "READ COMMITTED: concurrent workers get 40001",
     "langgraph_checkpoints": "arrays of several dimensions",
     "optuna_study": "READ COMMITTED: concurrent workers get 40001",
     "pg_dump_restore": "what pg_dump queries, functions, triggers",
     "pgbench_default": "READ COMMITTED: concurrent clients get 40001",
     "pgvector_search": "the extension vector",
-    "procrastinate_queue": "functions, triggers, LISTEN",
+    "procrastinate_queue": "functions, triggers",
 }
 """Scripts that need a feature which dsdb lacks, with the feature."""
 NO_TELEMETRY = {"DO_NOT_TRACK": "1", "DAGSTER_DISABLE_TELEMETRY": "1", "LANGSMITH_TRACING": "false"}

@@ -50,6 +50,9 @@ def shown(kind: int, data: bytes) -> str:
     if name in "EN":
         parts = {part[:1]: part[1:].decode() for part in data.split(b"\0") if part}
         return " ".join([name, parts[b"C"], *[parts[code] for code in (b"P", b"n") if code in parts]])
+    if name == "A":
+        fields.int32()
+        return f"A {fields.text()} {fields.text()}".rstrip()
     if name in "CZd":
         return f"{name} {data.rstrip(bytes(1)).decode()}"
     return name

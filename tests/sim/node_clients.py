@@ -28,6 +28,7 @@ from dsdb.sql.types.sql_type import INT
 from tests.checkers.history import Append, ReadList, Recorder, Violation
 from tests.sim.column_clients import COLUMNS, ColumnClients
 from tests.sim.ddl_clients import DdlClients
+from tests.sim.notify_clients import NOTIFY, NotifyClients
 from tests.sim.past_clients import PastClients
 from tests.sim.recovery_clients import RECOVERED, RecoveryClients
 from tests.sim.schema_clients import SCHEMA, SchemaClients
@@ -112,6 +113,7 @@ class Clients:
         self.schema = SchemaClients(chance, model.events, self._on_some_host, has_accounts="transfers" in kinds)
         self.past = PastClients(chance, model, self._on_some_host, has_accounts="transfers" in kinds)
         self.columns = ColumnClients(chance, model.events, self._on_some_host)
+        self.notify = NotifyClients(chance, model.events, self._on_some_host, hosts)
         # These keys lie beside those of the lists, and do not extend them: no stored key may be a prefix of another.
         prefixes = [key[:-1] + bytes([LISTS]) for key in list_keys[:COUNTERS]]
         self.recoveries = RecoveryClients(chance, model.events, self._on_some_host, partial(nursery.start_soon, self._try), prefixes)
@@ -221,6 +223,7 @@ class Clients:
             PAST: self.past.act,
             SCHEMA: partial(self.schema.act, client),
             COLUMNS: partial(self.columns.act, client),
+            NOTIFY: self.notify.act,
             RECOVERED: self.recoveries.act,
         }
         what = await (others[kind]() if kind in others else self.sql.act(kind, client))

@@ -54,6 +54,7 @@ from tests.sim.column_clients import COLUMNS
 from tests.sim.node_clients import KINDS, PAST, execute
 from tests.sim.node_members import change_members
 from tests.sim.node_merges import MERGES
+from tests.sim.notify_clients import NOTIFY, split_tallies
 from tests.sim.recovery_clients import RECOVERED
 from tests.sim.schema_clients import SCHEMA, split_schema_table
 from tests.sim.sql_clients import SPLIT_AT
@@ -163,7 +164,7 @@ def draw(
     own_schema = (SCHEMA,) if chance.random() < 0.4 else ()
     own_merges = (MERGES, MERGES) if random.Random(f"merges {seed}").random() < 0.33 else ()
     own_disks = (SLOW_DISKS,) if random.Random(f"slow disks {seed}").random() < AIMED else ()
-    own_aimed = [kind for kind in (RECOVERED, COLUMNS) if random.Random(f"{kind} {seed}").random() < AIMED]
+    own_aimed = [kind for kind in (RECOVERED, COLUMNS, NOTIFY) if random.Random(f"{kind} {seed}").random() < AIMED]
     return Mix(
         faults=faults or own_faults + own_members + own_merges + own_disks + ((SCHEMA_CHANGE,) if own_schema else ()),
         clients=clients or (*(kind for kind in KINDS if kind in own_clients), *own_past, *own_schema, *own_aimed),
@@ -420,7 +421,7 @@ class Faults:
         assert host.node is not None
         if self._splits >= SPLITS_MAX:
             return
-        split_at = {**SPLIT_AT, SCHEMA: split_schema_table}
+        split_at = {**SPLIT_AT, SCHEMA: split_schema_table, NOTIFY: split_tallies}
         kinds = [kind for kind in self._mix.clients if kind in split_at]
         if not kinds or self._chance.random() < 0.2:
             at, self._next_split = self._next_split, self._next_split + self._chance.randint(1, 100)

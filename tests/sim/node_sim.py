@@ -43,6 +43,7 @@ from tests.sim.node_clients import COUNTERS, LISTS, Clients, Model, check_counte
 from tests.sim.node_faults import Faults, Mix, draw
 from tests.sim.node_members import check_members
 from tests.sim.node_merges import MERGES, EagerMerges, check_structure
+from tests.sim.notify_clients import NOTIFY, NOTIFY_TABLES, remove_rows_soon
 from tests.sim.rare_events import Hooks
 from tests.sim.recovery_clients import RECOVERED
 from tests.sim.schema_clients import SCHEMA, SCHEMA_SPLITS, SCHEMA_TABLES, SchemaClients
@@ -51,6 +52,8 @@ from tests.sim.sql_clients import SPLITS, TABLES
 
 T = TypeVar("T")
 
+SET_UP = (TABLES, DDL_TABLES, SCHEMA_TABLES, COLUMN_TABLES, NOTIFY_TABLES)
+"""Statements for each kind of client."""
 HOSTS = 3
 BACK_S = 4.0
 """Simulated time after the last fault in which every host must serve every range again."""
@@ -213,7 +216,7 @@ class Simulation:
 
     async def set_up(self) -> None:
         for kind in self.mix.clients:
-            for text in (*TABLES.get(kind, ()), *DDL_TABLES.get(kind, ()), *SCHEMA_TABLES.get(kind, ()), *COLUMN_TABLES.get(kind, ())):
+            for text in [text for tables in SET_UP for text in tables.get(kind, ())]:
                 await self.patiently(0, text)
         await self.patiently(0, "CREATE TABLE sets (id INT PRIMARY KEY)")
         await self.patiently(0, "CREATE TABLE counters (id INT PRIMARY KEY, n INT NOT NULL)")
@@ -284,6 +287,8 @@ class Simulation:
             await clients.schema.check([host.node for host in self.hosts if host.node is not None])
         if "ddl" in self.mix.clients:
             await clients.ddl.check([host.node for host in self.hosts if host.node is not None])
+        if NOTIFY in self.mix.clients:
+            await clients.notify.check(node)
         if RECOVERED in self.mix.clients:
             await clients.recoveries.check(node)
         if self.merges is not None:
@@ -325,6 +330,8 @@ def simulate(
     hooks = Hooks(model.events)
     if SCHEMA in mix.clients or COLUMNS in mix.clients:
         hooks.delay_versions(random.Random(f"versions {seed}"))
+    if NOTIFY in mix.clients:
+        remove_rows_soon(hooks)
     folds = random.Random(f"folds {seed}").random() < FOLDS
     hooks.install(mix.staged_keys, mix.closed_lag_s, mix.flush_keys, splits_soon=mix.splits_soon, folds=folds)
     try:

@@ -4,7 +4,17 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.sim import elastic_mutants, fold_mutants, ingest_mutants, merge_mutants, mutants, node_mutants, protocol_mutants, schema_mutants
+from tests.sim import (
+    elastic_mutants,
+    fold_mutants,
+    ingest_mutants,
+    merge_mutants,
+    mutants,
+    node_mutants,
+    notify_mutants,
+    protocol_mutants,
+    schema_mutants,
+)
 
 PLANTED = (
     *protocol_mutants.MUTANTS,
@@ -13,6 +23,7 @@ PLANTED = (
     *ingest_mutants.MUTANTS,
     *merge_mutants.MUTANTS,
     *node_mutants.MUTANTS,
+    *notify_mutants.MUTANTS,
     *schema_mutants.MUTANTS,
 )
 PLANTS = [mutant.plant for mutant in PLANTED]

@@ -73,6 +73,12 @@ def test_changes_of_the_catalogue_in_transactions() -> None:
     simulate_until({"jobs drained": 1, "table made: there": 2}, 16, 3, ("transfer", "crash"), ("ddl",))
 
 
+@pytest.mark.long
+def test_listeners_hear_everything_or_are_disconnected() -> None:
+    wanted = {"notify: heard": 200, "notify: listeners at the end": 3, "rare: listener disconnected": 1, "split done": 1, "transferred": 1}
+    simulate_until(wanted, 1, 6, ("gateway", "partition", "split", "storm"), ("notify",))
+
+
 def test_schema_changes_beside_writes_and_crashes() -> None:
     """B10, B11: an index misses rows that were written while it was built, or while nodes died."""
     simulate_until(SCHEMA_EVENTS, 30, 3, ("schema change", "transfer"), ("schema", "transfers"))

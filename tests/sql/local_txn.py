@@ -30,6 +30,7 @@ from dsdb.sql.cluster_ports import (
 )
 from dsdb.sql.execute.engine.engine_errors import sql_error
 from dsdb.sql.execute.engine.python_functions import EngineFunctions
+from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports import (
     ConcurrentUpdateError,
     DeadlineExceededError,
@@ -104,6 +105,7 @@ class LocalTransaction:
         """The last write of each key in the log."""
         self._read_spans: list[Span] = []
         self._start_ts = start_ts
+        self.channel_commands: ChannelCommands | None = None
         self._attempt = next(store.attempts).to_bytes(16)
         self.isolation = Isolation.SERIALIZABLE
         self._checks: list[tuple[int, Span, Timestamp]] = []
@@ -264,6 +266,11 @@ class LocalTransaction:
 
     def delete(self, key: bytes) -> None:
         self._write(key, None, False)
+
+    def defer(self, command: Notification | ListenChange) -> None:
+        """Keep the command.  Nobody can listen here, so the commit sends nothing."""
+        self.channel_commands = self.channel_commands or ChannelCommands()
+        self.channel_commands.add(command, len(self._log))
 
     def savepoint(self, *, is_kept: bool = True) -> int:
         self._log.append(None)

@@ -287,6 +287,9 @@ class Shell:
         for notice in notices:
             self.err.write(f"{notice.severity}: {notice}\n")
         notices.clear()
+        while (notify := self.connection.next_notify(reads=False)) is not None:
+            payload = f' with payload "{notify.payload}"' if notify.payload else ""
+            self.err.write(f'Asynchronous notification "{notify.channel}"{payload} received from server process with PID {notify.pid}.\n')
 
     @contextlib.contextmanager
     def _cancelling(self) -> Iterator[None]:

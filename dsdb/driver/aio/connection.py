@@ -22,10 +22,12 @@ import msgspec
 from dsdb.driver.aio.change_stream import AsyncChangeStream
 from dsdb.driver.aio.cursor import AsyncCursor
 from dsdb.driver.aio.greenlets import AsyncIo, in_greenlet
+from dsdb.driver.aio.notifications import AsyncNotifies
 from dsdb.driver.connection import Connection
 from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.errors import SerializationFailure
 from dsdb.driver.frames.change_stream import ChangeStream, check_name
+from dsdb.driver.notifications.waiting import NotifyLimit
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.retries import RUN_ATTEMPTS_MAX, pauses
 from dsdb.driver.target import Target, target_of
@@ -82,6 +84,10 @@ class AsyncConnection:
             return ChangeStream(Connection(self._target, node, AsyncIo()), table, since)
 
         return AsyncChangeStream(begin, since)
+
+    def notifies(self, *, timeout: float | None = None, stop_after: int | None = None) -> AsyncNotifies:
+        """Return an asynchronous iterator over the notifications on the channels of LISTEN.  `Connection.notifies` describes it."""
+        return AsyncNotifies(self._blocking, self.call, NotifyLimit(timeout, stop_after))
 
     async def commit(self) -> None:
         """Commit the open transaction."""

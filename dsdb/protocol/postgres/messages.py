@@ -452,6 +452,11 @@ def notice_response(text: str, *, sqlstate: str, severity: str) -> bytes:
     return _report(b"N", severity, sqlstate, text, {})
 
 
+def notification_response(pid: int, channel: str, payload: str) -> bytes:
+    """Encode a notification for a client that listens."""
+    return message(b"A", struct.pack(">I", pid), text_field(channel), text_field(payload))
+
+
 def _report(kind: bytes, severity: str, sqlstate: str, text: str, optional: dict[bytes, str | None]) -> bytes:
     fields = {b"S": severity, b"V": severity, b"C": sqlstate, b"M": text, **optional}
     return message(kind, *[code + text_field(value) for code, value in fields.items() if value is not None], b"\0")

@@ -26,6 +26,7 @@ from dsdb.protocol.messages import (
     Credit,
     ErrorMessage,
     Execute,
+    Listening,
     Notice,
     Ping,
     Pong,
@@ -38,6 +39,7 @@ from dsdb.protocol.messages import (
     decode_client_message,
     encode_message,
 )
+from dsdb.protocol.messages import Notification as NotificationMessage
 from dsdb.protocol.states import NodeSide
 from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
@@ -49,6 +51,7 @@ from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.memory_budget import FREE_BYTES
+from dsdb.sql.notifications import Notification
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.worker_thread import are_heavy, run_in_thread
@@ -86,6 +89,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._pipeline_stream = 0
         # The remaining runs of the Execute that waits at the head of the inbox for its next turn.
         self._runs: Runs | None = None
+        # What the client was last told by a Listening.
+        self._is_listening = False
 
     async def _serve(self) -> None:
         while self._side.is_open or self._inbox:
@@ -197,6 +202,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
             self._inbox.appendleft(msgspec.structs.replace(message, chained=True))
 
     def _error(self, stream: int, error: SqlError) -> ErrorMessage:
+        # A statement may fail after a commit.
+        self._tell_listening()
         return error_message(stream, error, self._state.status)
 
     # Tables that come with a statement.
@@ -225,6 +232,9 @@ class NativeConnection(ClientConnection[ClientMessage]):
 
     async def _answer(self, message: Execute, result: Result, *, more: bool) -> None:
         stream = message.stream
+        if self._listener.node is not None:
+            self._tell_listening()
+            await self._queue_due_notifications()
         if result.notices:
             self._queue_notices(stream, result)
         if result.batches is not None:
@@ -305,6 +315,15 @@ class NativeConnection(ClientConnection[ClientMessage]):
     def _queue_notices(self, stream: int, result: Result) -> None:
         for notice in result.notices:
             self._queue(Notice(stream=stream, message=notice.message, sqlstate=notice.sqlstate, severity=notice.severity))
+
+    def _tell_listening(self) -> None:
+        """Tell the client if the session has begun or ceased to listen.  One that is disconnected must count as a listener to the end."""
+        if self._is_listening != (bool(self._listener.channels) or self._listener.is_lost):
+            self._is_listening = not self._is_listening
+            self._queue(Listening(is_listening=self._is_listening))
+
+    def _queue_notification(self, notification: Notification) -> None:
+        self._queue(NotificationMessage(channel=notification.channel.name, payload=notification.payload, pid=notification.pid))
 
     def _queue_rows(self, message: Rows) -> None:
         """Queue a whole result.  Raises OutOfMemoryError."""

@@ -58,6 +58,8 @@ class _Greeting:
         self._first = hello.scram
         admission = self._admission
         session = await admission.open(user=hello.user, database=hello.database, settings=hello.options, client=client, prove=self._prove)
+        if hello.takes_notifications:
+            session.allow_listening()
         welcome = Welcome(
             session_id=session.session_id,
             node_id=admission.node_id,

@@ -46,6 +46,7 @@ from dsdb.protocol.postgres.messages import (
     decode_message,
     error_response,
     notice_response,
+    notification_response,
     parameter_description,
     parameter_status,
 )
@@ -71,6 +72,7 @@ from dsdb.sql.execute.cursors.open_cursors import DuplicateCursorError, Undefine
 from dsdb.sql.execute.prepared.execute import PreparedCall, check_columns
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.transactions.session_transaction import failed_transaction
+from dsdb.sql.notifications import Notification
 from dsdb.sql.parse.copy_command import CopyCommand, split_copies
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
@@ -107,6 +109,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         super().__init__(stream, session, limits, inbox=deque())
         self._state = session.state
         self._state.is_postgres_client = True
+        session.allow_listening()
         self._reader = reader
         self._side = ServerSide()
         self._copying = CopyServer(self, limits)
@@ -236,7 +239,12 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 if self._state.settings[name] != self._told[name]:
                     self.queue(parameter_status(spelled, self._state.settings[name]))
             self._told = self._state.settings
+        if self._listener.channels:
+            await self._queue_due_notifications()
         self.queue(READY[self._state.status])
+
+    def _queue_notification(self, notification: Notification) -> None:
+        self.queue(notification_response(notification.pid, notification.channel.name, notification.payload))
 
     def _answer_interruption(self, running_id: int, error: SqlError) -> None:
         self.is_reading_input = False

@@ -174,6 +174,12 @@ def _partition_ancestors(name: str, arguments: list[exp.Expr], position: int | N
     return [("", _integers([constant(1, INT), constant(0, INT)], INT))]
 
 
+def _listening_channels(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    if arguments:
+        raise _no_such_function(name, arguments, position)
+    return [("", _items(make_call("LISTENING_CHANNELS", [], position)))]
+
+
 # ---- Arrays ----
 
 
@@ -282,6 +288,7 @@ def _of_json(name: str, arguments: list[exp.Expr], position: int | None) -> Colu
 SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] = {
     "generate_series": _series,
     "pg_partition_ancestors": _partition_ancestors,
+    "pg_listening_channels": _listening_channels,
     UNNEST: _unnest,
     "generate_subscripts": _subscripts,
     PAIRS: _pairs,

@@ -7,6 +7,7 @@ from typing import Any
 import trio
 
 from dsdb.sql.errors import NullNotAllowedError
+from dsdb.sql.execute.notifications.statements import notify
 from dsdb.sql.execute.roles.administration import cancel_session
 from dsdb.sql.execute.sequences.functions import next_value, set_value
 from dsdb.sql.execute.services import Execution
@@ -35,6 +36,7 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "setval": set_value,
     "set_config": _set_config,
     "pg_sleep": _sleep,
+    "pg_notify": notify,
     "pg_cancel_backend": partial(cancel_session, is_ended=False),
     "pg_terminate_backend": partial(cancel_session, is_ended=True),
     "pg_advisory_unlock_all": _unlock_all,

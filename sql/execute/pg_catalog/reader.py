@@ -11,6 +11,7 @@ from typing import Any
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, rule_oid, type_oid
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedObjectError
+from dsdb.sql.execute.notifications.statements import queue_usage
 from dsdb.sql.execute.pg_catalog import definitions
 from dsdb.sql.execute.pg_catalog.access_lists import default_list, listed_rights
 from dsdb.sql.execute.pg_catalog.activity_rows import open_transactions
@@ -171,6 +172,7 @@ def _type_is_visible(shown: Shown, oid: int) -> bool:
 _UTF8 = 6
 _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "ACCESS_RIGHTS": listed_rights,
+    "LISTENING_CHANNELS": lambda shown: tuple([channel.name for channel in list(shown.execution.session.listener.channels)]),
     "OBJECT_ID": read_object,
     "OBJECT_IDS": _of_items(read_object),
     "OBJECT_NAME": write_object,
@@ -187,6 +189,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_blocking_pids": lambda shown, pid: shown.blockers.get(pid, ()),
     "pg_char_to_encoding": lambda _, name: _UTF8 if name.upper().replace("-", "") == "UTF8" else -1,
     "pg_encoding_to_char": lambda _, number: "UTF8" if number == _UTF8 else "",
+    "pg_notification_queue_usage": lambda shown: queue_usage(shown.execution),
     "pg_get_constraintdef": _constraint,
     "pg_get_expr": lambda _, text, __, is_pretty=False: definitions.pretty_expressions(text) if is_pretty else text,
     "pg_get_function_arguments": _function_arguments,

@@ -43,6 +43,7 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
 )
 from dsdb.sql.execute.attempt import run_attempt
+from dsdb.sql.execute.notifications.commit import changing_channels, notify_alone
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import (
     RETRY_HINT,
@@ -412,11 +413,22 @@ class SessionTransactions:
         try:
             if session.cursors:
                 await self._persist_cursors(session)
-            await self._commit_transaction(session)
+            if session.transaction is None or session.transaction.txn.channel_commands is None:
+                await self._commit_transaction(session)
+            else:
+                await self._commit_with_channels(session, session.transaction)
             is_committed = True
         finally:
             await session.cursors.end_transaction(is_committed=is_committed)
             session.end_local_settings()
+
+    async def _commit_with_channels(self, session: SessionState, transaction: OpenTransaction) -> None:
+        try:
+            async with changing_channels(session, self._services, transaction.txn):
+                await self._commit_transaction(session)
+        except SqlError:
+            await self.end(session)
+            raise
 
     async def _persist_cursors(self, session: SessionState) -> None:
         try:
@@ -438,6 +450,8 @@ class SessionTransactions:
         draft = own.prepare()
         if not transaction.has_written and draft is None:
             # A read-only transaction needs no commit: all that it read was there at its read timestamp.
+            if transaction.txn.channel_commands is not None:
+                await notify_alone(session, self._services, transaction.txn)
             session.transaction = None
             await transaction.txn.rollback()
             return

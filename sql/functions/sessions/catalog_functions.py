@@ -52,6 +52,7 @@ def _function(name: str) -> Callable[..., Any]:
 
 SIGNATURES = """
     ACCESS_RIGHTS(text[]) -> text[]
+    LISTENING_CHANNELS() -> text[]
     OBJECT_ID(text, text) -> oid
     OBJECT_IDS(text, text[]) -> oid[]
     OBJECT_NAME(text, oid) -> text
@@ -102,6 +103,7 @@ SIGNATURES = """
     pg_is_other_temp_schema(oid) -> bool
     pg_is_wal_replay_paused() -> bool
     pg_my_temp_schema() -> oid
+    pg_notification_queue_usage() -> float8
     pg_relation_is_publishable(regclass) -> bool
     pg_relation_size(regclass) -> int8
     pg_relation_size(regclass, text) -> int8

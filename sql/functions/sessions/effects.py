@@ -18,10 +18,11 @@ _SIGNATURES = """
     setval(text, int8, bool) -> int8
     set_config(text, text, bool) -> text
     pg_sleep(float8) -> text
+    pg_notify(text, text) -> text
     pg_cancel_backend(int8) -> bool
     pg_terminate_backend(int8) -> bool
     pg_advisory_unlock_all() -> text
 """
 
 for _signature in map(str.strip, _SIGNATURES.strip().splitlines()):
-    define(_signature, has_effect=True, volatility=Volatility.VOLATILE, strict=not _signature.startswith("set_config"))
+    define(_signature, has_effect=True, volatility=Volatility.VOLATILE, strict=not _signature.startswith(("set_config", "pg_notify")))

@@ -55,25 +55,19 @@ class Discarded(Enum):
     PLANS = "DISCARD PLANS"
     SEQUENCES = "DISCARD SEQUENCES"
     TEMPORARY = "DISCARD TEMP"
-    NOTIFICATIONS = "UNLISTEN"
 
 
 class DiscardStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """DISCARD, or UNLISTEN."""
+    """DISCARD."""
 
     what: Discarded
 
 
-def parse_discard(words: Words, verb: str) -> DiscardStatement:
-    """Parse the words after DISCARD or UNLISTEN.  Raises SqlSyntaxError."""
-    if verb == "UNLISTEN":
-        if not words.take("*"):
-            words.word()
-        words.end()
-        return DiscardStatement(what=Discarded.NOTIFICATIONS)
+def parse_discard(words: Words) -> DiscardStatement:
+    """Parse the words after DISCARD.  Raises SqlSyntaxError."""
     word = words.peek()
     found = {"TEMPORARY": Discarded.TEMPORARY, **{what.name: what for what in Discarded}, "TEMP": Discarded.TEMPORARY}.get(word)
-    if found is None or found is Discarded.NOTIFICATIONS:
+    if found is None:
         raise words.error()
     words.take(word)
     words.end()

@@ -32,26 +32,6 @@ SELECT get_lock('a', 1);
 ---
 42883 function get_lock(unknown, integer) does not exist
 
-SELECT pg_notify('a', 'b');
----
-42883 function pg_notify(unknown, unknown) does not exist
-
-LISTEN a;
----
-0A000 LISTEN is not supported
-
-NOTIFY a;
----
-0A000 NOTIFY is not supported
-
-NOTIFY a, 'b';
----
-0A000 NOTIFY is not supported
-
-LISTEN news;
----
-0A000 LISTEN is not supported
-
 CREATE TABLE t (id INT PRIMARY KEY);
 ---
 CREATE TABLE

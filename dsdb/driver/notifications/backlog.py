@@ -1,0 +1,72 @@
+"""Keeps the notifications that a connection has received until the program takes them."""
+
+from collections import deque
+from typing import NamedTuple
+
+from dsdb.driver.errors import OperationalError
+from dsdb.protocol.messages import Listening, Notification
+
+BACKLOG_BYTES_MAX = 64 << 20
+"""Notifications that the program has not taken.  Above it the session is ended."""
+_NOTIFY_BYTES = 200
+
+
+class Notify(NamedTuple):
+    """A notification.  pid: `pg_backend_pid()` of the session that sent it."""
+
+    channel: str
+    payload: str
+    pid: int
+
+
+class Backlog:
+    """The notifications that have arrived, and whether some may be missing.  It outlasts sessions."""
+
+    def __init__(self) -> None:
+        self._queue: deque[Notify] = deque()
+        self._bytes = 0
+        self._is_listening = False
+        self.is_full = False
+        """Whether a notification of the present session was dropped."""
+        # Why the session that listened was lost, until the next LISTEN; and whether the program has heard of it.
+        self._loss = ""
+        self._is_told = True
+
+    def add(self, message: Listening | Notification) -> None:
+        """Take a message from the node."""
+        if isinstance(message, Listening):
+            self._is_listening = message.is_listening
+            self._loss = self._loss if self.is_full else ""
+        elif self.is_full or self._bytes > BACKLOG_BYTES_MAX:
+            self.is_full = True
+            self._lose(f"the program has left more than {BACKLOG_BYTES_MAX >> 20} MiB of them unread")
+        else:
+            self._queue.append(Notify(message.channel, message.payload, message.pid))
+            self._bytes += _NOTIFY_BYTES + len(message.payload)
+
+    def pop(self) -> Notify | None:
+        """Remove and return the oldest notification, if there is one."""
+        if not self._queue:
+            return None
+        self._bytes -= _NOTIFY_BYTES + len(self._queue[0].payload)
+        return self._queue.popleft()
+
+    def end_session(self, why: str) -> None:
+        """Record that the session has ended."""
+        if self._is_listening:
+            self._lose(why)
+        self._is_listening = self.is_full = False
+
+    def _lose(self, why: str) -> None:
+        if not self._loss:
+            self._loss, self._is_told = why, False
+
+    def check(self, *, once: bool) -> None:
+        """Raise OperationalError if notifications may be missing.  once: only if the program has not heard of it."""
+        if self._loss and not (once and self._is_told):
+            self._is_told = True
+            raise OperationalError(
+                f"the connection no longer listens, and may have missed notifications: {self._loss}",
+                sqlstate="08006",
+                hint="Run LISTEN again, then look for what was missed." + ("  The statement was not run." if once else ""),
+            )
