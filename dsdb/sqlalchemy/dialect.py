@@ -94,7 +94,7 @@ class DsdbDialect(PGDialect):
             self._json_deserializer = lambda value: value
         # Keeps a database in memory while the pool has no connection to it.
         self._memory: Connection | None = None
-        # The levels that were asked for.
+        # The level that each connection was last known to have.  It saves a statement whenever a pool resets the level.
         self._levels: WeakKeyDictionary[Connection, IsolationLevel] = WeakKeyDictionary()
 
     @classmethod
@@ -118,7 +118,7 @@ class DsdbDialect(PGDialect):
         """Return the version of PostgreSQL whose SQL dsdb speaks."""
         return (15, 0)
 
-    # Isolation levels.  Transactions are strictly serializable at each of them.
+    # Isolation levels.  The setting isolation_mode decides what they mean.
 
     def get_isolation_level_values(self, dbapi_conn: object) -> Sequence[IsolationLevel]:
         """Return the possible levels."""
@@ -128,12 +128,19 @@ class DsdbDialect(PGDialect):
         """Change the level of a connection outside a transaction."""
         dbapi_connection.autocommit = True
         if level != "AUTOCOMMIT":
+            if self._levels.get(dbapi_connection) != level:
+                dbapi_connection.execute(f"SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL {level}")
+                self._levels[dbapi_connection] = level
             dbapi_connection.autocommit = False
-            self._levels[dbapi_connection] = level
 
     def get_isolation_level(self, dbapi_connection: Any) -> IsolationLevel:
-        """Return the level that was asked for."""
-        return self._levels.get(dbapi_connection, "SERIALIZABLE")
+        """Return the level of the open transaction, or of the next one."""
+        was_open = dbapi_connection.in_transaction
+        level: IsolationLevel = dbapi_connection.execute("SHOW transaction_isolation").fetchone()[0].upper()
+        if not was_open:
+            dbapi_connection.rollback()
+            self._levels[dbapi_connection] = level
+        return level
 
     def detect_autocommit_setting(self, dbapi_conn: Any) -> bool:
         """Return whether each statement commits on its own."""

@@ -4,7 +4,7 @@
 
 Invariants:
 - A setting takes effect on running nodes.  Anything that needs a restart is an option of `dsdb start` instead.
-- A value is one number: seconds, bytes or a count.
+- A value is one number: seconds, bytes, a count, or the position of a word in a list.
 
 Not here: applying settings (`dsdb.node.cluster`), and session settings (`execute.session_state`).
 """
@@ -18,6 +18,9 @@ import msgspec
 from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
 from dsdb.storage import formats
 
+ISOLATION_MODES = ("strict", "postgres")
+"""Values of isolation_mode.  Their positions are stored."""
+
 _DURATION_UNITS = {"ms": 0.001, "s": 1.0, "min": 60.0, "h": 3600.0, "d": 86_400.0}
 _BYTE_UNITS = {"b": 1.0, "kib": 2.0**10, "mib": 2.0**20, "gib": 2.0**30, "kb": 1e3, "mb": 1e6, "gb": 1e9}
 _NUMBER = re.compile(r"\s*([0-9]+(?:\.[0-9]*)?)\s*([A-Za-z]*)\s*")
@@ -29,6 +32,7 @@ class SettingKind(Enum):
     DURATION = "duration"
     BYTES = "bytes"
     COUNT = "count"
+    WORD = "word"
 
 
 _HINTS = {
@@ -41,7 +45,7 @@ _HINTS = {
 class ClusterSetting(msgspec.Struct, frozen=True, kw_only=True):
     """A setting.  default, least, most: in seconds, bytes or units; is_off_at_zero: 0 is allowed, too, and switches it off.
 
-    is_read_only: the cluster sets it by itself.
+    is_read_only: the cluster sets it by itself; words: the values of a WORD.
     """
 
     name: str
@@ -52,9 +56,15 @@ class ClusterSetting(msgspec.Struct, frozen=True, kw_only=True):
     description: str
     is_off_at_zero: bool = False
     is_read_only: bool = False
+    words: tuple[str, ...] = ()
 
     def read(self, text: str) -> float:
         """Parse a value and check its bounds.  Raises InvalidParameterError."""
+        if self.kind is SettingKind.WORD:
+            if text.lower() not in self.words:
+                hint = f"Available values: {', '.join(self.words)}."
+                raise InvalidParameterError(f'invalid value for cluster setting "{self.name}": "{text}"', hint=hint)
+            return self.words.index(text.lower())
         match = _NUMBER.fullmatch(text)
         units = {SettingKind.DURATION: _DURATION_UNITS, SettingKind.BYTES: _BYTE_UNITS, SettingKind.COUNT: {}}[self.kind]
         unit = 1.0 if match is None or not match[2] else units.get(match[2].lower())
@@ -70,6 +80,8 @@ class ClusterSetting(msgspec.Struct, frozen=True, kw_only=True):
 
     def spelled(self, value: float) -> str:
         """Return a value as text that `read` accepts."""
+        if self.kind is SettingKind.WORD:
+            return self.words[int(value)]
         if self.kind is SettingKind.COUNT:
             return str(int(value))
         if self.kind is SettingKind.DURATION:
@@ -141,6 +153,15 @@ CLUSTER_SETTINGS = {
             most=24 * 86_400.0,
             is_off_at_zero=True,
             description="Default of the session setting of this name, for sessions that begin later; 0: no limit.",
+        ),
+        ClusterSetting(
+            name="isolation_mode",
+            kind=SettingKind.WORD,
+            default=0,
+            least=0,
+            most=len(ISOLATION_MODES) - 1,
+            words=ISOLATION_MODES,
+            description="Default of the session setting of this name, for sessions that begin later: strict or postgres.",
         ),
         ClusterSetting(
             name="merge_after",

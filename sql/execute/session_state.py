@@ -193,6 +193,10 @@ class SessionState:
             raise _unknown(name)
         if key == "transaction_read_only":
             return "on" if (self.transaction.read_only if self.transaction is not None else self.read_only) else "off"
+        if key == "transaction_isolation" and self.transaction is not None:
+            return self.transaction.shown_level(self.settings)
+        if key in ("transaction_isolation", "default_transaction_isolation"):
+            return self.settings.default_level
         kind = SETTINGS.get(key, OWN_SETTING)
         return kind.shown(self.settings[key]) if has_unit and (self.is_postgres_client or kind.unit != "ms") else self.settings[key]
 

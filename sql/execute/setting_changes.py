@@ -75,8 +75,20 @@ def change_setting(execution: Execution, name: str, value: str | None, *, is_loc
         session.act_as(user, "none", _ids_of(user, found), is_superuser=found.is_superuser, is_local=is_local)
     elif key == "transaction_read_only":
         _change_read_only(session, SETTINGS[key].checked(key, value or session.settings["default_transaction_read_only"]) == "on")
+    elif key == "transaction_isolation":
+        level = session.settings.default_level if value is None else SETTINGS[key].checked(key, value)
+        if session.transaction is not None:
+            session.transaction.set_level(level, session.settings)
     else:
+        if key == "isolation_mode" and is_local:
+            _check_mode_open(session, session.defaults[key] if value is None else SETTINGS[key].checked(key, value))
         session.change_setting(name, value, is_local=is_local)
+
+
+def _check_mode_open(session: SessionState, mode: str) -> None:
+    """Refuse a mode for the open transaction alone if that already runs in the other one."""
+    if session.transaction is not None and session.transaction.is_postgres_mode == (mode != "postgres"):
+        raise ActiveTransactionError("SET LOCAL isolation_mode must be called before any query")
 
 
 def _ids_of(user: str, found: RoleDescriptor) -> RoleIds:

@@ -16,9 +16,11 @@ from functools import partial
 
 import msgspec
 
+from dsdb.sql.catalog.cluster_settings import ISOLATION_MODES
 from dsdb.sql.catalog.search_path import parse_search_path
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.parse.copy_command import ENCODINGS
+from dsdb.sql.parse.transaction_statements import LEVELS
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.time_zone import fixed_zone, named_zone
 
@@ -27,7 +29,6 @@ ZONE_HOURS_END = 168
 """Time zones are less than this from UTC."""
 SEVERITIES = ("debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error")
 
-_LEVELS = ("serializable", "repeatable read", "read committed", "read uncommitted")
 _NUMBER = re.compile(r"\s*(0x[0-9a-fA-F]{1,16}|[+-]?(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?)\s*([a-zA-Z]*)\s*", re.ASCII)
 _MILLISECONDS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1_000, "ms": 1, "us": 0.001}
 _KILOBYTES = {"TB": 1 << 30, "GB": 1 << 20, "MB": 1 << 10, "kB": 1, "B": 1 / 1024}
@@ -44,8 +45,8 @@ class Setting(msgspec.Struct, frozen=True):
     """A setting.
 
     type: as `pg_settings.vartype`; least, most: of a number; words: of an enum; read: returns the stored spelling of a string, or None if
-    it is invalid; allowed: the only stored values that dsdb takes, if not all; is_fixed: nobody may change it; is_kept: it keeps its
-    default whatever it is set to; is_tuning: it only tunes PostgreSQL.
+    it is invalid; allowed: the only stored values that dsdb takes, if not all; is_fixed: nobody may change it;
+    is_tuning: it only tunes PostgreSQL.
     """
 
     default: str
@@ -58,7 +59,6 @@ class Setting(msgspec.Struct, frozen=True):
     read: Callable[[str], str | None] = str
     allowed: tuple[str, ...] = ()
     is_fixed: bool = False
-    is_kept: bool = False
     is_tuning: bool = False
 
     def checked(self, name: str, text: str) -> str:
@@ -80,7 +80,7 @@ class Setting(msgspec.Struct, frozen=True):
         if self.allowed and value not in self.allowed:
             hint = f"Supported values: {', '.join([repr(each) for each in self.allowed])}."
             raise FeatureNotSupportedError(f'parameter "{name}" does not support the value "{text}"', hint=hint)
-        return self.default if self.is_kept else value
+        return value
 
     def _number(self, name: str, text: str) -> str | None:
         found = _NUMBER.fullmatch(text)
@@ -184,7 +184,7 @@ SETTINGS: Mapping[str, Setting] = {
     "default_tablespace": _only("", "Always the one of the nodes."),
     "default_transaction_deferrable": _bool("off", "Without effect, because reads never wait for writes."),
     "default_transaction_isolation": Setting(
-        "serializable", "Isolation of new transactions: each level is taken, all are serializable.", "enum", words=_LEVELS, is_kept=True
+        "serializable", "Level of new transactions; read committed by default if isolation_mode is postgres.", "enum", words=LEVELS
     ),
     "default_transaction_read_only": _bool("off", "Whether new transactions are READ ONLY."),
     "escape_string_warning": _bool("on", "Without effect: a backslash in '…' is a backslash."),
@@ -198,6 +198,9 @@ SETTINGS: Mapping[str, Setting] = {
     "integer_datetimes": _bool("on", "Times are whole microseconds.", is_fixed=True),
     "intervalstyle": _only("postgres", "How intervals are written.", "enum", ("postgres", "postgres_verbose", "sql_standard", "iso_8601")),
     "is_superuser": _bool("on", "Whether the user may do everything.", is_fixed=True),
+    "isolation_mode": Setting(
+        "strict", "strict: transactions are serializable at every level. postgres: levels as in PostgreSQL.", "enum", words=ISOLATION_MODES
+    ),
     "jit": _bool("off", "Without effect, because queries are not compiled."),
     "lc_collate": Setting("C", "Order of text.", is_fixed=True),
     "lc_ctype": Setting("C.UTF-8", "Letters of text.", is_fixed=True),
@@ -227,7 +230,7 @@ SETTINGS: Mapping[str, Setting] = {
     ),
     "timezone": Setting("UTC", "Time zone of TIMESTAMPTZ as text.", read=_zone_name),
     "transaction_deferrable": _bool("off", "Without effect, because reads never wait for writes."),
-    "transaction_isolation": Setting("serializable", "Isolation of the open transaction.", "enum", words=_LEVELS, is_kept=True),
+    "transaction_isolation": Setting("serializable", "The level that the open transaction has asked for.", "enum", words=LEVELS),
     "transaction_read_only": _bool("off", "Whether the open transaction is READ ONLY."),
     "transaction_timeout": _timeout("Always 0: transactions have no limit of their own.", allowed=("0",)),
     "xmloption": Setting("content", "Without effect, because there is no type xml.", "enum", words=("content", "document")),
@@ -259,6 +262,7 @@ SETTINGS: Mapping[str, Setting] = {
 }
 """By name in lower case.  Names with a dot are the users' own, and take any text."""
 OWN_SETTING = Setting("", "")
-DEFAULT_SETTINGS = {name: setting.default for name, setting in SETTINGS.items()}
+DEFAULT_SETTINGS = {name: setting.default for name, setting in SETTINGS.items()} | {"default_transaction_isolation": ""}
+"""The level is empty until somebody sets one, because its default depends on isolation_mode."""
 SPELLINGS = {name.lower(): name for name in ("DateStyle", "IntervalStyle", "TimeZone")}
 """The names that PostgreSQL writes with capitals."""

@@ -14,6 +14,11 @@ class RoleIds(NamedTuple):
     role: int | None = None
 
 
+def level_of_mode(is_postgres_mode: bool) -> str:
+    """Return the isolation level of a transaction for which nobody has asked for one."""
+    return "read committed" if is_postgres_mode else "serializable"
+
+
 class Settings(dict[str, str]):
     """Values of a session's settings, as text, by lower-case name.  Never changed in place.
 
@@ -46,6 +51,16 @@ class Settings(dict[str, str]):
     def formats(self) -> Formats:
         """What `formats_of` returns for them."""
         return formats_of(self)
+
+    @cached_property
+    def is_postgres_mode(self) -> bool:
+        """Whether isolation levels mean what they do in PostgreSQL.  Otherwise all are serializable."""
+        return self["isolation_mode"] == "postgres"
+
+    @cached_property
+    def default_level(self) -> str:
+        """The isolation level of new transactions."""
+        return self["default_transaction_isolation"] or level_of_mode(self.is_postgres_mode)
 
     @cached_property
     def statement_timeout_ms(self) -> int:

@@ -4,7 +4,7 @@
     SET TRANSACTION modes                 SET SESSION CHARACTERISTICS AS TRANSACTION modes
     SELECT … FROM t AS OF SYSTEM TIME '-10s'
 
-All isolation levels are accepted and ignored, because all transactions are serializable.  DEFERRABLE has no effect either.
+DEFERRABLE is accepted, and has no effect.
 """
 
 import enum
@@ -16,6 +16,8 @@ from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.word_reader import Words, keyword, keywords, syntax_error
 
 TRANSACTION_VERBS = frozenset({"BEGIN", "START", "COMMIT", "END", "ROLLBACK", "ABORT", "SAVEPOINT", "RELEASE"})
+LEVELS = ("serializable", "repeatable read", "read committed", "read uncommitted")
+"""The isolation levels, as settings spell them."""
 
 
 class Verb(enum.Enum):
@@ -35,7 +37,7 @@ class TransactionStatement(msgspec.Struct, frozen=True, kw_only=True):
     """A transaction statement.
 
     tag: the command tag that the client gets.  name: the savepoint's.  read_only: True for READ ONLY, False for READ WRITE, else None.
-    as_of: the text after AS OF SYSTEM TIME.
+    as_of: the text after AS OF SYSTEM TIME.  level: one of LEVELS, if it names one.
     """
 
     verb: Verb
@@ -43,6 +45,7 @@ class TransactionStatement(msgspec.Struct, frozen=True, kw_only=True):
     name: str = ""
     read_only: bool | None = None
     as_of: str | None = None
+    level: str | None = None
 
 
 def parse_transaction(words: Words, verb: str) -> TransactionStatement:
@@ -103,15 +106,14 @@ def _named(words: Words, verb: Verb, tag: str) -> TransactionStatement:
     return TransactionStatement(verb=verb, tag=tag, name=name)
 
 
-_LEVELS = (("SERIALIZABLE",), ("REPEATABLE", "READ"), ("READ", "COMMITTED"), ("READ", "UNCOMMITTED"))
-
-
 def _with_modes(words: Words, verb: Verb, tag: str) -> TransactionStatement:
     read_only: bool | None = None
     as_of: str | None = None
+    level: str | None = None
     while words.peek():
         if words.take("ISOLATION", "LEVEL"):
-            if not any(words.take(*level) for level in _LEVELS):
+            level = next((each for each in LEVELS if words.take(*each.upper().split())), None)
+            if level is None:
                 raise words.error()
         elif words.take("READ", "ONLY"):
             read_only = True
@@ -125,7 +127,7 @@ def _with_modes(words: Words, verb: Verb, tag: str) -> TransactionStatement:
             raise words.error()
     if as_of is not None and read_only is False:
         raise SqlSyntaxError("a transaction AS OF SYSTEM TIME is READ ONLY")
-    return TransactionStatement(verb=verb, tag=tag, read_only=read_only, as_of=as_of)
+    return TransactionStatement(verb=verb, tag=tag, read_only=read_only, as_of=as_of, level=level)
 
 
 def parse_as_of(words: Words) -> str | None:

@@ -31,6 +31,7 @@ def test_defaults_match_the_modules_that_use_them() -> None:
         "password_chars_min": PASSWORD_CHARS_MIN,
         "rebalance_moves_max": Settings().moves_max,
         "idle_in_transaction_session_timeout": 0,
+        "isolation_mode": 0,
         "statement_timeout": 0,
         "snapshot_bytes_per_s": StoreConfig().snapshot_bytes_per_s,
         "statistics_percent": table_statistics.PERCENT_DEFAULT,

@@ -128,9 +128,17 @@ class ClusterSettings:
             throttle.bytes_per_s = values.get("snapshot_bytes_per_s", CLUSTER_SETTINGS["snapshot_bytes_per_s"].default)
         self._store.loads.cold_ranges.rest_s = values.get("merge_after", CLUSTER_SETTINGS["merge_after"].default)
         self._store.folding.share = values.get("fold_percent", CLUSTER_SETTINGS["fold_percent"].default) / 100
-        self._sessions().default_settings = {name: str(round(values[name] * 1000)) for name in SESSION_TIMEOUTS if name in values}
+        self._sessions().default_settings = _session_defaults(values)
         self._cleanup.use_age(values.get("version_age"))
         self._version_collector.use_age(values.get("version_age"))
         self._version_holds.limit_s = values.get("version_hold", CLUSTER_SETTINGS["version_hold"].default)
         self._audit.use_size(int(values.get("audit_bytes", 0)))
         self._statistics.percent = values.get("statistics_percent", CLUSTER_SETTINGS["statistics_percent"].default)
+
+
+def _session_defaults(values: dict[str, float]) -> dict[str, str]:
+    """Return the session settings that cluster settings give."""
+    defaults = {name: str(round(values[name] * 1000)) for name in SESSION_TIMEOUTS if name in values}
+    if "isolation_mode" in values:
+        defaults["isolation_mode"] = CLUSTER_SETTINGS["isolation_mode"].spelled(values["isolation_mode"])
+    return defaults

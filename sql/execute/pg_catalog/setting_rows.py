@@ -7,6 +7,7 @@ from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted
 from dsdb.sql.execute.session_state import IDENTITY_SETTINGS
 from dsdb.sql.execute.setting_kinds import SETTINGS, SPELLINGS
+from dsdb.sql.execute.setting_values import Settings
 
 
 def setting_rows(shown: Shown, _: Wanted) -> Rows:
@@ -28,7 +29,7 @@ def setting_rows(shown: Shown, _: Wanted) -> Rows:
             "max_val": most,
             "enumvals": kind.words or None,
             "boot_val": kind.default,
-            "reset_val": session.defaults[name],
+            "reset_val": Settings(session.defaults).default_level if name == "default_transaction_isolation" else session.defaults[name],
             "sourcefile": None,
             "sourceline": None,
             "pending_restart": False,

@@ -24,9 +24,9 @@ from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.grants.present_rights import with_rights_of
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.cluster_ports import ImportEnd, ImportJob
-from dsdb.sql.errors import UndefinedSavepointError
+from dsdb.sql.errors import ActiveTransactionError, UndefinedSavepointError
 from dsdb.sql.execute.sequences.value_blocks import OwnSequences
-from dsdb.sql.execute.setting_values import Settings
+from dsdb.sql.execute.setting_values import Settings, level_of_mode
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import Transaction
 from dsdb.sql.table.references import ChangedKeys
@@ -74,6 +74,10 @@ class OpenTransaction(msgspec.Struct, eq=False):
     is_implicit: bool
     """Whether a client without autocommit began it, and not BEGIN."""
     read_only: bool
+    level: str = ""
+    """The isolation level that it has asked for, or the session before it; empty if the mode decides."""
+    is_postgres_mode: bool | None = None
+    """The session's isolation_mode at its first query; None before."""
     is_historical: bool = False
     """Whether it reads AS OF SYSTEM TIME."""
     status: TransactionStatus = TransactionStatus.ACTIVE
@@ -118,6 +122,19 @@ class OpenTransaction(msgspec.Struct, eq=False):
     def shown_catalog(self) -> Catalog | None:
         """The catalogue with the transaction's own changes."""
         return self.catalog if self.draft is None else self.draft.catalog
+
+    def shown_level(self, settings: Settings) -> str:
+        """Return the value of transaction_isolation.  settings: the session's present ones."""
+        return self.level or level_of_mode(settings.is_postgres_mode if self.is_postgres_mode is None else self.is_postgres_mode)
+
+    def set_level(self, level: str, settings: Settings) -> None:
+        """Ask for an isolation level.  Raises ActiveTransactionError; not in strict mode, where all levels are the same."""
+        if level != self.shown_level(settings):
+            if self.is_postgres_mode:
+                raise ActiveTransactionError("SET TRANSACTION ISOLATION LEVEL must be called before any query")
+            if self.is_postgres_mode is None and settings.is_postgres_mode and self.savepoints:
+                raise ActiveTransactionError("SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction")
+        self.level = level
 
     def use_catalog(self, catalog: Catalog) -> None:
         """Use a version of the catalogue whose lease covers the read timestamp."""

@@ -196,6 +196,8 @@ class SessionTransactions:
         if session.cursors:
             await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
         transaction.note_statement(statement)
+        if transaction.is_postgres_mode is None and not isinstance(statement.tree, (SetStatement, ShowStatement)):
+            transaction.is_postgres_mode = session.settings.is_postgres_mode
         result = await self._attempts(session, transaction, statement, parameters)
         transaction.has_run = True
         transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
@@ -345,6 +347,8 @@ class SessionTransactions:
             case Verb.SET_CHARACTERISTICS:
                 if statement.read_only is not None:
                     session.change_setting("default_transaction_read_only", "on" if statement.read_only else "off")
+                if statement.level is not None:
+                    session.change_setting("default_transaction_isolation", statement.level)
                 return Result("SET")
             case Verb.SET_TRANSACTION:
                 if transaction is None and not begin:
@@ -377,6 +381,7 @@ class SessionTransactions:
         transaction = session.transaction = OpenTransaction(
             txn, now=services.now(), settings=settings, is_implicit=is_implicit, read_only=session.read_only
         )
+        transaction.level = settings["default_transaction_isolation"]
         return transaction
 
     async def _set_modes(self, session: SessionState, statement: TransactionStatement) -> None:
@@ -392,6 +397,8 @@ class SessionTransactions:
                 raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
             transaction.txn = self._services.begin(read_ts=read_ts)
             transaction.is_historical = transaction.read_only = True
+        if statement.level is not None:
+            transaction.set_level(statement.level, session.settings)
         if statement.read_only is False and transaction.read_only:
             if transaction.is_historical:
                 raise InvalidParameterError("a transaction AS OF SYSTEM TIME cannot be set to READ WRITE")
