@@ -362,8 +362,9 @@ class CatalogLeases:
         try:
             if fenced:
                 until = await self.fence(fenced, owner)
-            await self._lock_version(txn)
-            catalog = await load_catalog(txn, self._current)
+            with txn.checked():
+                await self._lock_version(txn)
+                catalog = await load_catalog(txn, self._current)
             check(catalog)
             draft.onto(catalog)
             await self._check_format(catalog, draft.changes)

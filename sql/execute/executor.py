@@ -5,6 +5,7 @@
                        │     plan (cached) ▸ attempt: new transaction ▸ plan.run ▸ commit before the end of the catalogue's lease
                        │       ├ TransactionRetryError     try again, a limited number of times, then 40001
                        │       ├ DeadlineExceededError     renew the lease, try again
+                       │       ├ StatementRetryError       run in a block of its own, which keeps its locks between runs
                        │       └ KeyExistsError, …         23505, 40003, … (`port_failures`)
                        └ one is open, or begins    `transactions.session_transaction`
 
@@ -22,7 +23,7 @@ from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 import trio
 
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
-from dsdb.sql.bind.statements.effects import ROW_STATEMENTS, check_reads_only, runs_in_block, writes_rows
+from dsdb.sql.bind.statements.effects import ROW_STATEMENTS, check_reads_only, is_always_serializable, runs_in_block, writes_rows
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
     CannotConnectNowError,
@@ -48,7 +49,14 @@ from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX, SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
-from dsdb.sql.ports import FREE_SPACE_HINT, DeadlineExceededError, PortError, TransactionLateError, TransactionRetryError
+from dsdb.sql.ports import (
+    FREE_SPACE_HINT,
+    DeadlineExceededError,
+    PortError,
+    StatementRetryError,
+    TransactionLateError,
+    TransactionRetryError,
+)
 from dsdb.sql.scanner import masked
 from dsdb.sql.transaction_status import Begin
 from dsdb.sql.types.sql_type import SqlType
@@ -134,6 +142,8 @@ class StatementExecutor:
             began = services.clock()
             # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
             txn = services.begin(read_ts=past, start_ts=start_ts, spent_s=spent_s)
+            if session.settings.is_postgres_mode and past is None and not is_always_serializable(statement):
+                txn.isolation = session.settings.isolation
             try:
                 catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
                 session.statement_txn, execution = txn, Execution(services, session, catalog, catalog, txn)
@@ -145,6 +155,8 @@ class StatementExecutor:
                     raise to_sql_error(error, catalog, execution.access) from error
             except BlockNeededError:
                 needs_block = True
+            except StatementRetryError:
+                needs_block, session.next_runs, session.retry_start_ts = True, (), txn.start_ts
             except (TransactionRetryError, DeadlineExceededError, FencedTableError) as error:
                 spent_s += services.clock() - began if isinstance(error, TransactionLateError) else 0.0
                 if isinstance(error, FencedTableError):

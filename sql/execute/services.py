@@ -34,7 +34,7 @@ from dsdb.sql.execute.transactions.open_transaction import TransactionJob
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
 from dsdb.sql.plan.operators import EngineQuery
-from dsdb.sql.ports import DeadlineExceededError, RowWait, StageRunner, Transaction
+from dsdb.sql.ports import DeadlineExceededError, Isolation, LockStrength, RowWait, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.statistics.source import StatisticsSource
 from dsdb.sql.table.references import ChangedKeys
@@ -44,6 +44,8 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeLine, Timestamp
 T = TypeVar("T")
 WAITING_SHARE = 64
 """The rest of a result that waits while other statements run has this part of a query's memory.  More goes to files."""
+LOCKED_ROWS_MAX = 100_000
+"""Rows that one statement may lock."""
 
 
 class CatalogSource(Protocol):
@@ -226,6 +228,8 @@ class Execution(msgspec.Struct, eq=False):
     """Text of the statement."""
     has_locked: bool = False
     """Whether the statement has locked rows."""
+    unique_keys_locked: int = 0
+    """Number of keys that it has locked for constraints."""
     holds_catalog: bool = True
     """Whether the version of the catalogue is still held, which delays schema changes."""
     draft: CatalogDraft | None = None
@@ -264,13 +268,20 @@ class Execution(msgspec.Struct, eq=False):
             self.unchecked_keys = ChangedKeys()
         return self.unchecked_keys
 
-    async def lock(self, keys: Sequence[bytes], wait: RowWait = RowWait.WAIT) -> list[tuple[bool, bytes | None]]:
+    @property
+    def is_weak(self) -> bool:
+        """Whether its level is below SERIALIZABLE.  Then it locks all that it changes or relies on, so that writers wait for each other."""
+        return self.txn.isolation is not Isolation.SERIALIZABLE
+
+    async def lock(
+        self, keys: Sequence[bytes], wait: RowWait = RowWait.WAIT, strength: LockStrength = LockStrength.UPDATE
+    ) -> list[tuple[bool, bytes | None]]:
         """Lock and read rows.  A wait ends after the session's lock_timeout, if it is set."""
         self.has_locked = True
         if wait is RowWait.WAIT and not self.may_wait:
             wait = RowWait.NOWAIT
         timeout_s = self.session.lock_timeout_ms / 1000 or None
-        return await self._wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s))
+        return await self._wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength))
 
     async def flush(self) -> None:
         """Store the buffered writes as intents, which may wait for other transactions."""
@@ -294,16 +305,30 @@ class Execution(msgspec.Struct, eq=False):
             raise DeadlineExceededError("the catalogue was changed while the statement waited for another transaction")
         return found
 
-    async def get_for_update(self, keys: Sequence[bytes]) -> list[bytes | None]:
+    def write_strength(self, *, deletes: bool) -> LockStrength:
+        """Return the lock that a write takes on its rows.  A serializable holder of KEY SHARE would fail after any change of the row."""
+        return LockStrength.NO_KEY_UPDATE if self.is_weak and not deletes else LockStrength.UPDATE
+
+    async def get_for_update(self, keys: Sequence[bytes], *, deletes: bool = False) -> list[bytes | None]:
         """Lock and read rows that the statement will change, so that it queues behind other transactions instead of conflicting with them.
 
-        Rows that the transaction has read before are not locked: if they have changed since, the transaction fails anyway.
+        A serializable transaction locks no rows that it has read before: if they have changed since, it fails anyway.
         """
-        if self.is_in_block and self.txn.has_read(keys):
+        if self.is_in_block and self.txn.has_read(keys) and not (deletes and self.is_weak):
             return await self.txn.get(keys)
-        return [value for _, value in await self.lock(keys)]
+        return [value for _, value in await self.lock(keys, strength=self.write_strength(deletes=deletes))]
 
-    async def lock_ahead(self, keys_of: Callable[[Sequence[Datum]], Sequence[bytes]]) -> None:
+    async def get_unique(self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE) -> list[bytes | None]:
+        """Read keys of unique indexes for a constraint.  Below SERIALIZABLE, lock them first, and return the newest rows."""
+        if not self.is_weak:
+            return await self.txn.get(keys)
+        self.unique_keys_locked += len(keys)
+        with self.txn.checked():
+            if self.unique_keys_locked > LOCKED_ROWS_MAX:
+                return await self.txn.get(keys)
+            return [value for _, value in await self.lock(keys, strength=strength)]
+
+    async def lock_ahead(self, keys_of: Callable[[Sequence[Datum]], Sequence[bytes]], *, deletes: bool = False) -> None:
         """Lock and read the rows of this run and of the next ones with one request, so that `get_for_update` needs none.
 
         keys_of: returns the keys of a run for its parameters.
@@ -315,7 +340,7 @@ class Execution(msgspec.Struct, eq=False):
             # A run with a wrong value raises its error itself.
             with suppress(SqlError):
                 keys += keys_of(parameters)
-        await self.lock(keys)
+        await self.lock(keys, strength=self.write_strength(deletes=deletes))
 
     def note_changed(self, table: TableDescriptor, rows: int) -> None:
         """Note that the statement has changed rows of a table, and count them for its statistics."""

@@ -5,6 +5,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from dsdb.sql.bind.scalars.session_formats import Formats, formats_of
+from dsdb.sql.ports import Isolation
 
 
 class RoleIds(NamedTuple):
@@ -61,6 +62,17 @@ class Settings(dict[str, str]):
     def default_level(self) -> str:
         """The isolation level of new transactions."""
         return self["default_transaction_isolation"] or level_of_mode(self.is_postgres_mode)
+
+    @cached_property
+    def isolation(self) -> Isolation:
+        """The isolation of a statement outside a transaction block."""
+        return self.isolation_of(self.default_level)
+
+    def isolation_of(self, level: str) -> Isolation:
+        """Return what a level means in the session's mode."""
+        if not self.is_postgres_mode:
+            return Isolation.SERIALIZABLE
+        return Isolation.READ_COMMITTED if level == "read uncommitted" else Isolation(level)
 
     @cached_property
     def statement_timeout_ms(self) -> int:

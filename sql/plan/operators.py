@@ -28,7 +28,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.index_paths import IndexPath
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.spans import KeyAccess
-from dsdb.sql.ports import RowWait
+from dsdb.sql.ports import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import SqlType
 
@@ -103,7 +103,7 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     conditions: those that the spans do not decide.  is_ordered: the rows must come in key order, also if they lie in several spans.
     share: of the rows that are expected to pass the conditions.  lock: lock the rows at its keys as they are read.
     wanted: positions of the columns that the statement uses; the others may be NULL.
-    is_for_write: the locks only make a write queue behind others (`Execution.get_for_update`).
+    is_for_write: the locks only make a write queue behind others (`Execution.get_for_update`), which deletes if strength is UPDATE.
     """
 
     input_name: str
@@ -117,6 +117,7 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     is_ordered: bool = False
     is_backwards: bool = False
     lock: RowWait | None = None
+    strength: LockStrength = LockStrength.UPDATE
     is_for_write: bool = False
 
 
@@ -253,6 +254,7 @@ class LockedTable(NamedTuple):
     table: TableDescriptor
     key: tuple[str, ...]
     wait: RowWait
+    strength: LockStrength
 
 
 class LockRows(Unary, frozen=True, kw_only=True, eq=False):
@@ -277,7 +279,7 @@ class SkipLocked(Unary, frozen=True, kw_only=True, eq=False):
 
 
 class Locking(enum.Enum):
-    """When a write locks the rows that its source has found, if they are few."""
+    """When a write locks the rows that its source has found."""
 
     NONE = enum.auto()
     """It finds no rows of its table, or a `Scan` locks them."""

@@ -3,7 +3,8 @@
     insert(new) │ update(old ▸ new) │ delete(old)  ─▶  for each index:  old key removed, new key and value added  ─▶  transaction's buffer
 
 A statement checks unique indexes at its end, over all its rows: `UPDATE t SET id = id + 1` works.  Outside a transaction block, the commit
-checks that new keys are new.  Within one, the keys are read first, because the block goes on after the statement.
+checks that new keys are new.  Within one, the keys are read first, because the block goes on after the statement.  Below
+SERIALIZABLE, unique keys that come or go are locked first, so that a second writer of a key waits for the outcome of the first.
 
 Invariants:
 - After every commit, each index that is at least WRITE_ONLY has exactly one entry for each row that was written since it became so, and
@@ -22,7 +23,7 @@ import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports import LockStrength, Transaction
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.references import ChangedKeys, TableReferences
@@ -55,6 +56,13 @@ class WritingStatement(Protocol):
     @property
     def changed_keys(self) -> ChangedKeys:
         """What it has changed about foreign keys."""
+
+    @property
+    def is_weak(self) -> bool:
+        """Whether its level is below SERIALIZABLE."""
+
+    def get_unique(self, keys: Sequence[bytes], strength: LockStrength = ...) -> Awaitable[list[bytes | None]]:
+        """Read keys of unique indexes.  Below SERIALIZABLE, lock them first."""
 
     def flush(self) -> Awaitable[None]:
         """Store the buffered writes as intents."""
@@ -180,9 +188,9 @@ class TableWriter:
         if self.references is not None:
             self.references.note_inserted(rows, statement.changed_keys)
         txn = statement.txn
-        reads_first = reads_first or statement.is_in_block
+        reads_first = reads_first or statement.is_in_block or statement.is_weak
         if reads_first:
-            await self._check_absent(rows, txn, seen, known)
+            await self._check_absent(rows, statement, seen, known)
         encode_key, encode_value = self.rows.key, self.rows.value
         secondary = self._kept[1:]
         for part in slices(rows, self._width):
@@ -201,7 +209,9 @@ class TableWriter:
                     await statement.flush()
             await pause(part)
 
-    async def _check_absent(self, rows: Sequence[Row], txn: Transaction, seen: set[bytes], known: Collection[IndexEntries]) -> None:
+    async def _check_absent(
+        self, rows: Sequence[Row], statement: WritingStatement, seen: set[bytes], known: Collection[IndexEntries]
+    ) -> None:
         """Read the unique keys of new rows before any of them is written, because a read would also find flushed rows of this statement."""
         added: dict[bytes, _Entry] = {}
         indexes = [index for index in self._kept if index.is_unique and index not in known]
@@ -212,7 +222,7 @@ class TableWriter:
                     if entry is not None and index.rows.is_checked(entry):
                         _add(added, index, entry, seen)
             await pause(part)
-        await _check_free(added, txn)
+        await _check_free(added, statement)
         seen.update(added)
 
     # ---- Update ----
@@ -273,7 +283,9 @@ class TableWriter:
                         key = index.rows.key(entry)
                     added.append((key, index.rows.value(entry)))
             await pause(part)
-        await _check_free({key: entry for key, entry in checked.items() if key not in removed}, txn)
+        if statement.is_weak:
+            await self._lock_removed(changes, statement)
+        await _check_free({key: entry for key, entry in checked.items() if key not in removed}, statement)
         for key, _ in added:
             removed.pop(key, None)
         for keys in slices(list(removed), 1):
@@ -289,12 +301,29 @@ class TableWriter:
                     await statement.flush()
             await pause(some)
 
+    async def _lock_removed(self, changes: Sequence[tuple[Row, Row | None]], statement: WritingStatement) -> None:
+        """Lock the unique keys that rows lose, against all others: foreign keys have KEY SHARE on them, and inserts wait for them.
+
+        changes: (old, new), with None for a deleted row, which is locked so already.
+        """
+        indexes, keys = [index for index in self._kept if index.is_unique], list[bytes]()
+        for part in slices(changes, self._width):
+            for old, new in part:
+                lost = _unique_keys(old, indexes[1:]) if new is None else _unique_keys(old, indexes) - _unique_keys(new, indexes)
+                keys += lost | {self.rows.key(old)} if lost and new is not None else lost
+            await pause(part)
+        keys.sort()
+        for begin in range(0, len(keys), CHECKED_KEYS_MAX):
+            await statement.get_unique(keys[begin : begin + CHECKED_KEYS_MAX], LockStrength.UPDATE)
+
     # ---- Delete ----
 
     async def delete(self, rows: Sequence[Row], statement: WritingStatement) -> None:
         """Delete rows."""
         if self.references is not None:
             self.references.note_deleted(rows, statement.changed_keys)
+        if self.secondary and statement.is_weak:
+            await self._lock_removed([(row, None) for row in rows], statement)
         txn = statement.txn
         for part in slices(rows, self._width):
             for row in part:
@@ -306,6 +335,11 @@ class TableWriter:
                 if txn.is_full:
                     await statement.flush()
             await pause(part)
+
+
+def _unique_keys(row: Row, indexes: Sequence[IndexEntries]) -> set[bytes]:
+    """Return the keys of a row in some unique indexes that no other row may have."""
+    return {index.rows.key(entry) for index in indexes if (entry := index.row(row)) is not None and index.rows.is_checked(entry)}
 
 
 def _are_kept(changes: Sequence[tuple[Row, Row]], position: int) -> bool:
@@ -357,12 +391,12 @@ def _add(added: dict[bytes, _Entry], index: IndexEntries, entry: Row, seen: Coll
     return key
 
 
-async def _check_free(added: dict[bytes, _Entry], txn: Transaction) -> None:
+async def _check_free(added: dict[bytes, _Entry], statement: WritingStatement) -> None:
     """Read unique keys, and raise UniqueViolationError if one exists.  The reads are recorded: a concurrent insert of one is a conflict."""
     keys = list(added)
     for begin in range(0, len(keys), CHECKED_KEYS_MAX):
         some = keys[begin : begin + CHECKED_KEYS_MAX]
-        for key, stored in zip(some, await txn.get(some)):
+        for key, stored in zip(some, await statement.get_unique(some)):
             if stored is not None:
                 raise _duplicate(*added[key])
 

@@ -2,7 +2,7 @@
 
     SELECT n FROM (SELECT a + 1 AS n FROM t) q FOR UPDATE   ─▶   SELECT n FROM (SELECT a + 1 AS n, id AS k FROM t) q LOCK t (k)
 
-A bound SELECT has at most one Lock.  Its expressions are tuples of key columns, each with its table and its way to wait in `meta`.
+A bound SELECT has at most one Lock.  Its expressions are tuples of key columns, with table, way to wait and strength in `meta`.
 
 Invariants:
 - A sub-query with LIMIT or OFFSET locks its rows itself, as in PostgreSQL.  Other sub-queries and views pass their keys up.
@@ -24,12 +24,13 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.ports import RowWait
+from dsdb.sql.ports import LockStrength, RowWait
 from dsdb.sql.table.table_rows import rows_of
 
 _REFUSED = {"distinct": "DISTINCT clause", "group": "GROUP BY clause", "having": "HAVING clause"}
 _PRECEDENCE = (RowWait.WAIT, RowWait.SKIP, RowWait.NOWAIT)
 """Of several clauses that reach one table, the last in this order counts, as in PostgreSQL."""
+_STRENGTHS = {f"FOR {strength.name.replace('_', ' ')}": strength for strength in LockStrength}
 
 
 def lock_words(lock: exp.Expr) -> str:
@@ -74,6 +75,8 @@ class _Locking:
         if keys:
             earlier = [key for lock in body.args.get("locks") or () for key in lock.expressions]
             by_precedence = sorted([*earlier, *keys], key=lambda key: _PRECEDENCE.index(key.meta["wait"]))
+            for key in by_precedence:
+                key.meta["strength"] = max(each.meta["strength"] for each in by_precedence if each.meta["input"] == key.meta["input"])
             body.set("locks", [exp.Lock(expressions=list({key.meta["input"]: key for key in by_precedence}.values()))])
 
     def _keys(self, body: exp.Expr, names: Set[str] | None, *, is_nullable: bool) -> Iterator[exp.Tuple]:
@@ -118,7 +121,7 @@ class _Locking:
         source.policy = conjunction([policy for policy in policies if policy is not None])
         found = [source.columns[position] for position in rows_of(table).key_positions]
         key = exp.Tuple(expressions=[column(each.engine_name, each.type, nullable=False, ordinal=each.ordinal) for each in found])
-        key._meta = Marks(table=table, input=source.input_name, wait=self._wait)
+        key._meta = Marks(table=table, input=source.input_name, wait=self._wait, strength=_STRENGTHS[self._words])
         yield key
 
     def _check(self, body: exp.Expr) -> None:

@@ -147,6 +147,15 @@ def runs_in_block(statement: ParsedStatement) -> bool:
     return isinstance(tree, CopyStatement | ImportStatement)
 
 
+def is_always_serializable(statement: ParsedStatement) -> bool:
+    """Tell whether the commit must check all that a statement reads, at any level: schema changes and imports validate by their reads."""
+    tree = statement.tree
+    if type(tree) in ROW_STATEMENTS or (isinstance(tree, exp.Create) and isinstance(tree.expression, exp.Query | exp.Values)):
+        return False
+    is_import = isinstance(tree, ImportStatement) or (isinstance(tree, CopyStatement) and tree.part_of is not None)
+    return is_import or catalog_change(statement) is not None
+
+
 def _performed(statement: ParsedStatement) -> ParsedStatement:
     """Return the statement that EXPLAIN ANALYZE runs; any other as it is."""
     tree = statement.tree

@@ -26,6 +26,7 @@ from sqlglot import exp
 from dsdb.sql.bind.rewriting import from_items, is_effect
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.policies import DELETE
 from dsdb.sql.errors import SqlError
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import IndexEntries, TableWriter
@@ -107,6 +108,11 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     def table(self) -> TableDescriptor:
         """The table whose rows it changes, also through views."""
         return self.target.table
+
+    @property
+    def deletes(self) -> bool:
+        """Whether an action deletes rows."""
+        return any(action.command == DELETE for action in self.actions)
 
 
 def write_of(node: exp.Expr) -> Write:

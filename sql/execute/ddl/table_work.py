@@ -25,7 +25,7 @@ from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.dml.foreign_keys import check_parents
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.services import Services
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports import LockStrength, Transaction
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.table.table_rows import Row, rows_of
@@ -164,11 +164,16 @@ class _Part:
     """Implements `writer.WritingStatement` for a part of the work, whose rows are few."""
 
     is_in_block = True
+    is_weak = False
 
     def __init__(self, txn: Transaction) -> None:
         self.txn = txn
         # Foreign keys of a new column are validated after it is filled.
         self.changed_keys = ChangedKeys()
+
+    async def get_unique(self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE) -> list[bytes | None]:
+        """Read keys of unique indexes."""
+        return await self.txn.get(keys)
 
     async def flush(self) -> None:
         """Store the buffered writes as intents."""

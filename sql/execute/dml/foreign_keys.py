@@ -11,7 +11,9 @@ their turns in the order of their creation, so NO ACTION may refuse what a later
 Invariants:
 - The checks read the rows as the statement leaves them, so rows may refer to each other in any order.
 - A deferred foreign key is checked at COMMIT, against the rows as they then are.
-- These reads are recorded.  A transaction that removes a key, and one that refers to it, cannot both commit.
+- The commit checks these reads at every level.  A transaction that removes a key, and one that refers to it, cannot both commit.
+- Below SERIALIZABLE the second of the two waits for the first: a new reference takes KEY SHARE on its key, and the writer has locked a
+  removed one.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,10 +28,11 @@ from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, com
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.execute.dml.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.dml.whole_rows import assignment
-from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
-from dsdb.sql.ports import DeadlineExceededError, LeafStage, Transaction
+from dsdb.sql.ports import DeadlineExceededError, LeafStage, LockStrength, StatementRetryError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.references import Reference, RemovedKey, TableLookup
@@ -44,7 +47,7 @@ from dsdb.storage.keys import Span, key_after
 SPANS_SCANNED_ONE_BY_ONE = 8
 """Up to so many spans are read by the transaction itself, and more by a stage."""
 CHILDREN_LOCKED_MAX = 64
-"""An action locks up to so many rows before it changes them."""
+"""A serializable action locks up to so many rows before it changes them."""
 KEYS_READ_MAX = 4_096
 """Keys that are read together."""
 
@@ -132,7 +135,9 @@ async def _check_catalog(execution: Execution) -> None:
     """
     transaction = execution.session.transaction
     known = execution.catalog.version if transaction is None or transaction.catalog is None else transaction.version
-    if await read_version(execution.txn) != known:
+    with execution.txn.checked():
+        present = await read_version(execution.txn)
+    if present != known:
         raise DeadlineExceededError("a table with a foreign key to a changed one was created")
 
 
@@ -154,8 +159,8 @@ async def check_parents(table: TableDescriptor, name: str, rows: Sequence[Row], 
     assert parent is not None, "the parent of a foreign key exists"
     reference = Reference(table, key, parent)
     wanted = {found: row for row in rows if (found := reference.key_of_new(row)) is not None}
-    for row, stored in zip(wanted.values(), await txn.get(list(wanted))):
-        if stored is None:
+    for row, exists in zip(wanted.values(), await txn.exist(list(wanted))):
+        if not exists:
             raise missing_parent(reference, row)
 
 
@@ -165,7 +170,11 @@ async def _check_present(added: Mapping[tuple[Reference, bytes], Row], execution
     missing: set[bytes] = set()
     for begin in range(0, len(keys), KEYS_READ_MAX):
         some = keys[begin : begin + KEYS_READ_MAX]
-        missing.update([key for key, value in zip(some, await execution.txn.get(some)) if value is None])
+        if execution.is_weak:
+            found = [value is not None for value in await execution.get_unique(some, LockStrength.KEY_SHARE)]
+        else:
+            found = await execution.txn.exist(some)
+        missing.update([key for key, exists in zip(some, found) if not exists])
     for (reference, key), row in added.items():
         if key in missing and await _is_referring(reference, key, row, execution):
             raise missing_parent(reference, row)
@@ -227,7 +236,8 @@ class _Action:
     async def run(self, keys: Mapping[bytes, RemovedKey]) -> None:
         """Change the rows that refer to removed keys."""
         reference, execution = self._reference, self._execution
-        rows = await _referencing(reference, _values(reference, keys), execution, is_locking=True)
+        deletes = self._action is ForeignKeyAction.CASCADE and any(removed.new is None for removed in keys.values())
+        rows = await _referencing(reference, _values(reference, keys), execution, strength=execution.write_strength(deletes=deletes))
         execution.note_changed(reference.child, len(rows))
         if self._action is ForeignKeyAction.CASCADE:
             await self._writer.delete([row for row in rows if self._parent_of(row, keys).new is None], execution)
@@ -267,11 +277,40 @@ async def _referencing(
     execution: Execution,
     *,
     rows_max: int | None = None,
-    is_locking: bool = False,
+    strength: LockStrength = LockStrength.KEY_SHARE,
 ) -> list[Row]:
-    """Return the rows of the child that refer to some keys, at most `rows_max`.  keys: with their values, as in the parent's index."""
+    """Return the newest rows of the child that refer to some keys, at most `rows_max`.
+
+    keys: with their values, as in the parent's index; strength: of the locks on these rows, which is higher if they will be changed.
+    """
     if not keys:
         return []
+    if not execution.is_weak:
+        return await _search(reference, keys, execution, rows_max, is_locking=strength > LockStrength.KEY_SHARE)
+    txn, key_of, locked = execution.txn, rows_of(reference.child).key, set[bytes]()
+    mark = txn.savepoint()
+    try:
+        for _ in range(SEARCHES_MAX):
+            with txn.checked():
+                rows = await _search(reference, keys, execution, rows_max, is_locking=False)
+            new = sorted(set(map(key_of, rows)) - locked)
+            if not new or len(rows) > LOCKED_ROWS_MAX:
+                return rows
+            # The holders of their locks may change these rows, so the commit must not check this search.
+            txn.rollback_to(mark)
+            for begin in range(0, len(new), KEYS_READ_MAX):
+                await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
+            if strength is LockStrength.KEY_SHARE:
+                txn.rollback_to(mark)
+            locked.update(new)
+    finally:
+        txn.release(mark)
+    raise StatementRetryError("other transactions changed the referring rows too often")
+
+
+async def _search(
+    reference: Reference, keys: Mapping[bytes, Sequence[Datum]], execution: Execution, rows_max: int | None, *, is_locking: bool
+) -> list[Row]:
     if reference.child_rows is None:
         row_keys = await _scan_table(reference, keys, execution)
     else:

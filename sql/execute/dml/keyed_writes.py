@@ -73,6 +73,7 @@ class KeyedChange(_KeyedWrite):
         self.filters = [compile_scalar(condition, positions_of(write.names)) for condition in access.residual]
         """The conditions that the keys do not decide."""
         self._positions = write.rules.with_generated(write.actions[0].positions)
+        self.deletes = write.deletes
         table = write.table
         is_parent = bool(table.referenced_by) or any(key.parent_id == table.table_id for key in table.foreign_keys)
         self.is_independent = not (is_parent if write.command == DELETE else write.writer.moves_keys(self._positions))
@@ -93,9 +94,9 @@ class KeyedChange(_KeyedWrite):
     async def run(self, execution: Execution) -> tuple[int, list[Row]]:
         """Change the rows.  Return their number, and the rows of RETURNING."""
         if execution.next_parameters:
-            await execution.lock_ahead(self.keys)
+            await execution.lock_ahead(self.keys, deletes=self.deletes)
         parameters, target = execution.parameters, self.write.target
-        stored = await execution.get_for_update(self.keys(parameters))
+        stored = await execution.get_for_update(self.keys(parameters), deletes=self.deletes)
         changes: list[tuple[Row, Row | None]] = []
         for part in slices(stored, len(self.write.names)):
             for row in map(target.rows.decode, filter(None, part)):

@@ -18,19 +18,21 @@ from dsdb.sql.bind.rewriting import is_volatile, with_columns
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.dml.new_rows import CompiledAction
+from dsdb.sql.execute.dml.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.dml.statement_writes import StatementWrites
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Run
-from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.plan.operators import Mutate, Values
 from dsdb.sql.plan.tree.scalars import is_immediate
+from dsdb.sql.ports import StatementRetryError, Transaction
 from dsdb.sql.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import IndexEntries, RowFunction
 from dsdb.storage.datum import Datum
 
 UPSERTED_ROWS_LOCKED_MAX = 64
-"""DO UPDATE locks up to so many rows, as for a counter.  For a bulk load, locks would cost more than they save."""
+"""A serializable DO UPDATE locks up to so many rows, as for a counter.  For a bulk load, locks would cost more than they save."""
 
 
 class OnConflict:
@@ -118,23 +120,50 @@ class OnConflict:
     async def _existing(
         self, keys: Sequence[Mapping[bytes, IndexEntries]], statement: StatementWrites
     ) -> tuple[dict[bytes, bytes | None], dict[bytes, Row]]:
-        """Read the rows that have some keys of arbiters.  Lock them for DO UPDATE if they are few.
+        """Read the rows that have some keys of arbiters.  Lock them for DO UPDATE if they are few, or the level is below SERIALIZABLE.
 
         keys: of each proposed row.  Return the primary key of the row that has each key, if there is one, and for DO UPDATE the rows.
         """
         table_rows, txn = self._target.rows, statement.txn
-        is_locking = self._update is not None and len(keys) <= UPSERTED_ROWS_LOCKED_MAX
         wanted = {key: index for some in keys for key, index in some.items()}
-        if self._arbiters == (self._writer.primary,):
+        is_locking = len(keys) <= (LOCKED_ROWS_MAX if statement.is_weak else UPSERTED_ROWS_LOCKED_MAX)
+        is_by_primary = self._arbiters == (self._writer.primary,)
+        if is_locking and statement.is_weak and (self._update is None or not is_by_primary):
+            return await self._locked(keys, wanted, statement)
+        is_locking = is_locking and self._update is not None
+        if is_by_primary:
             stored = await (statement.get_for_update(list(wanted)) if is_locking else txn.get(list(wanted)))
             existing = {key: table_rows.decode(value) for key, value in zip(wanted, stored) if value is not None}
             return {key: key if key in existing else None for key in wanted}, existing
-        owners: dict[bytes, bytes | None] = {}
-        for (key, index), value in zip(wanted.items(), await txn.get(list(wanted))):
-            owners[key] = None if value is None else index.row_key(index.rows.decode(value))
+        owners = await _owners(wanted, txn)
         found = sorted({owner for owner in owners.values() if owner is not None}) if self._update is not None else []
         values = await (statement.get_for_update(found) if is_locking and found else txn.get(found))
         return owners, {key: table_rows.decode(value) for key, value in zip(found, values) if value is not None}
+
+    async def _locked(
+        self, keys: Sequence[Mapping[bytes, IndexEntries]], wanted: Mapping[bytes, IndexEntries], statement: StatementWrites
+    ) -> tuple[dict[bytes, bytes | None], dict[bytes, Row]]:
+        """Do what `_existing` does, with locks on the keys that will be inserted and the rows that will be updated, and on no others.
+
+        So DO NOTHING does not hold up the users of an existing row, and DO UPDATE locks a row before its entries, as other writes do.
+        """
+        txn = statement.txn
+        for _ in range(SEARCHES_MAX):
+            with txn.unrecorded():
+                owners = await _owners(wanted, txn)
+            found = sorted({owner for owner in owners.values() if owner is not None}) if self._update is not None else []
+            absent = [key for some in keys if all(owners[key] is None for key in some) for key in some]
+            read_ts = await txn.read_timestamp()
+            values = await statement.get_for_update([*found, *absent]) if found or absent else []
+            if txn.read_ts == read_ts:
+                return owners, {key: self._target.rows.decode(value) for key, value in zip(found, values) if value is not None}
+        raise StatementRetryError("other transactions changed the conflicting rows too often")
+
+
+async def _owners(keys: Mapping[bytes, IndexEntries], txn: Transaction) -> dict[bytes, bytes | None]:
+    """Return the primary key of the row that has each of some keys of indexes, if there is one."""
+    stored = zip(keys.items(), await txn.get(list(keys)))
+    return {key: None if value is None else index.row_key(index.rows.decode(value)) for (key, index), value in stored}
 
 
 async def _changed(update: CompiledAction, both: Row, run: Run) -> Row | None:

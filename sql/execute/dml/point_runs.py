@@ -49,7 +49,7 @@ class PointRuns:
             for parameters in part:
                 runs.append((parameters, keys_of(parameters)))
         keys = [key for _, named in runs for key in named]
-        stored = dict(zip(keys, await execution.get_for_update(keys)))
+        stored = dict(zip(keys, await execution.get_for_update(keys, deletes=self._change.deletes)))
         txn, done, count = execution.txn, 0, 0
         while done < len(runs):
             await trio.lowlevel.checkpoint()

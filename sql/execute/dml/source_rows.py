@@ -1,4 +1,4 @@
-"""Reads all rows of a write's source, and locks those of the table if they are few.
+"""Reads all rows of a write's source, and locks those of the table.
 
     search, unrecorded ─▶ lock the rows ─┬─ the read timestamp is unchanged    record the reads
                                          └─ the wait for locks has moved it    search again, at the new timestamp
@@ -8,7 +8,8 @@ the row it read has changed, and would have to start again.
 
 Invariants:
 - The returned rows were read, and recorded, at the transaction's read timestamp.
-- Locks only save retries.  Rows that only the second search finds are not locked, and neither are many rows.
+- Locks only save retries.  A serializable transaction locks few rows, and only those of its first search.  A weaker one locks the rows of
+  each search until it has all, up to LOCKED_ROWS_MAX.
 - Many rows stay in Arrow form, in a file if they exceed the memory limit.
 """
 
@@ -27,17 +28,21 @@ from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.locks import unrecorded_run
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import Run, collect
-from dsdb.sql.execute.query.engine_runs import gathered, run_stages, table_of
+from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, table_of
 from dsdb.sql.execute.result import Result
+from dsdb.sql.execute.services import LOCKED_ROWS_MAX
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate, Values
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.table.writer import CHECKED_KEYS_MAX
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
 FOUND_ROWS_LOCKED_MAX = 64
-"""A statement that finds more rows locks none."""
+"""A serializable statement that finds more rows locks none."""
+SEARCHES_MAX = 20
+"""Searches whose rows a weaker statement locks.  Each one after the first can meet only rows that others have changed since."""
 
 Found: TypeAlias = Sequence[Row] | pa.Table
 
@@ -64,12 +69,13 @@ class SourceRows:
             if locking is Locking.AFTER_EFFECTS:
                 await self._lock(found, run)
             return found
-        with txn.unrecorded() as reads:
-            found = await self._search(unrecorded_run(run))
-        if await self._lock(found, run):
-            return await self._search(run)
-        reads.keep()
-        return found
+        for _ in range(SEARCHES_MAX if run.execution.is_weak else 1):
+            with txn.unrecorded() as reads:
+                found = await self._search(unrecorded_run(run))
+            if not await self._lock(found, run):
+                reads.keep()
+                return found
+        return await self._search(run)
 
     async def _search(self, run: Run) -> Found:
         if self._in_engine is None:
@@ -95,15 +101,21 @@ class SourceRows:
         return [row for batch in found.to_batches() for row in rows_of_batch(batch, self.columns)]
 
     async def _lock(self, found: Found, run: Run) -> bool:
-        """Lock the table's rows among few found ones.  Return whether the read timestamp has moved."""
-        if len(found) > FOUND_ROWS_LOCKED_MAX:
+        """Lock the table's rows among the found ones.  Return whether the read timestamp has moved."""
+        write, execution = self._mutate.write, run.execution
+        if len(found) > (LOCKED_ROWS_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX):
             return False
-        rows, execution = self._mutate.write.target.rows, run.execution
-        keys = list(dict.fromkeys([rows.key(row) for row in found if row[rows.key_positions[0]] is not None]))
+        rows, keys = write.target.rows, dict[bytes, None]()
+        if isinstance(found, pa.Table):
+            async for part in row_parts(found.select(rows.key_positions), [self.columns[at] for at in rows.key_positions]):
+                keys |= dict.fromkeys([rows.key_of(key) for key in part if key[0] is not None])
+        else:
+            keys = dict.fromkeys([rows.key(row) for row in found if row[rows.key_positions[0]] is not None])
         if not keys:
             return False
-        read_ts = await execution.txn.read_timestamp()
-        await execution.lock(keys)
+        read_ts, ordered = await execution.txn.read_timestamp(), sorted(keys)
+        for begin in range(0, len(ordered), CHECKED_KEYS_MAX):
+            await execution.lock(ordered[begin : begin + CHECKED_KEYS_MAX], strength=execution.write_strength(deletes=write.deletes))
         return await execution.txn.read_timestamp() != read_ts
 
 

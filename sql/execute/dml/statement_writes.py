@@ -10,6 +10,7 @@ from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.plan.operators import Snapshot
+from dsdb.sql.ports import LockStrength
 from dsdb.sql.table.references import ChangedKeys
 
 
@@ -30,6 +31,20 @@ class StatementWrites:
     def changed_keys(self) -> ChangedKeys:
         """See `Execution.changed_keys`."""
         return self._execution.changed_keys
+
+    @property
+    def is_weak(self) -> bool:
+        """See `Execution.is_weak`."""
+        return self._execution.is_weak
+
+    async def get_unique(self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE) -> list[bytes | None]:
+        """Do what `Execution.get_unique` does, but always see the statement's own writes."""
+        execution = self._execution
+        reader, execution.txn = execution.txn, self.txn
+        try:
+            return await execution.get_unique(keys, strength)
+        finally:
+            execution.txn = reader
 
     def flush(self) -> Awaitable[None]:
         """See `Execution.flush`."""

@@ -19,12 +19,11 @@ from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.execute.operators.expressions import Compile, positions_of
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.steps import compile_counts
+from dsdb.sql.execute.services import LOCKED_ROWS_MAX
 from dsdb.sql.plan.operators import LockedTable, LockRows, SkipLocked
-from dsdb.sql.ports import RowWait
+from dsdb.sql.ports import LockStrength, RowWait
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 
-LOCKED_ROWS_MAX = 100_000
-"""Rows that one statement may lock."""
 CANDIDATES_MIN = 32
 """Keys that SKIP LOCKED looks for first, when a LIMIT asks for fewer: most of the time some of them are free."""
 
@@ -48,15 +47,22 @@ def unrecorded_run(run: Run) -> Run:
     return search
 
 
+def _key_finders(
+    tables: Sequence[LockedTable], wait: RowWait, columns: Sequence[str]
+) -> dict[LockStrength, Callable[[Row], list[bytes]]]:
+    """Return a `key_finder` for each strength among the tables that wait in some way."""
+    groups = {strength: [each for each in tables if each.wait is wait and each.strength is strength] for strength in LockStrength}
+    return {strength: key_finder(group, columns) for strength, group in groups.items() if group}
+
+
 def _locker(tables: Sequence[LockedTable], columns: Sequence[str]) -> Callable[[Sequence[Row], Run], Awaitable[None]]:
     """Return the function that locks rows in those tables that do not skip them."""
-    groups = {wait: [each for each in tables if each.wait is wait] for wait in (RowWait.NOWAIT, RowWait.WAIT)}
-    finders = {wait: key_finder(group, columns) for wait, group in groups.items() if group}
+    finders = [(wait, *each) for wait in (RowWait.NOWAIT, RowWait.WAIT) for each in _key_finders(tables, wait, columns).items()]
 
     async def lock_all(rows: Sequence[Row], run: Run) -> None:
         _check_count(len(rows))
-        for wait, keys_of in finders.items() if rows else ():
-            await run.execution.lock(list(dict.fromkeys(key for row in rows for key in keys_of(row))), wait)
+        for wait, strength, keys_of in finders if rows else ():
+            await run.execution.lock(list(dict.fromkeys(key for row in rows for key in keys_of(row))), wait, strength)
 
     return lock_all
 
@@ -87,14 +93,17 @@ def compile_skip_locked(skip: SkipLocked, compile_: Compile) -> Producer:
     """Compile FOR UPDATE SKIP LOCKED."""
     source, candidates = compile_(skip.source), compile_(skip.candidates)
     keys_of = key_finder([each for each in skip.tables if each.wait is RowWait.SKIP], skip.candidates.columns)
+    finders = _key_finders(skip.tables, RowWait.SKIP, skip.candidates.columns)
     lock_others, counts = _locker(skip.tables, skip.candidates.columns), compile_counts(skip.limit, skip.offset, compile_)
 
     async def free_rows(part: Sequence[Row], run: Run) -> dict[Row, list[Row]]:
         """Lock the candidates that are free, and return the rows that the query still gives for them."""
-        keys = list(dict.fromkeys(key for row in part for key in keys_of(row)))
-        locked = {key for key, (is_locked, _) in zip(keys, await run.execution.lock(keys, RowWait.SKIP)) if is_locked}
-        await lock_others([row for row in part if locked.issuperset(keys_of(row))], run)
-        return {row: await collect(source, run.with_arguments(row, skip.after)) if locked.issuperset(keys_of(row)) else [] for row in part}
+        skipped: set[bytes] = set()
+        for strength, finder in finders.items():
+            keys = list(dict.fromkeys(key for row in part for key in finder(row)))
+            skipped |= {key for key, (is_locked, _) in zip(keys, await run.execution.lock(keys, RowWait.SKIP, strength)) if not is_locked}
+        await lock_others([row for row in part if skipped.isdisjoint(keys_of(row))], run)
+        return {row: await collect(source, run.with_arguments(row, skip.after)) if skipped.isdisjoint(keys_of(row)) else [] for row in part}
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         limit, offset = await counts(run)

@@ -17,7 +17,7 @@ from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.operators import ReadPresent, Scan
 from dsdb.sql.plan.spans import SPANS_MAX
 from dsdb.sql.plan.tree.scans import LOOKUP_COST
-from dsdb.sql.ports import SpanScan
+from dsdb.sql.ports import LockStrength, SpanScan
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.storage.keys import Span, key_after, prefix_span
@@ -74,12 +74,13 @@ class _CompiledScan:
         if self._scan.lock is None:
             stored = await run.reader.get(keys)
         elif self._scan.is_for_write:
+            deletes = self._scan.strength is LockStrength.UPDATE
             if run.execution.next_parameters:
-                await run.execution.lock_ahead(self._keys)
-            stored = await run.execution.get_for_update(keys)
+                await run.execution.lock_ahead(self._keys, deletes=deletes)
+            stored = await run.execution.get_for_update(keys, deletes=deletes)
         else:
             # SKIP LOCKED gives no value for rows that others have locked.
-            stored = [value for _, value in await run.execution.lock(keys, self._scan.lock)]
+            stored = [value for _, value in await run.execution.lock(keys, self._scan.lock, self._scan.strength)]
         at = 0
         while True:
             part = stored[at : at + BATCH_ROWS_MAX]

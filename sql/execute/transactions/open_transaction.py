@@ -4,7 +4,7 @@
 
 Invariants:
 - All statements use one version of the catalogue, whose lease covered the read timestamp, plus the transaction's own changes.  But each one
-  has the rights that the user has when it begins.
+  has the rights that the user has when it begins, and under READ COMMITTED the whole catalogue of that moment.
 - A failed transaction writes nothing until a rollback, to a savepoint or of the whole.  Without a savepoint it holds no locks.
 - Its schema changes are a draft, which a rollback reverts with its writes.
 - A rollback also restores the session's settings.
@@ -89,7 +89,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
     draft: CatalogDraft | None = None
     """Its schema changes; None before the first."""
     used: set[int] = set()
-    """Ids of the tables in its statements."""
+    """Ids of the tables in its statements; under READ COMMITTED, in those that write or lock."""
     written: set[int] = set()
     """Ids of the tables whose rows it has changed."""
     constraint_modes: Mapping[str, bool] = {}
@@ -135,6 +135,12 @@ class OpenTransaction(msgspec.Struct, eq=False):
             if self.is_postgres_mode is None and settings.is_postgres_mode and self.savepoints:
                 raise ActiveTransactionError("SET TRANSACTION ISOLATION LEVEL must not be called in a subtransaction")
         self.level = level
+
+    def fix_isolation(self, settings: Settings, *, is_serializable: bool) -> None:
+        """Decide on the isolation, before the first query.  is_serializable: whatever the level is."""
+        self.is_postgres_mode = settings.is_postgres_mode
+        if not is_serializable and not self.is_historical:
+            self.txn.isolation = settings.isolation_of(self.shown_level(settings))
 
     def use_catalog(self, catalog: Catalog) -> None:
         """Use a version of the catalogue whose lease covers the read timestamp."""

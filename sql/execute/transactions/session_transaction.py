@@ -9,7 +9,7 @@ only by one of its own tables.  The transaction's own schema changes are a draft
 
 Invariants:
 - All statements of a transaction read at one timestamp, see the writes of earlier ones, and use one version of the catalogue, with the
-  changes of earlier ones, but with the present rights.
+  changes of earlier ones, but with the present rights.  READ COMMITTED renews both for each statement (`statement_snapshots`).
 - The writes of a failed statement are dropped.
 - Only the first statement is retried, because the client has seen no result of the transaction before it.
 - After a COMMIT that raised an error, no transaction is open.
@@ -18,11 +18,12 @@ Not here: CREATE and DROP DATABASE, and splits of ranges, which cannot be part o
 """
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 from functools import partial
 
 import trio
 
-from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, must_be_alone
+from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, is_always_serializable, must_be_alone
 from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -34,6 +35,7 @@ from dsdb.sql.cluster_ports import ImportEnd
 from dsdb.sql.errors import (
     ActiveTransactionError,
     CannotConnectNowError,
+    DeadlockDetectedError,
     FailedTransactionError,
     FeatureNotSupportedError,
     InvalidParameterError,
@@ -58,6 +60,7 @@ from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.closed_tables import closed_tables
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction, TransactionJob
 from dsdb.sql.execute.transactions.own_commit import OwnCommit
+from dsdb.sql.execute.transactions.statement_snapshots import run_at_own_snapshot
 from dsdb.sql.parse.constraint_words import SetConstraints
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
@@ -66,6 +69,8 @@ from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
 from dsdb.sql.ports import (
     AmbiguousCommitError,
     DeadlineExceededError,
+    DeadlockError,
+    Isolation,
     PortError,
     TransactionLateError,
     TransactionRetryError,
@@ -108,7 +113,10 @@ class SessionTransactions:
                 self.begin(session, is_implicit=begin is Begin.IMPLICIT)
             return await self._run_within(session, statement, parameters)
         except BaseException as error:
-            _note_failure(session, transaction or session.transaction, error)
+            transaction = transaction or session.transaction
+            _note_failure(session, transaction, error)
+            if isinstance(error.__cause__, DeadlockError) and transaction is not None and transaction.is_postgres_mode:
+                raise DeadlockDetectedError("deadlock detected", detail=f"{error.__cause__}.", hint=RETRY_HINT) from error.__cause__
             raise
 
     async def run_alone(
@@ -197,7 +205,7 @@ class SessionTransactions:
             await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
         transaction.note_statement(statement)
         if transaction.is_postgres_mode is None and not isinstance(statement.tree, (SetStatement, ShowStatement)):
-            transaction.is_postgres_mode = session.settings.is_postgres_mode
+            transaction.fix_isolation(session.settings, is_serializable=transaction.is_alone and is_always_serializable(statement))
         result = await self._attempts(session, transaction, statement, parameters)
         transaction.has_run = True
         transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
@@ -244,7 +252,9 @@ class SessionTransactions:
                 transaction.txn.rollback_to(mark)
                 raise
             await transaction.txn.rollback()
+            isolation = transaction.txn.isolation
             transaction.txn = self._services.begin(start_ts=transaction.txn.start_ts, spent_s=spent_s)
+            transaction.txn.isolation = isolation
             transaction.catalog = None
             transaction.used.clear()
             transaction.written.clear()
@@ -265,17 +275,34 @@ class SessionTransactions:
     ) -> Result:
         """Run a statement in the transaction.  For the first one, the caller holds the catalogue, and this releases it."""
         is_first = transaction.catalog is None
+        # FETCH reads on at the snapshot of its cursor.
+        if transaction.txn.isolation is not Isolation.READ_COMMITTED or isinstance(statement.tree, FetchStatement | CloseStatement):
+            return await self._run_once(session, transaction, statement, parameters, catalog, is_held=is_first)
+        run = partial(self._run_once, session, transaction, statement, parameters, is_held=True)
+        return await run_at_own_snapshot(session, transaction, self._services.catalogs, catalog if is_first else None, run)
 
+    async def _run_once(
+        self,
+        session: SessionState,
+        transaction: OpenTransaction,
+        statement: ParsedStatement,
+        parameters: Sequence[Parameter],
+        catalog: Catalog,
+        *,
+        is_held: bool,
+    ) -> Result:
+        """is_held: the catalogue is the present one, without the transaction's draft, and this releases it."""
+        txn = transaction.txn
         execution = Execution(
             self._services,
             session,
+            catalog if transaction.draft is None else transaction.draft.catalog,
             catalog,
-            catalog,
-            transaction.txn,
+            txn,
             is_in_block=True,
             is_alone=transaction.is_alone,
             may_wait=transaction.may_wait,
-            holds_catalog=is_first,
+            holds_catalog=is_held,
             draft=transaction.draft,
             own_sequences=transaction.own_sequences,
         )
@@ -288,15 +315,18 @@ class SessionTransactions:
             except SqlError:
                 execution.release_catalog()
                 raise
-        finish = partial(_keep_catalog, transaction) if is_first else None
-        cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, finish)
+        finish = partial(_keep_catalog, transaction) if is_held else None
+        with txn.checked() if execution.is_weak and is_always_serializable(statement) else nullcontext():
+            cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, finish)
         if result.batches is not None:
             result.batches = waiting = self._services.waiting(result.batches, result.columns)
             session.cursors.note_result(waiting)
-        transaction.used |= shared_tables(cached.tables, execution.catalog)
+        is_query = not cached.plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
+        if not is_query or txn.isolation is not Isolation.READ_COMMITTED:
+            transaction.used |= shared_tables(cached.tables, execution.catalog)
         transaction.written |= execution.written
         transaction.draft = execution.draft
-        if execution.has_locked and not is_first and transaction.catalog is not None:
+        if execution.has_locked and not is_held and transaction.catalog is not None:
             await self._check_catalog_after_locks(session, transaction, transaction.catalog)
         transaction.has_rows |= cached.plan.is_reading or cached.plan.is_writing
         transaction.has_written |= cached.plan.is_writing
@@ -530,6 +560,7 @@ class SessionTransactions:
             for sequence in own:
                 services.sequences.forget(sequence)
 
+        txn.begin_statement()
         await services.catalogs.commit_draft(txn, draft, check, is_alone=not transaction.has_rows, committed=committed)
 
 

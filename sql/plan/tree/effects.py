@@ -20,7 +20,7 @@ from dsdb.sql.plan.tree.blocks import Clauses, finished
 from dsdb.sql.plan.tree.joins import only_rows
 from dsdb.sql.plan.tree.scalars import plan_scalar, projected
 from dsdb.sql.plan.tree.scope import Request, Scope, parameter
-from dsdb.sql.ports import RowWait
+from dsdb.sql.ports import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT, BOOL
 
@@ -61,7 +61,7 @@ def plan_locking(select: exp.Expr, scope: Scope) -> Operator:
     unlocked = with_clauses(select, locks=None, expressions=[each.copy() for each in (*select.expressions, *outputs)])
     names = [(name, planning.column(name)) for name in planning.names_of(select)]
     source = scope.plan(unlocked)
-    locking = locking_scan(source, wait)
+    locking = locking_scan(source, wait, tables[-1].strength)
     if locking is not None:
         return projected(locking, names, scope)
     if any(each.wait is RowWait.SKIP for each in tables):
@@ -85,17 +85,17 @@ def with_locked_keys(query: WholeQuery) -> tuple[WholeQuery, list[LockedTable]]:
 
 def _tables(lock: exp.Expr, keys: list[list[exp.Expr]]) -> list[LockedTable]:
     names = [tuple([output.alias for output in outputs]) for outputs in keys]
-    return [LockedTable(key.meta["table"], columns, key.meta["wait"]) for key, columns in zip(lock.expressions, names)]
+    return [LockedTable(key.meta["table"], columns, key.meta["wait"], key.meta["strength"]) for key, columns in zip(lock.expressions, names)]
 
 
-def locking_scan(plan: Operator, wait: RowWait, *, is_for_write: bool = False) -> Operator | None:
+def locking_scan(plan: Operator, wait: RowWait, strength: LockStrength, *, is_for_write: bool = False) -> Operator | None:
     """Return a plan that locks rows with the request that reads them, if it reads only rows at whole primary keys."""
     if isinstance(plan, Scan):
         is_keyed = plan.access.is_point and plan.index is None
-        return msgspec.structs.replace(plan, lock=wait, is_for_write=is_for_write) if is_keyed else None
+        return msgspec.structs.replace(plan, lock=wait, strength=strength, is_for_write=is_for_write) if is_keyed else None
     if not isinstance(plan, Project | Filter | Sort | Limit) or (isinstance(plan, Limit) and not plan.source.estimate.is_single):
         return None
-    source = locking_scan(plan.source, wait, is_for_write=is_for_write)
+    source = locking_scan(plan.source, wait, strength, is_for_write=is_for_write)
     return None if source is None else msgspec.structs.replace(plan, source=source)
 
 

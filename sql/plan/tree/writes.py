@@ -9,7 +9,7 @@ from dsdb.sql.plan.operators import Adaptive, Locking, Mutate, Operator, Snapsho
 from dsdb.sql.plan.tree.effects import locking_scan
 from dsdb.sql.plan.tree.scalars import plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scope import Scope
-from dsdb.sql.ports import RowWait
+from dsdb.sql.ports import LockStrength, RowWait
 from dsdb.sql.types.sql_type import BOOL
 
 
@@ -19,7 +19,8 @@ def plan_write(node: exp.Expr, source: Operator, scope: Scope) -> Operator:
     if write.command != INSERT:
         # A sub-query in the engine's place may cost much.  Any other plan of whole keys is best run by rows.
         by_rows = source.by_rows if isinstance(source, Adaptive) and node.this.find(exp.Subquery, exp.Exists) is None else source
-        keyed = None if write.may_repeat_rows else locking_scan(by_rows, RowWait.WAIT, is_for_write=True)
+        strength = LockStrength.UPDATE if write.deletes else LockStrength.NO_KEY_UPDATE
+        keyed = None if write.may_repeat_rows else locking_scan(by_rows, RowWait.WAIT, strength, is_for_write=True)
         if keyed is None:
             locking = Locking.AFTER_EFFECTS if scope.has_effects(node.this) else Locking.BEFORE_RECORDING
         source = keyed or source
