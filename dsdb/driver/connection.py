@@ -220,8 +220,8 @@ class Connection(ConnectionExtensions, Notifications):
     def run(self, work: Callable[["Connection"], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
         """Call `work(connection)` in a transaction, commit it, and return the result of `work`.
 
-        If this fails with SQLSTATE 40001, it is repeated after a random pause.  So `work` may run several times, and its effects outside
-        of the database must allow that.
+        If this fails with SQLSTATE 40001 or 40P01, it is repeated after a random pause.  So `work` may run several times, and its effects
+        outside of the database must allow that.
         """
         return run_again(self, work, attempts_max)
 

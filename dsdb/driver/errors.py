@@ -4,7 +4,7 @@ Exception ─┬─ Warning
            └─ Error ─┬─ InterfaceError                        wrong use of the driver
                      └─ DatabaseError ─┬─ DataError            a value does not fit
                                        ├─ OperationalError     the connection, a node or a limit
-                                       │    ├─ SerializationFailure      40001: run the transaction again
+                                       │    ├─ SerializationFailure      40001, 40P01: run the transaction again
                                        │    └─ UnknownOutcome            40003: check whether it took effect
                                        ├─ IntegrityError       a violated constraint
                                        ├─ InternalError        a bug or damaged data
@@ -102,6 +102,7 @@ class IdleTransactionEnded(OperationalError, ProgrammingError):
 
 _BY_SQLSTATE: dict[str, type[DatabaseError]] = {
     "40001": SerializationFailure,
+    "40P01": SerializationFailure,
     "40003": UnknownOutcome,
     "25P03": IdleTransactionEnded,
     "22": DataError,

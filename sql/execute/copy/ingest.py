@@ -98,7 +98,9 @@ async def _open_index(index: IndexEntries, execution: Execution) -> AsyncIterato
     # Nothing relies yet on the entries of an unfinished index, and outdated ones may be in the way of new ones.
     is_finished = index.index.state is IndexState.PUBLIC or index.is_unique
     reads_keys_first = index.is_unique and _has_savepoint(index.rows, execution)
-    one_by_one = RowIngest(index.rows, execution, reads_keys_first=reads_keys_first, is_replacing=not is_finished, is_unique=index.is_unique)
+    one_by_one = RowIngest(
+        index.rows, execution, reads_keys_first=reads_keys_first, is_replacing=not is_finished, is_unique=index.is_unique
+    )
     block_writer = execution.txn.block_writer(index.rows.layout) if is_finished else None
     if block_writer is None:
         yield one_by_one

@@ -85,7 +85,8 @@ def with_locked_keys(query: WholeQuery) -> tuple[WholeQuery, list[LockedTable]]:
 
 def _tables(lock: exp.Expr, keys: list[list[exp.Expr]]) -> list[LockedTable]:
     names = [tuple([output.alias for output in outputs]) for outputs in keys]
-    return [LockedTable(key.meta["table"], columns, key.meta["wait"], key.meta["strength"]) for key, columns in zip(lock.expressions, names)]
+    marks = [key.meta for key in lock.expressions]
+    return [LockedTable(meta["table"], columns, meta["wait"], meta["strength"]) for meta, columns in zip(marks, names)]
 
 
 def locking_scan(plan: Operator, wait: RowWait, strength: LockStrength, *, is_for_write: bool = False) -> Operator | None:
