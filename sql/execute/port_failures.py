@@ -27,6 +27,7 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import (
     AmbiguousCommitError,
     CommitDisturbedError,
+    ConcurrentUpdateError,
     DeadlineExceededError,
     KeyExistsError,
     MultiRangeWriteError,
@@ -47,6 +48,12 @@ from dsdb.storage.keys import decode_index_prefix
 CATALOG_ERROR_CLASSES = frozenset({"22", "23", "3D", "3F", "42", "XX"})
 """SQLSTATE classes of errors that may be due to an outdated catalogue, such as a table that now exists, or a row of a later layout."""
 RETRY_HINT = "Run the transaction again."
+
+
+class DeadlockDetectedError(SqlError):
+    """The statement waited in a cycle, and was ended so that the others can go on."""
+
+    sqlstate = "40P01"
 
 
 class FencedTableError(Exception):
@@ -142,6 +149,9 @@ def _changed_by_others(
 ) -> SerializationError:
     named = None if error.key is None else _named_row(error.key, catalog, access)
     what = tables_in(statements) if named is None else f"{named} was"
+    if isinstance(error, ConcurrentUpdateError):
+        detail = f"{what[0].upper()}{what[1:]} changed by another transaction."
+        return SerializationError("could not serialize access due to concurrent update", detail=detail, hint=RETRY_HINT)
     return SerializationError(f"could not serialize access: {what} changed by another transaction", detail=f"{error}.", hint=RETRY_HINT)
 
 

@@ -28,15 +28,14 @@ SCRIPTS = Path(__file__).with_name("scripts")
 RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
 LACKING = {
-    "django_workers": "READ COMMITTED: concurrent workers get 40001",
     "langgraph_checkpoints": "arrays of several dimensions",
-    "optuna_study": "READ COMMITTED: concurrent workers get 40001",
     "pg_dump_restore": "what pg_dump queries, functions, triggers",
-    "pgbench_default": "READ COMMITTED: concurrent clients get 40001",
     "pgvector_search": "the extension vector",
     "procrastinate_queue": "functions, triggers",
 }
 """Scripts that need a feature which dsdb lacks, with the feature."""
+WITH_POSTGRES_MODE = frozenset({"django_workers", "optuna_study", "pgbench_default"})
+"""Scripts with concurrent clients that repeat no transaction.  On dsdb, their databases get isolation_mode = 'postgres'."""
 NO_TELEMETRY = {"DO_NOT_TRACK": "1", "DAGSTER_DISABLE_TELEMETRY": "1", "LANGSMITH_TRACING": "false"}
 
 
@@ -65,6 +64,8 @@ def run_script(name: str, python: Path, server: str) -> Outcome:
     """Run a script in a new database.  server: a URL without a database.  Raises NoPostgresError."""
     with psycopg.connect(f"{server}/postgres", autocommit=True) as connection:
         connection.execute(f"CREATE DATABASE {name}")
+        if name in WITH_POSTGRES_MODE and connection.execute("SELECT 1 FROM pg_settings WHERE name = 'isolation_mode'").fetchall():
+            connection.execute(f"ALTER DATABASE {name} SET isolation_mode = 'postgres'")
     path = os.pathsep.join([str(python.parent), str(find_programs()), os.environ["PATH"]])
     command, environment = [python, SCRIPTS / f"{name}.py", f"{server}/{name}"], {**os.environ, **NO_TELEMETRY, "PATH": path}
     began = time.monotonic()

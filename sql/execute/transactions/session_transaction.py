@@ -35,7 +35,6 @@ from dsdb.sql.cluster_ports import ImportEnd
 from dsdb.sql.errors import (
     ActiveTransactionError,
     CannotConnectNowError,
-    DeadlockDetectedError,
     FailedTransactionError,
     FeatureNotSupportedError,
     InvalidParameterError,
@@ -49,6 +48,7 @@ from dsdb.sql.execute.notifications.commit import changing_channels, notify_alon
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import (
     RETRY_HINT,
+    DeadlockDetectedError,
     FencedTableError,
     fenced_table,
     to_sql_error,
