@@ -1,0 +1,137 @@
+"""One attempt at a statement in a transaction block: gives it the transaction's catalogue, and notes what it has used.
+
+Invariants:
+- A statement that holds the catalogue leaves it to the transaction only if its lease covers the read timestamp.
+- Below SERIALIZABLE, the commit still checks all that a schema change has read.
+
+Not here: what follows a failed attempt (`session_transaction`).
+"""
+
+from collections.abc import Sequence
+from contextlib import nullcontext
+from functools import partial
+
+from dsdb.sql.bind.statements.effects import is_always_serializable
+from dsdb.sql.bind.statements.session import names_of
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.draft import check_used
+from dsdb.sql.catalog.temporary import shared_tables
+from dsdb.sql.errors import (
+    SqlError,
+)
+from dsdb.sql.execute.attempt import run_attempt
+from dsdb.sql.execute.planning import StatementPlanner
+from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.services import Execution, Plan, Services
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
+from dsdb.sql.execute.transactions.statement_snapshots import run_at_own_snapshot
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
+from dsdb.sql.ports import (
+    Isolation,
+)
+
+
+class BlockAttempts:
+    """Runs attempts at the statements in the transaction blocks of a node."""
+
+    def __init__(self, services: Services, planner: StatementPlanner) -> None:
+        self._services = services
+        self._planner = planner
+
+    async def attempt(
+        self,
+        session: SessionState,
+        transaction: OpenTransaction,
+        catalog: Catalog,
+        statement: ParsedStatement,
+        parameters: Sequence[Parameter],
+    ) -> Result:
+        """Run a statement in the transaction.  For the first one, the caller holds the catalogue, and this releases it."""
+        is_first = transaction.catalog is None
+        # FETCH reads on at the snapshot of its cursor.
+        if transaction.txn.isolation is not Isolation.READ_COMMITTED or isinstance(statement.tree, FetchStatement | CloseStatement):
+            return await self._run_once(session, transaction, statement, parameters, catalog, is_held=is_first)
+        run = partial(self._run_once, session, transaction, statement, parameters, is_held=True)
+        return await run_at_own_snapshot(session, transaction, self._services.catalogs, catalog if is_first else None, run)
+
+    async def _run_once(
+        self,
+        session: SessionState,
+        transaction: OpenTransaction,
+        statement: ParsedStatement,
+        parameters: Sequence[Parameter],
+        catalog: Catalog,
+        *,
+        is_held: bool,
+    ) -> Result:
+        """is_held: the catalogue is the present one, without the transaction's draft, and this releases it."""
+        txn = transaction.txn
+        execution = Execution(
+            self._services,
+            session,
+            catalog if transaction.draft is None else transaction.draft.catalog,
+            catalog,
+            txn,
+            is_in_block=True,
+            is_alone=transaction.is_alone,
+            may_wait=transaction.may_wait,
+            holds_catalog=is_held,
+            draft=transaction.draft,
+            own_sequences=transaction.own_sequences,
+        )
+        # With a draft, this is the check of deferred constraints after the job's statement.
+        if transaction.job is not None and transaction.draft is None:
+            try:
+                editor = CatalogEditor(catalog, self._services.catalogs.take_id)
+                transaction.job.begin(editor, names_of(catalog, session))
+                execution.note_edited(editor)
+            except SqlError:
+                execution.release_catalog()
+                raise
+        finish = partial(_keep_catalog, transaction) if is_held else None
+        with txn.checked() if execution.is_weak and is_always_serializable(statement) else nullcontext():
+            cached, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, finish)
+        if result.batches is not None:
+            result.batches = waiting = self._services.waiting(result.batches, result.columns)
+            session.cursors.note_result(waiting)
+        is_query = not cached.plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
+        if not is_query or txn.isolation is not Isolation.READ_COMMITTED:
+            transaction.used |= shared_tables(cached.tables, execution.catalog)
+        transaction.written |= execution.written
+        transaction.draft = execution.draft
+        if execution.has_locked and not is_held and transaction.catalog is not None:
+            await self._check_catalog_after_locks(session, transaction, transaction.catalog)
+        transaction.has_rows |= cached.plan.is_reading or cached.plan.is_writing
+        transaction.has_written |= cached.plan.is_writing
+        return result
+
+    async def _check_catalog_after_locks(self, session: SessionState, transaction: OpenTransaction, catalog: Catalog) -> None:
+        """Check the catalogue again after locks have moved the read timestamp forward.  Raises SerializationError."""
+        present = await self.present_catalog()
+        # This node no longer holds an older version, so its lease no longer counts.
+        if present.version == transaction.version and await transaction.txn.read_timestamp() <= present.lease_expiration:
+            return
+        await self._services.catalogs.renew()
+        newer = session.temporary.shown_in(await self.present_catalog())
+        if newer.version != catalog.version:
+            check_used(transaction.used, transaction.written, catalog, newer)
+            transaction.draft = None if transaction.draft is None else transaction.draft.onto(newer)
+        transaction.use_catalog(newer)
+
+    async def present_catalog(self) -> Catalog:
+        """Return the newest catalogue of this node, without holding it."""
+        catalogs = self._services.catalogs
+        catalog = catalogs.acquire_nowait() or await catalogs.acquire()
+        catalogs.release(catalog)
+        return catalog
+
+
+async def _keep_catalog(transaction: OpenTransaction, execution: Execution, plan: Plan) -> None:
+    """Give a transaction the catalogue of its first statement that needs one."""
+    if plan.is_reading or plan.is_writing or execution.draft is not None:
+        # This version is still held, so it was valid at the read timestamp of the whole transaction.
+        await execution.check_lease()
+        transaction.use_catalog(execution.held)
