@@ -5,6 +5,7 @@ import threading
 import uuid
 from collections.abc import Iterator
 from decimal import Decimal
+from pathlib import Path
 
 import pandas
 import pytest
@@ -73,6 +74,21 @@ def test_isolation_levels(engine: sa.Engine) -> None:
     reader = engine.connect().execution_options(postgresql_readonly=True)
     with reader as connection, pytest.raises(sa.exc.ProgrammingError, match="read-only"):
         connection.execute(sa.insert(Customer).values(name="nobody"))
+
+
+def test_the_level_reaches_the_session_and_is_reset(tmp_path: Path) -> None:
+    with dsdb.connect(tmp_path, autocommit=True) as other:
+        other.execute("CREATE TABLE t (n INT); ALTER DATABASE defaultdb SET isolation_mode = 'postgres'")
+        engine = sa.create_engine(f"dsdb:///{tmp_path}", pool_size=1)
+        for level, new_rows in (("REPEATABLE READ", 0), (None, 1)):
+            with engine.connect() as connection:
+                if level is not None:
+                    connection.execution_options(isolation_level=level)
+                assert connection.get_isolation_level() == (level or "READ COMMITTED")
+                before = connection.scalar(sa.text("SELECT count(*) FROM t"))
+                other.execute("INSERT INTO t VALUES (1)")
+                assert connection.scalar(sa.text("SELECT count(*) FROM t")) == before + new_rows
+        engine.dispose()
 
 
 def test_run_repeats_a_transaction_that_conflicts(engine: sa.Engine) -> None:

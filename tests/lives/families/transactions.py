@@ -11,6 +11,14 @@ def begin(draw: Draw) -> str:
 
 
 @kind(4)
+def set_isolation(draw: Draw) -> Iterator[str]:
+    # PostgreSQL and released nodes lack the setting.
+    name = "CASE WHEN current_setting('isolation_mode', true) IS NULL THEN 'app.mode' ELSE 'isolation_mode' END"
+    yield f"SELECT set_config({name}, '{draw.one('postgres', 'postgres', 'strict')}', false) AS mode"
+    yield f"SET default_transaction_isolation = '{draw.one('read committed', 'read committed', 'repeatable read', 'serializable')}'"
+
+
+@kind(4)
 def savepoint(draw: Draw) -> Iterator[str]:
     if not draw.life.in_transaction:
         yield "BEGIN"

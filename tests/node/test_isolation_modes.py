@@ -1,0 +1,146 @@
+"""isolation_mode through the driver: who sets it, what SHOW says, and statements that run again under READ COMMITTED."""
+
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pytest
+
+import dsdb
+from dsdb.driver.connection import Connection
+
+PATIENCE_S = 30.0
+SHOWN = "SELECT current_setting('isolation_mode'), current_setting('transaction_isolation')"
+
+
+@pytest.fixture(scope="module")
+def admin() -> Iterator[Connection]:
+    with dsdb.connect(autocommit=True) as connection:
+        yield connection
+
+
+@pytest.fixture
+def pair(admin: Connection) -> Iterator[tuple[Connection, Connection]]:
+    """Two sessions in postgres mode, and a table of three rows."""
+    admin.execute("DROP TABLE IF EXISTS t; CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)")
+    with admin.clone() as one, admin.clone() as two:
+        for connection in (one, two):
+            connection.autocommit = True
+            connection.execute("SET isolation_mode = postgres")
+        yield one, two
+
+
+def row(connection: Connection, text: str) -> Any:
+    return connection.execute(text).fetchone()
+
+
+def sqlstate(work: Callable[[], object]) -> str | None:
+    try:
+        work()
+    except dsdb.Error as error:
+        return error.sqlstate
+    return None
+
+
+def wait_until(check: Callable[[], object]) -> None:
+    limit = time.monotonic() + PATIENCE_S
+    while not check():
+        assert time.monotonic() < limit
+        time.sleep(0.005)
+
+
+def behind(holder: Connection, work: Callable[[], object]) -> str | None:
+    """Let some work wait for a lock of a transaction, and commit that.  Return the SQLSTATE of the work."""
+    with ThreadPoolExecutor(1) as thread, holder.clone() as watcher:
+        watcher.autocommit = True
+        done = thread.submit(sqlstate, work)
+        wait_until(lambda: done.done() or row(watcher, "SELECT 1 FROM pg_locks WHERE NOT granted"))
+        assert not done.done()
+        holder.execute("COMMIT")
+        return done.result(PATIENCE_S)
+
+
+def test_the_cluster_the_database_and_the_role_give_the_mode(tmp_path: Path) -> None:
+    with dsdb.connect(tmp_path / "store", autocommit=True) as admin:
+
+        def of_new_session() -> Any:
+            with admin.clone() as new:
+                return row(new, SHOWN)
+
+        assert of_new_session() == ("strict", "serializable")
+        assert sqlstate(lambda: admin.execute("SET CLUSTER SETTING isolation_mode = 'lax'")) == "22023"
+        admin.execute("SET CLUSTER SETTING isolation_mode = 'postgres'")
+        assert row(admin, "SHOW CLUSTER SETTING isolation_mode") == ("postgres",)
+        wait_until(lambda: of_new_session() == ("postgres", "read committed"))
+        admin.execute("ALTER DATABASE defaultdb SET isolation_mode = 'strict'")
+        assert of_new_session() == ("strict", "serializable")
+        admin.execute("ALTER ROLE root SET isolation_mode = postgres; ALTER ROLE root SET default_transaction_isolation = 'repeatable read'")
+        assert of_new_session() == ("postgres", "repeatable read")
+        admin.execute(f"BACKUP INTO '{tmp_path}/backup'; RESTORE FROM '{tmp_path}/backup' INTO copy")
+        stored = "SELECT setconfig::text FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase WHERE datname = 'copy'"
+        assert row(admin, stored) == ("{isolation_mode=strict}",)
+
+
+def test_strict_mode_shows_the_level_and_stays_serializable(pair: tuple[Connection, Connection]) -> None:
+    one, two = pair
+    one.execute("RESET isolation_mode; BEGIN ISOLATION LEVEL READ COMMITTED; SELECT n FROM t")
+    two.execute("UPDATE t SET n = 1")
+    assert row(one, SHOWN) == ("strict", "read committed")
+    one.execute("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED")
+    assert row(one, "SELECT sum(n) FROM t") == (0,)
+    assert sqlstate(lambda: one.execute("SET LOCAL isolation_mode = postgres")) == "25001"
+
+
+def test_a_transaction_takes_the_mode_of_its_first_query(pair: tuple[Connection, Connection]) -> None:
+    one, two = pair
+    one.execute("BEGIN; SET LOCAL isolation_mode = strict; SELECT n FROM t")
+    two.execute("UPDATE t SET n = 1")
+    assert row(one, "SELECT sum(n) FROM t") == (0,)
+    one.execute("COMMIT")
+    assert row(one, SHOWN) == ("postgres", "read committed")
+
+
+def test_executemany_runs_each_of_its_rows_once(pair: tuple[Connection, Connection]) -> None:
+    one, two = pair
+    one.execute("BEGIN; UPDATE t SET n = 10 WHERE id = 3")
+    two.execute("BEGIN")
+    text = "UPDATE t SET n = n + (SELECT count(*) FROM t WHERE id > 0) WHERE id = ?"
+    assert behind(one, lambda: two.executemany(text, [(1,), (2,), (3,), (1,)])) is None
+    two.execute("COMMIT")
+    assert one.execute("SELECT n FROM t ORDER BY id").fetchall() == [(6,), (3,), (13,)]
+
+
+def test_a_load_waits_for_an_insert_of_its_key(pair: tuple[Connection, Connection]) -> None:
+    one, two = pair
+    one.execute("BEGIN; INSERT INTO t VALUES (5, 0)")
+    rows = pa.table({"id": [4, 5], "n": [1, 1]})
+    assert behind(one, lambda: two.cursor().adbc_ingest("t", rows, mode="append")) == "23505"
+    assert row(one, "SELECT count(*) FROM t") == (4,)
+
+
+def test_repeatable_read_has_the_message_of_postgres(pair: tuple[Connection, Connection]) -> None:
+    one, two = pair
+    one.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT n FROM t")
+    two.execute("UPDATE t SET n = 1")
+    with pytest.raises(dsdb.SerializationFailure, match="could not serialize access due to concurrent update"):
+        one.execute("UPDATE t SET n = 2 WHERE id = 1")
+
+
+@pytest.mark.parametrize(("used", "expected"), [("SELECT n FROM t", None), ("UPDATE t SET n = 1", "40001")])
+def test_only_a_written_table_must_keep_its_indexes(pair: tuple[Connection, Connection], used: str, expected: str | None) -> None:
+    one, two = pair
+    one.execute(f"BEGIN; {used}")
+    two.execute("CREATE INDEX ON t (n)")
+    assert sqlstate(lambda: one.execute("INSERT INTO t VALUES (4, 1); COMMIT")) == expected
+    assert row(two, "SELECT count(*) FROM t WHERE n = 1") == (0 if expected else 1,)
+
+
+@pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ"])
+def test_a_new_constraint_holds_for_rows_of_others(pair: tuple[Connection, Connection], level: str) -> None:
+    one, two = pair
+    one.execute(f"BEGIN ISOLATION LEVEL {level}; ALTER TABLE t ADD CHECK (n >= 0)")
+    two.execute("INSERT INTO t VALUES (4, -1)")
+    assert sqlstate(lambda: one.execute("COMMIT")) in ("40001", "23514")
