@@ -31,6 +31,8 @@ def pair(admin: Connection) -> Iterator[tuple[Connection, Connection]]:
             connection.autocommit = True
             connection.execute("SET isolation_mode = postgres")
         yield one, two
+        one.rollback()
+        two.rollback()
 
 
 def row(connection: Connection, text: str) -> Any:
