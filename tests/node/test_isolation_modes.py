@@ -79,7 +79,8 @@ def test_the_cluster_the_database_and_the_role_give_the_mode(tmp_path: Path) -> 
         wait_until(lambda: of_new_session() == ("postgres", "read committed"))
         admin.execute("ALTER DATABASE defaultdb SET isolation_mode = 'strict'")
         assert of_new_session() == ("strict", "serializable")
-        admin.execute("ALTER ROLE root SET isolation_mode = postgres; ALTER ROLE root SET default_transaction_isolation = 'repeatable read'")
+        admin.execute("ALTER ROLE root SET isolation_mode = postgres")
+        admin.execute("ALTER ROLE root SET default_transaction_isolation = 'repeatable read'")
         assert of_new_session() == ("postgres", "repeatable read")
         admin.execute(f"BACKUP INTO '{tmp_path}/backup'; RESTORE FROM '{tmp_path}/backup' INTO copy")
         stored = "SELECT setconfig::text FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase WHERE datname = 'copy'"

@@ -80,7 +80,10 @@ def test_statements_keep_their_own_text() -> None:
         ("SET a = 'B c'", SetStatement(name="a", value="B c")),
         ("RESET a", SetStatement(name="a", value=None, is_reset=True)),
         ("BEGIN", TransactionStatement(verb=Verb.BEGIN, tag="BEGIN")),
-        ("begin work isolation level read committed, not deferrable", TransactionStatement(verb=Verb.BEGIN, tag="BEGIN", level="read committed")),
+        (
+            "begin work isolation level read committed, not deferrable",
+            TransactionStatement(verb=Verb.BEGIN, tag="BEGIN", level="read committed"),
+        ),
         (
             "BEGIN AS OF SYSTEM TIME Follower_Read_Timestamp()",
             TransactionStatement(verb=Verb.BEGIN, tag="BEGIN", as_of="follower_read_timestamp()"),
