@@ -111,7 +111,7 @@ def test_executemany_runs_each_of_its_rows_once(pair: tuple[Connection, Connecti
     one.execute("BEGIN; UPDATE t SET n = 10 WHERE id = 3")
     two.execute("BEGIN")
     text = "UPDATE t SET n = n + (SELECT count(*) FROM t WHERE id > 0) WHERE id = ?"
-    assert behind(one, lambda: two.executemany(text, [(1,), (2,), (3,), (1,)])) is None
+    assert behind(one, lambda: two.cursor().executemany(text, [(1,), (2,), (3,), (1,)])) is None
     two.execute("COMMIT")
     assert one.execute("SELECT n FROM t ORDER BY id").fetchall() == [(6,), (3,), (13,)]
 
