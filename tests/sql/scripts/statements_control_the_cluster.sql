@@ -8,6 +8,7 @@ closed_lag | 3s | 3s | A timestamp is closed so long after it was issued; follow
 dead_after | 300s | 300s | A store that does not answer for so long is dead: its replicas are replaced.
 fold_percent | 10 | 10 | Part of the time for which a busy store folds old rows into columnar blocks, at most; 0: never.
 idle_in_transaction_session_timeout | 0s | 0s | Default of the session setting of this name, for sessions that begin later; 0: no limit.
+isolation_mode | strict | strict | Default of the session setting of this name, for sessions that begin later: strict or postgres.
 merge_after | 0s | 0s | Small ranges that have been idle for so long are merged with their neighbours; 0: never.
 password_chars_min | 8 | 8 | Characters that a new password has at least.
 rebalance_moves_max | 64 | 64 | Ranges of the cluster whose replicas are being moved at a time.
