@@ -20,6 +20,7 @@ Not here: the timestamps at which a txn may write (`dsdb.store`); columnar block
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from typing import Protocol
 
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
@@ -266,21 +267,33 @@ def _engine_bound(reader: Reader, bound: bytes) -> bytes:
     return bound
 
 
+def engine_span(reader: Reader, span: Span) -> Span:
+    """Return the engine keys between which the entries of a span's keys lie."""
+    return Span(_engine_bound(reader, span.start), _engine_bound(reader, span.end))
+
+
 def entries(reader: Reader, span: Span, *, reverse: bool, chunk_rows: int) -> Iterator[tuple[list[bytes], list[bytes]]]:
     """Return all stored entries of a span's keys, in chunks of engine keys and values."""
-    start, end = _engine_bound(reader, span.start), _engine_bound(reader, span.end)
-    return reader.scan(DELTA, start, end, reverse=reverse, chunk_rows=chunk_rows)
+    return reader.scan(DELTA, *engine_span(reader, span), reverse=reverse, chunk_rows=chunk_rows)
+
+
+class EntrySource(Protocol):
+    """`entries`, or a function that leaves out old versions which one read does not need."""
+
+    def __call__(self, reader: Reader, span: Span, *, reverse: bool, chunk_rows: int) -> Iterator[tuple[list[bytes], list[bytes]]]:
+        """Return entries of a span's keys, in chunks."""
 
 
 def scan(
-    reader: Reader, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS
+    reader: Reader, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS, source: EntrySource = entries
 ) -> Iterator[tuple[list[bytes], list[bytes]]]:
     """Return the visible rows of a span as chunks of user keys and values, in ascending or descending order.
 
-    A chunk has 1 to `chunk_rows` + 1 rows.  Raises IntentsFoundError with all conflicting intents of a chunk.  Earlier chunks are valid.
+    A chunk has at least one row, and at most one more than the source's chunk has entries.  Raises IntentsFoundError with all conflicting
+    intents of a chunk.  Earlier chunks are valid.
     """
     visible = VisibleRows(view, reverse=reverse)
-    for engine_keys, stored in entries(reader, span, reverse=reverse, chunk_rows=chunk_rows):
+    for engine_keys, stored in source(reader, span, reverse=reverse, chunk_rows=chunk_rows):
         keys, values = visible.take(engine_keys, stored)
         if keys:
             yield keys, values
@@ -301,7 +314,9 @@ def changed(reader: Reader, span: Span, low: Timestamp, view: View) -> tuple[byt
     return next((found for found in changes(reader, span, low, view) if found is not None), None)
 
 
-def changes(reader: Reader, span: Span, low: Timestamp, view: View) -> Iterator[tuple[bytes, Timestamp] | None]:
+def changes(
+    reader: Reader, span: Span, low: Timestamp, view: View, source: EntrySource = entries
+) -> Iterator[tuple[bytes, Timestamp] | None]:
     """Search as `changed` does, one chunk at a time.  Yields None after a chunk without a change, and ends after the first change."""
     high, own, passable, committed, _ = view
     if low >= high:
@@ -322,7 +337,7 @@ def changes(reader: Reader, span: Span, low: Timestamp, view: View) -> Iterator[
         elif intent is not None and sees is None and intent.attempt_id != own and is_conflicting(intent, high, passable):
             raise IntentsFoundError([(span.start, intent)])
         return
-    for engine_keys, stored in entries(reader, span, reverse=False, chunk_rows=SCAN_CHUNK_ROWS):
+    for engine_keys, stored in source(reader, span, reverse=False, chunk_rows=SCAN_CHUNK_ROWS):
         # Nearly always all versions are old, which one pass in C finds.
         if min(map(suffix_of, engine_keys)) < oldest_suffix:
             conflicting: list[tuple[bytes, Intent]] = []

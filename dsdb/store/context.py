@@ -2,7 +2,7 @@
 
 import random
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import Any, NoReturn
 
 from dsdb.env.clock import Clock
@@ -12,15 +12,20 @@ from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.intent_requests import Pusher, TxnMeta
 from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.caches.dead_spans import DeadSpans
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
+from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Engine, EngineSnapshot
 from dsdb.storage.errors import StorageError
+from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.versions import View
 from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.store.concurrency.waiter import Deadlines, LogWaits
 from dsdb.store.leases.closed_timestamps import ClosedTimestampReceiver, LateCommits
 from dsdb.store.leases.disk_health import DiskHealth
 from dsdb.store.leases.liveness import Liveness
+from dsdb.store.requests.snapshot_scan import SnapshotScan
 from dsdb.store.store_config import StoreConfig
 from dsdb.store.store_messages import TimestampSource
 from dsdb.store.transactions.txn_pusher import TxnPusher
@@ -50,10 +55,12 @@ class StoreContext:
         self.timestamps = timestamps
         self.liveness = liveness
         self.column_cache = ColumnCache(config.column_cache_bytes)
-        engine.observe_writes(self.column_cache.writes.noting)
+        self.dead_spans = DeadSpans(config.skipped_min)
+        """Spans in which all rows are deleted, which reads skip (rule 46)."""
+        engine.observe_writes(self._noting)
         self.blocks = Blocks(engine, self.column_cache)
         """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
-        self.delta_rows, self.folded_rows = DeltaRows(engine), FoldedRows(self.blocks)
+        self.delta_rows, self.folded_rows = DeltaRows(engine, self.dead_spans), FoldedRows(self.blocks, self.dead_spans)
         """Readers of rows in the engine's current state; a replica picks one (`Replica.rows`)."""
         self.deadlines = Deadlines()
         self.waits = WaitGraph()
@@ -95,6 +102,11 @@ class StoreContext:
         self.txn_pusher: TxnPusher = _NoTxnPusher()
         """Resolves intents of other transactions; set by the node."""
 
+    def _noting(self, batch: RecordedBatch) -> AbstractContextManager[object]:
+        """Tell the caches about a write."""
+        self.dead_spans.note_write(batch)
+        return self.column_cache.writes.noting(batch)
+
     def note_applied(self, range_id: RangeId) -> None:
         """Have the background tasks visit a range in which something was applied."""
         self.to_report.add(range_id)
@@ -116,6 +128,12 @@ class StoreContext:
         number: the write number from before the snapshot was taken, for readers of many rows.
         """
         return SnapshotBlocks(snapshot, self.column_cache, number=number)
+
+    def open_scan(self, span: Span, view: View, *, has_blocks: bool) -> SnapshotScan:
+        """Return a scan of a span in the engine's current state."""
+        number = self.column_cache.writes.number
+        snapshot = self.engine.snapshot()
+        return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot, number) if has_blocks else None, self.dead_spans.known())
 
 
 class _NoTxnPusher:

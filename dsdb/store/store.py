@@ -573,6 +573,7 @@ class Store(LoopEvents):
             **self.folding.statistics(),
             "spans_reread": float(self._serving.column_refresh.spans),
             **self._sender.statistics(self._receiver.throttle),
+            "dead_spans": float(len(self._context.dead_spans)),
             "follower_reads": float(self._context.follower_reads),
             **count_held(replicas),
             "turns": float(self._loop.turns),

@@ -113,7 +113,8 @@ def _values(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes], ts: Timest
     found = iter(blocks.row_values(entry, [row for row in rows if row is not None]))
     values: list[bytes | None] = []
     for key, row in zip(keys, rows):
-        older = _older(blocks, entry, key, ts) if row is None else None
+        # At or above the newest version of a block, its history has only tombstones for keys without a row.
+        older = _older(blocks, entry, key, ts) if row is None and ts < entry.max_ts else None
         values.append(next(found) if row is not None else None if older is None else decode_version(*older).value)
     return values
 
@@ -179,12 +180,14 @@ def _heads(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tup
     return heads
 
 
-def changes(blocks: Blocks, span: Span, low: Timestamp, view: View) -> Iterator[tuple[bytes, Timestamp] | None]:
+def changes(
+    blocks: Blocks, span: Span, low: Timestamp, view: View, source: mvcc.EntrySource = mvcc.entries
+) -> Iterator[tuple[bytes, Timestamp] | None]:
     """Search a span for a change with low < ts ≤ `view.ts`, in steps.  Yields None after a step without one (`mvcc.changes`).
 
     The blocks must not change between steps.  If other code may write meanwhile, pass the blocks of an engine snapshot.
     """
-    for found in mvcc.changes(blocks.reader, span, low, view):
+    for found in mvcc.changes(blocks.reader, span, low, view, source):
         yield found
         if found is not None:
             return

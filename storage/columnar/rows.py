@@ -5,17 +5,21 @@
 
 Invariants:
 - Both return the same results.  DeltaRows is faster, but may only be used for spans without blocks.
+- Reads of spans leave out dead spans and old versions (`skipping`), which changes no result.
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import Protocol
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.caches.dead_spans import DeadSpans, KnownDeadSpans
 from dsdb.storage.columnar.scans import row_scan
+from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import Intent, KeyState, Version, View
 
@@ -53,8 +57,10 @@ class Rows(Protocol):
 class DeltaRows:
     """Rows of a span without blocks."""
 
-    def __init__(self, reader: Reader) -> None:
+    def __init__(self, reader: Reader, dead: DeadSpans | KnownDeadSpans | None = None) -> None:
+        """dead: the store's dead spans for the live engine, or those that were known when an engine snapshot was taken."""
         self._reader = reader
+        self._dead = DeadSpans().known() if dead is None else dead
 
     def get_many(self, keys: Sequence[bytes], view: View) -> list[bytes | None]:
         """Read the values of keys."""
@@ -70,22 +76,31 @@ class DeltaRows:
 
     def changed(self, span: Span, low: Timestamp, view: View) -> Change | None:
         """Find a change in a span."""
-        return mvcc.changed(self._reader, span, low, view)
+        return next(filter(None, self.changes(span, low, view)), None)
 
     def changes(self, span: Span, low: Timestamp, view: View) -> Iterator[Change | None]:
         """Find a change in a span, in steps."""
-        return mvcc.changes(self._reader, span, low, view)
+        if span.end == key_after(span.start):
+            return mvcc.changes(self._reader, span, low, view)
+        known = self._dead.known()
+        source = Skipping(known, None, view.ts).entries
+        return _up_to_change(mvcc.changes(self._reader, part, low, view, source) for part in known.remaining(span, low))
 
     def scan(self, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[RowChunk]:
         """Read the rows of a span."""
-        return mvcc.scan(self._reader, span, view, reverse=reverse, chunk_rows=chunk_rows)
+        known = self._dead.known()
+        source = Skipping(known, None, view.ts).entries
+        for part in known.remaining(span, view.ts, reverse=reverse):
+            yield from mvcc.scan(self._reader, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source)
 
 
 class FoldedRows:
     """Rows of a span that may have blocks."""
 
-    def __init__(self, blocks: Blocks) -> None:
+    def __init__(self, blocks: Blocks, dead: DeadSpans | KnownDeadSpans | None = None) -> None:
+        """dead: as for `DeltaRows`."""
         self._blocks = blocks
+        self._dead = DeadSpans().known() if dead is None else dead
 
     def get_many(self, keys: Sequence[bytes], view: View) -> list[bytes | None]:
         """Read the values of keys."""
@@ -101,12 +116,27 @@ class FoldedRows:
 
     def changed(self, span: Span, low: Timestamp, view: View) -> Change | None:
         """Find a change in a span."""
-        return point_reads.changed(self._blocks, span, low, view)
+        return next(filter(None, self.changes(span, low, view)), None)
 
     def changes(self, span: Span, low: Timestamp, view: View) -> Iterator[Change | None]:
         """Find a change in a span, in steps."""
-        return point_reads.changes(self._blocks, span, low, view)
+        if span.end == key_after(span.start):
+            return point_reads.changes(self._blocks, span, low, view)
+        known = self._dead.known()
+        source = Skipping(known, self._blocks, view.ts).entries
+        return _up_to_change(point_reads.changes(self._blocks, part, low, view, source) for part in known.remaining(span, low))
 
     def scan(self, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[RowChunk]:
         """Read the rows of a span."""
-        return row_scan.scan_rows(self._blocks, span, view, reverse=reverse, chunk_rows=chunk_rows)
+        known = self._dead.known()
+        source = Skipping(known, self._blocks, view.ts).entries
+        for part in known.remaining(span, view.ts, reverse=reverse):
+            yield from row_scan.scan_rows(self._blocks, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source)
+
+
+def _up_to_change(searches: Iterator[Iterator[Change | None]]) -> Iterator[Change | None]:
+    """Yield the steps of several searches, up to the first change."""
+    for found in chain.from_iterable(searches):
+        yield found
+        if found is not None:
+            return

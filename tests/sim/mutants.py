@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.sim import (
+    dead_span_mutants,
     elastic_mutants,
     fold_mutants,
     ingest_mutants,
@@ -57,6 +58,7 @@ def planted(first: int = 1) -> Iterator[Planted]:
         yield Planted(f"raft: {rules.name}", rules.does, lambda limit_s, rules=rules: _find(rules, limit_s), _run_raft)  # type: ignore[misc]
     for mutant in (
         *protocol_mutants.MUTANTS,
+        *dead_span_mutants.MUTANTS,
         *elastic_mutants.MUTANTS,
         *fold_mutants.MUTANTS,
         *ingest_mutants.MUTANTS,

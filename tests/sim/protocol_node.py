@@ -386,6 +386,8 @@ def store_config(chance: random.Random) -> StoreConfig:
         support_duration_s=1.5,
         closed_interval_s=0.6,
         log_keep_entries=chance.choice((4, 16, 2048)),
+        # Clients have few keys, and still scans must skip deleted ones.
+        skipped_min=2,
     )
     if is_tight:
         config = msgspec.structs.replace(

@@ -232,6 +232,7 @@ class Simulation:
             self.events[f"txn: {name}"] += count
         told = node.store.statistics()
         self.events["store: follower reads"] += int(told["follower_reads"])
+        self.events["store: dead spans"] += int(told["dead_spans"])
         self.events["rare: versions folded"] += int(told["versions_folded"])
         self.events["rare: versions collected in blocks"] += int(told["block_versions_collected"])
         if self.mix.is_elastic:

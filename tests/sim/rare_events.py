@@ -179,7 +179,7 @@ class Hooks:
             self.wrap(KvTransaction, "is_full", lambda _: property(lambda txn: len(txn._buffer) >= flush_keys))
         interval_s = min(0.15, closed_lag_s * 3)
         limits: dict[str, Any] = {"closed_lag_s": closed_lag_s, "closed_interval_s": interval_s, **(FOLDING if folds else {"folds": False})}
-        self.wrap(parts, "StoreConfig", lambda original: partial(original, **limits))
+        self.wrap(parts, "StoreConfig", lambda original: partial(original, skipped_min=2, **limits))
         self._wrap_folding()
         self._wrap_splits(splits_soon)
         self._wrap_records()

@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.sim import (
+    dead_span_mutants,
     elastic_mutants,
     fold_mutants,
     ingest_mutants,
@@ -26,7 +27,7 @@ PLANTED = (
     *notify_mutants.MUTANTS,
     *schema_mutants.MUTANTS,
 )
-PLANTS = [mutant.plant for mutant in PLANTED]
+PLANTS = [*(mutant.plant for mutant in PLANTED), *dead_span_mutants.PLANTS]
 
 
 @pytest.mark.parametrize("plant", PLANTS, ids=lambda plant: f"{plant.__module__.rpartition('.')[2]}-{plant.__name__}")

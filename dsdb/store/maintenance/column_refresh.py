@@ -25,7 +25,6 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP
 from dsdb.storage.versions import IntentsFoundError, View
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.snapshot_scan import SnapshotScan
 
 LOOK_S = 0.5
 """Interval between looks; a segment without a write in it is quiet."""
@@ -113,9 +112,7 @@ class ColumnRefresh:
     async def _read(self, range_id: RangeId, span: Span, columns: Columns) -> None:
         """Scan a span as it is now, which fills the cache."""
         context = self._context
-        number = context.column_cache.writes.number
-        snapshot = context.engine.snapshot()
-        scan = SnapshotScan(snapshot, span, View(MAX_TIMESTAMP), context.blocks_of(snapshot, number))
+        scan = context.open_scan(span, View(MAX_TIMESTAMP), has_blocks=True)
         scan.on_unreadable = lambda error: context.on_unreadable(range_id, error)
         try:
             with scan:

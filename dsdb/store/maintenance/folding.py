@@ -365,7 +365,8 @@ class Folding:
         context = self._context
         while self._may_fold(replica) and replica.machine is machine and _stamp(replica) == stamp:
             try:
-                machine.write_folded(context.engine.write, batch, grown)
+                with context.dead_spans.moving(batch):
+                    machine.write_folded(context.engine.write, batch, grown)
             except WriteStallError:
                 await trio.sleep(context.config.stall_backoff_s)
                 continue

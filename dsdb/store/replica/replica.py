@@ -173,7 +173,8 @@ class Replica(Leaseholder):
 
     def rows_of(self, snapshot: EngineSnapshot) -> Rows:
         """Return a reader of the rows in an engine snapshot that was taken just now."""
-        return FoldedRows(self.context.blocks_of(snapshot)) if self.has_blocks else DeltaRows(snapshot)
+        dead = self.context.dead_spans.known()
+        return FoldedRows(self.context.blocks_of(snapshot), dead) if self.has_blocks else DeltaRows(snapshot, dead)
 
     def _open_log(self, state: ReplicatedState) -> ReplicaLog:
         engine, keys = self.context.engine, self.keys

@@ -258,9 +258,7 @@ class RequestServer:
         return self._open_scan(replica, span, View(ts, attempt, dict(replica.passable), dict(replica.committed)))
 
     def _open_scan(self, replica: Replica, span: Span, view: View) -> SnapshotScan:
-        number = self._context.column_cache.writes.number
-        snapshot = self._context.engine.snapshot()
-        scan = SnapshotScan(snapshot, span, view, self._context.blocks_of(snapshot, number) if replica.has_blocks else None)
+        scan = self._context.open_scan(span, view, has_blocks=replica.has_blocks)
         scan.on_unreadable = partial(self._context.on_unreadable, replica.range_id)
         scan.on_tables = partial(self.column_refresh.note, replica.range_id, span)
         return scan

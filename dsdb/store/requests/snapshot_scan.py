@@ -6,6 +6,7 @@ from types import TracebackType
 from dsdb.kv.errors import KvError
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.blocks.directory_entry import Bounds
+from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
 from dsdb.storage.columnar.scans.engine_scan import scan_tables
 from dsdb.storage.columnar.scans.merge import Columns, Step, scan_steps
@@ -28,14 +29,15 @@ class SnapshotScan:
     raises KvError, and the store checks the replica.
     """
 
-    def __init__(self, snapshot: EngineSnapshot, span: Span, view: View, blocks: SnapshotBlocks | None) -> None:
-        """blocks: the columnar blocks of the snapshot, or None if the range has none."""
+    def __init__(self, snapshot: EngineSnapshot, span: Span, view: View, blocks: SnapshotBlocks | None, dead: KnownDeadSpans) -> None:
+        """blocks: the columnar blocks of the snapshot, or None if the range has none.  dead: its dead spans."""
         self.snapshot = snapshot
         self.span = span
         self.view = view
         """The timestamp and attempt of the reader, and the known outcomes of foreign intents."""
         self.blocks = blocks
-        self.rows: Rows = DeltaRows(snapshot) if blocks is None else FoldedRows(blocks)
+        self._dead = dead
+        self.rows: Rows = DeltaRows(snapshot, dead) if blocks is None else FoldedRows(blocks, dead)
         self.on_unreadable: Callable[[CorruptionError], KvError] | None = None
         """Set by the store."""
         self.on_tables: Callable[[Columns], None] | None = None
@@ -64,14 +66,16 @@ class SnapshotScan:
         remain valid.
         """
         assert self.blocks is not None
-        return scan_steps(self.blocks, Request(self.span, self.view, writes, bounds, tally=tally), columns, at_once_max=BLOCKS_AT_ONCE)
+        request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead)
+        return scan_steps(self.blocks, request, columns, at_once_max=BLOCKS_AT_ONCE)
 
     def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: Tally | None = None) -> Iterator[Step]:
         """Like `batches`, but in any order.  A column may mark the selected rows (`selected.SELECTED`), which saves copying."""
         assert self.blocks is not None
         if self.on_tables is not None:
             self.on_tables(columns)
-        return scan_tables(self.blocks, Request(self.span, self.view, writes, bounds, tally=tally), columns, at_once_max=BLOCKS_AT_ONCE)
+        request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead)
+        return scan_tables(self.blocks, request, columns, at_once_max=BLOCKS_AT_ONCE)
 
     def __enter__(self) -> "SnapshotScan":
         return self

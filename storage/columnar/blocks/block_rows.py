@@ -41,7 +41,7 @@ from dsdb.storage.encoding.row_codec import RowLayout, decode_batches
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.timestamp import Timestamp
-from dsdb.storage.versions import SUFFIX_BYTES, suffix_of, suffix_ts, user_key_of
+from dsdb.storage.versions import SUFFIX_BYTES, TOMBSTONE, suffix_of, suffix_ts, user_key_of
 
 BLOCK_ROWS_MAX = 16_384
 BLOCK_BYTES_MAX = 8 << 20
@@ -177,7 +177,15 @@ def cut_content(content: Content, bound: bytes) -> tuple[Content, Content]:
 
 
 def write_contents(batch: WriteBatch, content: Content, generation: int, *, rows_max: int = BLOCK_ROWS_MAX) -> list[BlockEntry]:
-    """Write a content as blocks of about equal size, or none if it is empty.  Returns their entries."""
+    """Write a content as blocks of about equal size, or none if it is empty.  Returns their entries.
+
+    Deleted rows have a limit too.  Otherwise the last block of a queue would take its whole history, and each fold would rewrite it.
+    """
+    if content.history[1].count(TOMBSTONE) > rows_max // 2:
+        deleted = list(dict.fromkeys(user_key_of(key) for key, stored in zip(*content.history) if stored == TOMBSTONE))
+        if len(deleted) > max(rows_max // 2, 1):
+            halves = cut_content(content, deleted[len(deleted) // 2])
+            return [entry for half in halves for entry in write_contents(batch, half, generation, rows_max=rows_max)]
     rows = len(content.keys)
     size = sum(array.nbytes for array in content.columns.values())
     count = max(min(max(-(-rows // rows_max), -(-size // BLOCK_BYTES_MAX)), rows), 1)

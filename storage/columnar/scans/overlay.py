@@ -55,6 +55,10 @@ class VersionPicker:
         """The timestamp of the newest version found so far; 0 if there was none."""
         return Timestamp(0) if self._least_suffix == _SUFFIX_END else Timestamp(suffix_ts(self._least_suffix))
 
+    def note_skipped(self, newest: Timestamp) -> None:
+        """Count versions up to a timestamp that the scan leaves out."""
+        self._least_suffix = min(self._least_suffix, version_suffix(newest))
+
     def take(self, engine_keys: Sequence[bytes], stored: Sequence[bytes]) -> Layer:
         """Return the visible versions of the next chunk of entries."""
         keys = list(map(user_key_of, engine_keys))

@@ -4,11 +4,12 @@
     DELTA, the txn's own writes  ──▶ which rows of the block are visible, which rows replace them or are new   (`overlay`)
 
 A block is not read if its zones prove that no row is within the scan's bounds.  The rows over it are still returned.
+In a dead span the delta is not read, and no row of a block is visible.
 
 Not here: reading columns (`merge`).
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -19,8 +20,10 @@ from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.chunk import Patch
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, Bounds, may_match
 from dsdb.storage.columnar.caches.column_cache import MergedDelta, merged_bytes
+from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
 from dsdb.storage.columnar.caches.write_tracker import Segment
 from dsdb.storage.columnar.scans.overlay import Layer, LayerStream, VersionPicker, cut_layer, merge_layers
+from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.versions import View
 
@@ -89,6 +92,8 @@ class Request(NamedTuple):
     delta_rows: int = DELTA_CHUNK_ROWS
     """Number of entries of the delta to read at once, and approximate limit of rows over a block in one region."""
     tally: "Tally | None" = None
+    dead: KnownDeadSpans | None = None
+    """The dead spans of the state that is read; None: the scan reads all versions."""
 
 
 class Tally:
@@ -182,8 +187,16 @@ def _portions(stream: LayerStream, bound: bytes, rows_max: int) -> Iterator[tupl
 
 
 def _picked(blocks: Blocks, request: Request, picker: VersionPicker) -> Iterator[Layer]:
-    for keys, stored in mvcc.entries(blocks.reader, request.span, reverse=False, chunk_rows=request.delta_rows):
-        yield picker.take(keys, stored)
+    span, ts, known = request.span, request.view.ts, request.dead
+    source: mvcc.EntrySource = mvcc.entries
+    parts: Iterable[Span] = (span,)
+    if known is not None:
+        source, parts = Skipping(known, blocks, ts).entries, known.remaining(span, ts)
+        for dead in known.within(span, ts):
+            picker.note_skipped(dead.since)
+    for part in parts:
+        for keys, stored in source(blocks.reader, part, reverse=False, chunk_rows=request.delta_rows):
+            yield picker.take(keys, stored)
 
 
 def _gap_region(over: Layer, end: bytes) -> Region:
@@ -204,7 +217,8 @@ def _block_region(blocks: Blocks, entry: BlockEntry, request: Request, span: Spa
     is_past = request.view.ts < entry.max_ts
     is_wanted = entry.rows > 0 and may_match(entry, request.bounds)
     is_whole = span.start <= entry.first_key and entry.last_key < span.end
-    if not is_past and not (is_wanted and (over[0] or not is_whole)):
+    dead = _dead_rows(blocks, entry, request, span) if is_wanted else []
+    if not is_past and not (is_wanted and (over[0] or dead or not is_whole)):
         # The block's keys need not be read.
         keys, values = _without_deleted(over)
         rows = slice(0, entry.rows) if is_wanted else _EMPTY
@@ -223,11 +237,22 @@ def _block_region(blocks: Blocks, entry: BlockEntry, request: Request, span: Spa
     places, found = run.find(over[0]) if entry.rows and over[0] else (np.zeros(len(over[0]), np.int64), np.zeros(len(over[0]), np.bool_))
     if not is_wanted:
         seen[:] = False
-    elif not is_past and bool(found.all()) and None not in over[1]:
+    elif not is_past and not dead and bool(found.all()) and None not in over[1]:
         return Region(entry, slice(low, high), over, places, True, span.end)
     seen[places[found]] = False
+    for rows in dead:
+        seen[rows] = False
     live = np.fromiter([value is not None for value in over[1]], np.bool_, len(over[1]))
     return Region(entry, np.flatnonzero(seen), _without_deleted(over), places[live], False, span.end)
+
+
+def _dead_rows(blocks: Blocks, entry: BlockEntry, request: Request, span: Span) -> list[slice]:
+    """Return the positions of a block's current rows in dead spans.  The scan has not read the tombstones that hide them."""
+    if request.dead is None:
+        return []
+    within = request.dead.within(span.clipped(Span(entry.first_key, key_after(entry.last_key))), request.view.ts)
+    found = (slice(blocks.keys(entry).lower(dead.start), blocks.keys(entry).lower(dead.end)) for dead in within)
+    return [rows for rows in found if rows.start < rows.stop]
 
 
 def _older(blocks: Blocks, entry: BlockEntry, view: View, span: Span, seen: npt.NDArray[np.bool_]) -> Layer:

@@ -29,7 +29,15 @@ _Piece = tuple[Span, Layer]
 """A part of a scan's span, and the rows and deletions of the delta in it."""
 
 
-def scan_rows(blocks: Blocks, span: Span, view: View, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[_Chunk]:
+def scan_rows(
+    blocks: Blocks,
+    span: Span,
+    view: View,
+    *,
+    reverse: bool = False,
+    chunk_rows: int = SCAN_CHUNK_ROWS,
+    source: mvcc.EntrySource = mvcc.entries,
+) -> Iterator[_Chunk]:
     """Return the visible rows of a span, as `mvcc.scan` does, in chunks of about `chunk_rows`.
 
     Raises IntentsFoundError and CorruptionError.
@@ -38,8 +46,8 @@ def scan_rows(blocks: Blocks, span: Span, view: View, *, reverse: bool = False, 
         return
     pieces = _pieces_backwards if reverse else _pieces
     merged = _merged_backwards if reverse else _merged
-    for part, over in pieces(blocks.reader, span, view, chunk_rows):
-        for keys, values in merged(blocks, part, over, view, min(chunk_rows, ROWS_AT_ONCE)):
+    for part, over in pieces(blocks.reader, span, view, chunk_rows, source):
+        for keys, values in merged(blocks, part, over, view, min(max(chunk_rows, len(over[0])), ROWS_AT_ONCE)):
             if None in values:
                 # Leave out deleted rows.
                 keys = [key for key, value in zip(keys, values) if value is not None]
@@ -51,11 +59,11 @@ def scan_rows(blocks: Blocks, span: Span, view: View, *, reverse: bool = False, 
 # ---- The delta ----
 
 
-def _pieces(reader: Reader, span: Span, view: View, chunk_rows: int) -> Iterator[_Piece]:
+def _pieces(reader: Reader, span: Span, view: View, chunk_rows: int, source: mvcc.EntrySource) -> Iterator[_Piece]:
     picker = VersionPicker(view)
     done = span.start
     conflict: IntentsFoundError | None = None
-    for engine_keys, stored in mvcc.entries(reader, span, reverse=False, chunk_rows=chunk_rows):
+    for engine_keys, stored in source(reader, span, reverse=False, chunk_rows=chunk_rows):
         try:
             layer = picker.take(engine_keys, stored)
         except IntentsFoundError as error:
@@ -67,17 +75,17 @@ def _pieces(reader: Reader, span: Span, view: View, chunk_rows: int) -> Iterator
         yield Span(done, end), layer
         done = end
     if conflict is not None:
-        yield from _pieces(reader, Span(done, conflict.intents[0][0]), view, chunk_rows)
+        yield from _pieces(reader, Span(done, conflict.intents[0][0]), view, chunk_rows, source)
         raise conflict
     yield Span(done, span.end), ([], [])
 
 
-def _pieces_backwards(reader: Reader, span: Span, view: View, chunk_rows: int) -> Iterator[_Piece]:
+def _pieces_backwards(reader: Reader, span: Span, view: View, chunk_rows: int, source: mvcc.EntrySource) -> Iterator[_Piece]:
     done = span.end
     held_keys: list[bytes] = []
     held: list[bytes] = []
     conflict: IntentsFoundError | None = None
-    for engine_keys, stored in mvcc.entries(reader, span, reverse=True, chunk_rows=chunk_rows):
+    for engine_keys, stored in source(reader, span, reverse=True, chunk_rows=chunk_rows):
         held_keys += engine_keys
         held += stored
         # Newer versions of the last key may follow, so keep its entries for the next chunk.
@@ -102,7 +110,7 @@ def _pieces_backwards(reader: Reader, span: Span, view: View, chunk_rows: int) -
         except IntentsFoundError as error:
             conflict = error
     if conflict is not None:
-        yield from _pieces_backwards(reader, Span(key_after(conflict.intents[-1][0]), done), view, chunk_rows)
+        yield from _pieces_backwards(reader, Span(key_after(conflict.intents[-1][0]), done), view, chunk_rows, source)
         raise conflict
     yield Span(span.start, done), layer
 

@@ -1,0 +1,422 @@
+"""Reads that skip dead spans and old versions return what a plain scan returns, and read few entries (rule 46)."""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import hypothesis.strategies as st
+import pytest
+from hypothesis import HealthCheck, Phase, given, settings
+
+from dsdb.storage import mvcc
+from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
+from dsdb.storage.columnar.caches import dead_spans
+from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.caches.dead_spans import DeadSpans
+from dsdb.storage.columnar.folding import maintenance
+from dsdb.storage.columnar.folding.fold import fold
+from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
+from dsdb.storage.columnar.scans.engine_scan import SELECTED
+from dsdb.storage.columnar.scans.merge import Columns
+from dsdb.storage.columnar.scans.regions import NO_WRITES
+from dsdb.storage.datum import Kind
+from dsdb.storage.encoding.row_arrow import LayoutColumn
+from dsdb.storage.encoding.row_codec import RowLayout, codec_for
+from dsdb.storage.engine.batch import RecordedBatch
+from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.storage.engine.port import Engine, Family, KeysAndValues, Reader, WriteBatch
+from dsdb.storage.engine.rocksdb import RocksEngine
+from dsdb.storage.keys import Span, key_after
+from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+from dsdb.storage.versions import Intent, IntentsFoundError, View
+from dsdb.store.replica.state_machine import clear_keys
+from dsdb.store.requests.snapshot_scan import SnapshotScan
+from tests.sim import dead_span_mutants
+
+NUMBER = LayoutColumn(column_id=1, kind=Kind.INT, width=8)
+LAYOUTS = {1: RowLayout(layout_id=1, columns=(NUMBER,))}
+COLUMNS = Columns((NUMBER,), LAYOUTS)
+ALL = Span(b"k", b"l")
+KEYS = 16
+OWN, OTHER = b"own", b"other"
+codec = codec_for(LAYOUTS[1])
+
+
+def key_of(number: int) -> bytes:
+    return b"k" + number.to_bytes(3, "big")
+
+
+class Table:
+    """One index in an engine, with the caches of a store."""
+
+    def __init__(self, engine: Engine, skipped_min: int = dead_spans.SKIPPED_MIN) -> None:
+        self.engine, self.dead, self.cache = engine, DeadSpans(skipped_min), ColumnCache()
+        self.plain = MemoryEngine()
+        """Has the same versions, never folded or collected."""
+        self.clock = self.resolved = self.threshold = Timestamp(10)
+        self.intents: dict[bytes, Intent] = {}
+        engine.observe_writes(self._noting)
+
+    def _noting(self, batch: RecordedBatch) -> AbstractContextManager[object]:
+        self.dead.note_write(batch)
+        return self.cache.writes.noting(batch)
+
+    @property
+    def has_blocks(self) -> bool:
+        return self.engine.first(Family.INDEX, *ALL) is not None
+
+    def rows(self, reader: Reader | None = None) -> Rows:
+        reader = reader or self.engine
+        return FoldedRows(Blocks(reader, self.cache), self.dead) if self.has_blocks else DeltaRows(reader, self.dead)
+
+    def open_scan(self, span: Span, view: View, wrap: Callable[[Any], Any] = lambda snapshot: snapshot) -> SnapshotScan:
+        snapshot = wrap(self.engine.snapshot())
+        blocks = SnapshotBlocks(snapshot, self.cache, number=self.cache.writes.number) if self.has_blocks else None
+        return SnapshotScan(snapshot, span, view, blocks, self.dead.known())
+
+    def tick(self) -> Timestamp:
+        self.clock = Timestamp(self.clock + 1)
+        return self.clock
+
+    def write(self, fill: Callable[[Engine, WriteBatch], object], engines: Sequence[Engine] = ()) -> None:
+        for engine in engines or (self.engine, self.plain):
+            batch = engine.new_batch()
+            fill(engine, batch)
+            engine.write(batch)
+
+    def put(self, numbers: Sequence[int], *, deletes: bool = False, engines: Sequence[Engine] = ()) -> None:
+        ts = self.tick()
+
+        def fill(_: Engine, batch: WriteBatch) -> None:
+            for number in numbers:
+                if key_of(number) not in self.intents:
+                    mvcc.put(batch, key_of(number), ts, None if deletes else codec.encode((ts * 1_000_000 + number,)))
+
+        self.write(fill, engines)
+
+    def lay(self, number: int, attempt: bytes, *, deletes: bool) -> None:
+        if (key := key_of(number)) not in self.intents:
+            intent = self.intents[key] = Intent(attempt, b"", Timestamp(1), self.tick(), 1, None if deletes else codec.encode((number,)))
+            self.write(lambda _, batch: mvcc.put_intent(batch, key, intent))
+
+    def resolve(self, *, commits: bool) -> None:
+        if self.intents:
+            key, intent = self.intents.popitem()
+            ts = self.tick() if commits else None
+            self.write(lambda engine, batch: mvcc.resolve_intent(engine, batch, key, intent.attempt_id, ts))
+
+    def fold(self, back: int = 0, rows_max: int = 1024) -> None:
+        limit = min([self.clock - back, *(intent.ts - 1 for intent in self.intents.values())])
+        self.resolved = Timestamp(max(self.resolved, limit))
+        start: bytes | None = ALL.start
+        while start is not None:
+            batch = self.engine.new_batch()
+            start = fold(Blocks(self.engine), batch, ALL, self.resolved, self.threshold, LAYOUTS, start=start, rows_max=rows_max).resume
+            with self.dead.moving(batch):
+                self.engine.write(batch)
+
+    def collect(self) -> None:
+        threshold = self.threshold = self.resolved
+        self.write(lambda engine, batch: maintenance.collect_garbage(Blocks(engine), batch, ALL, threshold, blocks_max=99), [self.engine])
+        self.write(
+            lambda engine, batch: maintenance.collect_delta_garbage(Blocks(engine), batch, ALL, threshold, versions_max=999), [self.engine]
+        )
+
+    def load(self, numbers: Sequence[int]) -> None:
+        """Add a block, as a bulk load does, if its span has no versions."""
+        span = Span(key_of(numbers[0]), key_of(numbers[-1] + 1))
+        if self.engine.first(Family.DELTA, *span) is None and not list(Blocks(self.engine).entries(span)):
+            source, batch = MemoryEngine(), self.engine.new_batch()
+            self.put(numbers, engines=[source, self.plain])
+            fold(Blocks(source), batch, span, self.clock, self.threshold, LAYOUTS)
+            self.engine.write(batch)
+
+    def clear(self) -> None:
+        self.intents.clear()
+        self.write(lambda _, batch: clear_keys(batch, ALL))
+
+
+def values_of(chunks: Iterator[KeysAndValues], limit: int | None = None) -> list[bytes]:
+    """Return the first values of a scan, which stops as soon as it has them."""
+    found: list[bytes] = []
+    for _, values in chunks:
+        found += values
+        if limit is not None and len(found) >= limit:
+            break
+    return found[:limit]
+
+
+def column_of(scan: SnapshotScan, *, in_order: bool) -> list[bytes]:
+    """Return the values of a scan as the stages of a query read them."""
+    if not scan.has_blocks:
+        return values_of(scan.chunks(chunk_rows=3))
+    steps = (scan.batches if in_order else scan.tables)(COLUMNS, NO_WRITES)
+    rows = [row for step in steps if step.batch is not None for row in step.batch.to_pylist()]
+    return [codec.encode((row["c1"],)) for row in rows if row.get(SELECTED, True)]
+
+
+# ---- The model ----
+
+
+class Read(NamedTuple):
+    span: Span
+    back: int
+    reverse: bool
+    limit: int | None
+    chunk_rows: int
+
+
+numbers = st.integers(0, KEYS - 1)
+runs = st.one_of(st.just(range(KEYS)), st.builds(lambda first, count: range(first, min(first + count, KEYS)), numbers, st.integers(1, 8)))
+bounds = st.one_of(numbers.map(key_of), numbers.map(key_of).map(key_after))
+spans = st.one_of(st.just(ALL), st.just(ALL), st.lists(bounds, min_size=2, max_size=2, unique=True).map(lambda two: Span(*sorted(two))))
+reads = st.builds(
+    Read, spans, st.sampled_from([0, 0, 0, 1, 2, 5]), st.booleans(), st.sampled_from([None, 1, 3]), st.sampled_from([1, 2, 64])
+)
+steps = st.one_of(
+    st.tuples(st.sampled_from(["put", "delete", "delete again", "load", "update often"]), runs),
+    st.tuples(st.sampled_from(["put one", "delete one"]), numbers),
+    st.tuples(st.just("lay"), numbers, st.sampled_from([OWN, OTHER]), st.booleans()),
+    st.tuples(st.just("resolve"), st.booleans()),
+    st.tuples(st.just("fold"), st.integers(0, 2), st.sampled_from([2, 5, 100])),
+    st.tuples(st.sampled_from(["collect", "open", "finish", "clear"])),
+)
+programs = st.lists(st.tuples(steps, st.none() | reads), min_size=8, max_size=25)
+
+
+class Model:
+    """Runs steps, and compares reads with plain scans of all versions."""
+
+    def __init__(self, skipped_min: int) -> None:
+        self.table = Table(MemoryEngine(), skipped_min)
+        self.open: list[tuple[SnapshotScan, list[bytes]]] = []
+        """Scans of engine snapshots that have not been read yet, and their values."""
+
+    def run(self, program: list[tuple[tuple[Any, ...], Read | None]]) -> None:
+        self.table.put(range(KEYS // 4, KEYS))
+        for step, read in [*program, (("finish",), Read(ALL, 0, False, None, 2))]:
+            self.apply(step)
+            if read is not None:
+                self.compare(read)
+            self.check_invariant()
+
+    def apply(self, step: tuple[Any, ...]) -> None:
+        table = self.table
+        match step:
+            case "put" | "delete" | "delete again" as name, run:
+                table.put(run, deletes=name != "put")
+            case "put one" | "delete one" as name, number:
+                table.put([number], deletes=name != "put one")
+            case "update often", run:
+                for _ in range(5):
+                    table.put(run[:2])
+            case "load", run:
+                table.load(run)
+            case "lay", number, attempt, deletes:
+                table.lay(number, attempt, deletes=deletes)
+            case "resolve", commits:
+                table.resolve(commits=commits)
+            case "fold", back, rows_max:
+                table.fold(back, rows_max)
+                maintenance.verify(Blocks(table.engine), ALL)
+            case ("collect",):
+                table.collect()
+            case ("clear",):
+                table.clear()
+            case ("open",):
+                view = View(table.clock, OWN, {OTHER: table.clock})
+                self.open.append((table.open_scan(ALL, view), values_of(mvcc.scan(table.plain, ALL, view))))
+            case ("finish",):
+                while self.open:
+                    scan, expected = self.open.pop()
+                    with scan:
+                        assert column_of(scan, in_order=True) == expected
+
+    def compare(self, read: Read) -> None:
+        table, (span, back, reverse, limit, chunk_rows) = self.table, read
+        ts = Timestamp(max(table.clock - back, table.threshold))
+        view = View(ts, OWN, {OTHER: ts})
+        expected = values_of(mvcc.scan(table.plain, span, view))
+        # The second round uses the spans that the first has found.
+        for _ in range(2):
+            found = values_of(table.rows().scan(span, view, reverse=reverse, chunk_rows=chunk_rows), limit)
+            assert found == (expected[::-1] if reverse else expected)[:limit]
+        if limit is None:
+            with table.open_scan(span, view) as scan:
+                assert column_of(scan, in_order=True) == expected
+                assert sorted(column_of(scan, in_order=False)) == sorted(expected)
+        for high in (table.clock, MAX_TIMESTAMP) if limit != 1 else ():
+            refresh = View(high, OWN, {OTHER: high})
+            assert (table.rows().changed(span, ts, refresh) is None) == (mvcc.changed(table.plain, span, ts, refresh) is None)
+        if any(span.contains(key) and intent.ts <= ts for key, intent in table.intents.items()):
+            with pytest.raises(IntentsFoundError):
+                values_of(table.rows().scan(span, View(ts), reverse=reverse, chunk_rows=chunk_rows))
+
+    def check_invariant(self) -> None:
+        table, end = self.table, b""
+        for dead in table.dead.known().spans:
+            assert end <= dead.start < dead.end
+            end = dead.end
+            for key in filter(Span(dead.start, dead.end).contains, map(key_of, range(KEYS))):
+                ts, is_there, intent = mvcc.key_state(table.plain, key)
+                assert (is_there, intent) == (False, None)
+                assert ts <= max(dead.since, table.threshold)
+
+
+def run_model(program: list[Any], skipped_min: int, is_tight: bool) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("SPANS_MAX", "ADJACENT_MAX", "SAMPLES_MAX", "RECENT_KEYS_MAX") if is_tight else ():
+            patch.setattr(dead_spans, name, 1 if name == "ADJACENT_MAX" else 3)
+        Model(skipped_min).run(program)
+
+
+def check_model(examples: int, phases: Sequence[Phase] = tuple(Phase)) -> None:
+    limits = settings(
+        max_examples=examples, deadline=None, phases=phases, suppress_health_check=list(HealthCheck), report_multiple_bugs=False
+    )
+    limits(given(programs, st.sampled_from([1, 2, 4]), st.booleans())(run_model))()
+
+
+@pytest.mark.parametrize("examples", [20, pytest.param(1500, marks=pytest.mark.long)])
+def test_reads_that_skip_agree_with_plain_scans(examples: int) -> None:
+    check_model(examples)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("plant", dead_span_mutants.PLANTS, ids=lambda plant: plant.__name__)
+def test_the_model_finds_a_planted_fault(plant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch) -> None:
+    plant(monkeypatch)
+    with pytest.raises((AssertionError, pytest.fail.Exception)):
+        check_model(5000, [Phase.generate])
+
+
+# ---- Costs ----
+
+JOBS = 3000
+FEW = 300
+"""Entries that a read may cost.  The history has 6,000 and more."""
+
+
+class Counter:
+    """Counts the entries of the delta that scans read, and each scan as several entries."""
+
+    def __init__(self) -> None:
+        self.entries = 0
+
+    def wrap(self, reader: Reader) -> Any:
+        counter = self
+
+        class Counted:
+            def __getattr__(self, name: str) -> Any:
+                return getattr(reader, name)
+
+            def scan(self, family: Family, start: bytes, end: bytes, **options: Any) -> Iterator[KeysAndValues]:
+                counter.entries += 4
+                for chunk in reader.scan(family, start, end, **options):
+                    counter.entries += len(chunk[0])
+                    yield chunk
+
+        return Counted()
+
+
+def first_row(table: Table, counter: Counter, *, reverse: bool = False, back: int = 0) -> object:
+    return values_of(
+        table.rows(counter.wrap(table.engine)).scan(ALL, View(Timestamp(table.clock - back)), reverse=reverse, chunk_rows=2), 1
+    )
+
+
+def last_row(table: Table, counter: Counter) -> object:
+    return first_row(table, counter, reverse=True)
+
+
+def all_rows(table: Table, counter: Counter) -> object:
+    return values_of(table.rows(counter.wrap(table.engine)).scan(ALL, View(table.clock)))
+
+
+def stage(table: Table, counter: Counter) -> object:
+    # A write makes the cached columns useless.
+    table.put([JOBS // 2])
+    with table.open_scan(ALL, View(table.clock), counter.wrap) as scan:
+        return len(column_of(scan, in_order=False))
+
+
+def refresh(table: Table, counter: Counter) -> object:
+    return table.rows(counter.wrap(table.engine)).changed(ALL, table.clock, View(table.tick()))
+
+
+def cost_of(read: Callable[[Table, Counter], object], table: Table) -> int:
+    counter = Counter()
+    read(table, counter)
+    return counter.entries
+
+
+@pytest.mark.parametrize("is_folded", [False, True], ids=["delta", "blocks"])
+@pytest.mark.parametrize("read", [first_row, last_row, all_rows, stage, refresh])
+def test_reads_after_the_first_do_not_pay_for_deleted_rows(read: Callable[[Table, Counter], object], is_folded: bool) -> None:
+    table = Table(MemoryEngine())
+    table.put(range(JOBS))
+    if is_folded:
+        table.fold()
+    table.put([number for number in range(JOBS) if not JOBS // 2 <= number < JOBS // 2 + 10], deletes=True)
+    counter = Counter()
+    first = read(table, counter)
+    assert counter.entries > 4 * FEW
+    # A scan that stops early finds nothing in its last chunk, so the next reads finish the work.
+    assert [read(table, Counter()) for _ in range(3)] == [first] * 3
+    assert cost_of(read, table) < FEW
+    table.fold()
+    assert len(table.dead) > 0
+    assert cost_of(read, table) < FEW
+
+
+@pytest.mark.parametrize("order", [lambda job: job, lambda job: job * 7919 % 100_003], ids=["ascending", "random"])
+def test_a_queue_costs_the_same_at_any_age_also_for_readers_that_began_a_moment_ago(order: Callable[[int], int]) -> None:
+    table, counter, jobs = Table(MemoryEngine()), Counter(), 700
+    for job in range(jobs):
+        table.put([order(job + 3)])
+        table.put([order(job)], deletes=True)
+        if job == jobs - 100:
+            counter.entries = 0
+        first_row(table, counter)
+        first_row(table, counter, back=6)
+    assert counter.entries / 200 < FEW / 2
+    assert len(table.dead) < 100
+
+
+def test_keys_that_are_written_again_leave_no_spans_between_them() -> None:
+    table = Table(MemoryEngine())
+    table.put(range(JOBS), deletes=True)
+    assert all_rows(table, Counter()) == []
+    table.put(range(JOBS))
+    assert len(table.dead) <= 1  # the span after the last key
+
+
+@pytest.mark.parametrize("read", [first_row, last_row, all_rows, refresh])
+def test_a_scan_seeks_over_the_old_versions_of_a_key(read: Callable[[Table, Counter], object], tmp_path: Path) -> None:
+    engine = RocksEngine.open(tmp_path / "store", create=True)
+    table, versions = Table(engine), 5000
+
+    def fill(_: Engine, batch: WriteBatch) -> None:
+        for ts in range(11, versions):
+            for number in range(4):
+                mvcc.put(batch, key_of(number), Timestamp(ts), codec.encode((ts,)) if number in (1, 2) else None)
+
+    table.write(fill, [engine])
+    table.clock = Timestamp(versions)
+    counter = Counter()
+    newest = codec.encode((versions - 1,))
+    assert read(table, counter) == {all_rows: [newest] * 2, refresh: None}.get(read, [newest])
+    assert counter.entries < FEW + (2048 if read in (all_rows, refresh) else 0)
+    engine.close()
+
+
+def test_the_history_of_a_queue_is_folded_into_blocks_of_limited_size() -> None:
+    table = Table(MemoryEngine())
+    for first in range(0, 1000, 50):
+        table.put(range(first, first + 50))
+        table.put(range(first, first + 50), deletes=True)
+        table.fold(rows_max=200)
+    sizes = [entry.history_rows for entry in Blocks(table.engine).entries(ALL)]
+    assert sum(sizes) == 2000
+    assert max(sizes) <= 200
