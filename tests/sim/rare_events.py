@@ -39,10 +39,11 @@ from dsdb.store.requests import evaluate
 from dsdb.store.transactions import intents
 from dsdb.store.transactions.conflicts import IntentClearer
 from dsdb.store.transactions.intents import Awaited
-from dsdb.txn import KvTransaction, parallel_commit
+from dsdb.txn import parallel_commit
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.parallel_commit import ParallelCommit
+from dsdb.txn.writes import TxnWrites
 from tests.checkers.history import Violation
 from tests.sim.simulated_time import event_heap
 
@@ -176,7 +177,7 @@ class Hooks:
         if staged_keys is not None:
             self.wrap(parallel_commit, "STAGED_KEYS_MAX", lambda _: staged_keys)
         if flush_keys is not None:
-            self.wrap(KvTransaction, "is_full", lambda _: property(lambda txn: len(txn._buffer) >= flush_keys))
+            self.wrap(TxnWrites, "is_full", lambda _: property(lambda txn: len(txn._buffer) >= flush_keys))
         interval_s = min(0.15, closed_lag_s * 3)
         limits: dict[str, Any] = {"closed_lag_s": closed_lag_s, "closed_interval_s": interval_s, **(FOLDING if folds else {"folds": False})}
         self.wrap(parts, "StoreConfig", lambda original: partial(original, skipped_min=2, **limits))
