@@ -130,7 +130,7 @@ def _with_defaults(table: OldTable, earlier: str, made: set[str], mended: Mended
         if is_first:
             options = match["options"] or ""
             kind = f" AS {match['type']}" if match["type"] in _INTEGERS and "MAXVALUE" not in options else ""
-            mended.before.append(f"CREATE SEQUENCE {name}{kind} {options}{'' if 'CACHE' in options else ' CACHE 256'}")
+            mended.before.append(f"CREATE SEQUENCE {name}{kind} {options}")
             mended.after.append(f"ALTER SEQUENCE {name} OWNED BY {sql_name(table.schema, table.name)}.{match['column']}")
         return f"    {match['column']} {match['type']}{match['required'] or ''} DEFAULT {call}"
 

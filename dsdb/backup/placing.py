@@ -98,7 +98,7 @@ class Placing:
                 left += [f"{key.name} of {self._path(part)}" for key in part.foreign_keys if key.parent_id not in only]
                 parts.append(_replace(part, foreign_keys=tuple([key for key in part.foreign_keys if key.parent_id in only])))
             elif isinstance(part, SequenceDescriptor) and part.owner_table_id not in only:
-                parts.append(_replace(part, owner_table_id=None, owner_column_id=None))
+                parts.append(_replace(part, owner_table_id=None, owner_column_id=None, cache=part.asked_cache))
             else:
                 parts.append(part)
         if left:

@@ -53,6 +53,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.copy.ingest import open_ingest
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.ownership import check_changes
+from dsdb.sql.execute.sequences.counting import counting_of
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.transactions.as_of import moment_of
 from dsdb.sql.names import quoted_name
@@ -223,7 +224,7 @@ class Restore:
             sequence = execution.catalog.sequence_by_id(placing.ids.get(number, 0))
             if sequence is not None and ("sequence", sequence.sequence_id) in changes:
                 assert execution.own_sequences is not None, "within a transaction"
-                execution.own_sequences.begin(sequence, value)
+                execution.own_sequences.begin(sequence, counting_of(sequence).before(value))
         self._new_ids = placing.ids
         self.notices += [notice for notice in placing.notices if notice not in self.notices]
 

@@ -1,7 +1,7 @@
 """The next values of sequences between two backups, so that a restore of any moment continues them where they were.
 
-A node reserves `cache` values at a time, and only the end of its block is stored.  So a sequence continues after the block that was in use
-at the moment, or where it stood at the next backup if that was still in the same block.
+The issuer reserves some values ahead, and only the mark at their end is stored.  So a sequence continues after the reservation that was in
+use at the moment, or where it stood at the next backup if that was still in the same reservation.
 """
 
 from collections.abc import Collection
@@ -13,7 +13,7 @@ from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import WRITTEN_AT, Manifest, TableFile
 from dsdb.backup.table_files import TableFileWriter, read_rows
 from dsdb.backup.threads import in_thread
-from dsdb.sql.catalog.catalog_rows import sequence_value_key
+from dsdb.sql.catalog.sequence_rows import sequence_value_key
 from dsdb.sql.execute.services import Services
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.types.sql_type import BIGINT, BYTEA

@@ -179,7 +179,10 @@ class Backup:
             is_whole=is_whole,
             cluster_id=self._cluster_id,
             definitions=definitions,
-            next_values={each.sequence_id: await self._services.sequences.peek(each, txn) for each in definitions.sequences},
+            next_values={
+                each.sequence_id: (await self._services.sequences.position(each, txn)).next_value(each.increment)
+                for each in definitions.sequences
+            },
             tables=tuple(saved),
         )
 

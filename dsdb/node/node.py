@@ -44,6 +44,8 @@ ANY_ADDRESS = ("0.0.0.0", "::")
 """Hosts that mean every address of the machine.  A node can listen on them, but other nodes cannot reach it by them."""
 FINISH_S = 1.0
 """How long a clean stop waits for the clean-up after commits.  Other nodes finish what remains."""
+GIVE_BACK_S = 1.0
+"""How long a stopping node gives back the values that it has reserved of sequences.  Those that remain leave gaps."""
 LEASE_HANDOVER_S = 2.0
 """How long a stopping node tries to transfer its leases to other nodes."""
 HANDOVER_CHECK_S = 0.01
@@ -187,6 +189,8 @@ class Node:
                 parts.readiness.stop()
                 parts.store.announce_stop()
                 await parts.sessions.drain(grace_seconds=DRAIN_S)
+                with trio.move_on_after(GIVE_BACK_S):
+                    await parts.sequences.stop()
                 await parts.cleaner.drain(FINISH_S)
                 with trio.move_on_after(LEASE_HANDOVER_S):
                     await hand_over_leases(parts.store, parts.identity.store_id)

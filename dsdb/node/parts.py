@@ -62,6 +62,7 @@ from dsdb.node.layouts import CatalogLayouts
 from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.node.opening import OpenStore, new_spill_directory
 from dsdb.node.roles import NodeRoles
+from dsdb.node.sequences import NodeSequences
 from dsdb.node.statistics_service import NodeStatistics
 from dsdb.node.store_directory import capacity_bytes
 from dsdb.node.timestamps import DeferredTimestamps, SystemRange
@@ -192,6 +193,13 @@ class NodeParts:
             worker=worker,
             has_older_nodes=self.directory.has_outdated,
             announce=self._announce,
+        )
+        self.sequences = NodeSequences(
+            store=self.store,
+            oracle=self.oracle,
+            peers=self.peers,
+            begin=self.transactions.begin,
+            has_older_nodes=self.directory.has_outdated,
         )
 
     def _wire_cluster(self, own: NodeEntry) -> None:
@@ -386,6 +394,7 @@ class NodeParts:
             cluster=self.cluster,
             steering=self.steering,
             statistics=self.statistics.source,
+            sequence_route=self.sequences,
             now=lambda: self._clock.wall_ms() * 1000,
             clock=self._clock.now,
             latest_issued=lambda: self.oracle.latest,
@@ -415,6 +424,7 @@ class NodeParts:
         await nursery.start(run_store)  # if one of its vital tasks fails, it raises and ends the node
         for name, run in (
             ("timestamps issued", self.issuer.run),
+            ("sequences", self.sequences.run),
             ("commits cleaned up", self.cleaner.run),
             ("row locks", self.lock_heartbeats.run),
             ("deadlocks", self.deadlocks.run),

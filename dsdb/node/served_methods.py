@@ -24,6 +24,7 @@ from dsdb.node.cluster.range_descriptions import LED_RANGES
 from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE
 from dsdb.node.cluster.steering import SCATTER, UNDERWAY
 from dsdb.node.parts import NodeParts
+from dsdb.node.sequences import SEQUENCE
 from dsdb.node.transport import FRAME, SNAPSHOT, SnapshotInstalled
 from dsdb.oracle.server import serve_timestamps
 from dsdb.ranges import CHANGES_CALL, KV_CALL
@@ -44,6 +45,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_oneway(HURRY, parts.cleaner.serve_hurry)
     registry.serve_oneway(ANNOUNCE, lambda _, commit: parts.services.listeners.expect(commit.ts, commit.channels))
     serve_timestamps(registry, parts.issuer)
+    registry.serve_calls(SEQUENCE, parts.sequences.serve, parts.sequences.serve_nowait)
     registry.serve_downloads(FRAGMENT, parts.fragments.serve)
     registry.serve_downloads(PART, parts.exchange_buffers.serve)
     registry.serve_downloads(JOIN_PARTS, parts.joiner.serve)

@@ -116,10 +116,15 @@ class OracleClient:
         entry = self._cache.by_id(SYSTEM_RANGE)
         return None if entry is None else entry.leaseholder
 
+    def other_node(self) -> NodeId | None:
+        """Return the node that is probably the oracle; None if that is unknown, or this node."""
+        target = None if self.store_id is None else self._target()
+        return None if target == self._node_id else target
+
     def begin_fresh(self) -> Pending[Timestamp] | None:
         """Ask the oracle on another node once, without waiting.  Return None if there is no connection; after a failure call `fresh`."""
-        target = None if self.store_id is None else self._target()
-        if target is None or target == self._node_id:
+        target = self.other_node()
+        if target is None:
             return None
         call = self._peers.begin_call(target, ISSUE, _ONE, deadline=self._clock.now() + CALL_TIMEOUT_S)
         return None if call is None else call.then(self._take_one)

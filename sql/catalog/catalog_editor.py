@@ -5,11 +5,12 @@ from collections.abc import Awaitable, Callable, Sequence
 import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage
-from dsdb.sql.catalog.catalog_rows import encode_sequence_value, sequence_value_key, write_changes
+from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_owners import owning_column
+from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
 
@@ -180,7 +181,7 @@ class CatalogEditor:
             else:
                 txn.put(key, value)
         for sequence, first in self.restarted.items():
-            txn.put(sequence_value_key(sequence.sequence_id), encode_sequence_value(first))
+            write_mark(txn, sequence.sequence_id, sequence.increment, Mark(Position(first, False)))
         for table_id, fence in self.fences.items():
             if fence is None:
                 txn.delete(system_key("fence", table_id))

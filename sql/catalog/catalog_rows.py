@@ -34,6 +34,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.catalog.sequence_rows import delete_mark
 from dsdb.sql.catalog.stored.replaced_columns import with_present_columns
 from dsdb.sql.nul_characters import decode_without_nul
 from dsdb.sql.ports import Transaction
@@ -182,7 +183,7 @@ def write_changes(
         assert old is not None, "a change of nothing"
         txn.delete(system_key(kind, number))
         if kind == "sequence":
-            txn.delete(sequence_value_key(number))
+            delete_mark(txn, number)
         if kind == "table":
             txn.delete(system_key("ranges", number))
     for (kind, number), (_, new) in changes.items():
@@ -235,13 +236,3 @@ def _key_of_name(descriptor: AnyDescriptor) -> bytes:
 def garbage_key(garbage: IndexGarbage) -> bytes:
     """Return the key of the row that has a job delete an index."""
     return system_key("garbage", garbage.database_id, garbage.table_id, garbage.index_id)
-
-
-def encode_sequence_value(value: int) -> bytes:
-    """Return a sequence's next value as it is stored: as text, because after the end it may need more than 64 bits."""
-    return str(value).encode()
-
-
-def sequence_value_key(sequence_id: int) -> bytes:
-    """Return the key of a sequence's next value."""
-    return system_key("sequence_value", sequence_id)

@@ -321,8 +321,12 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
         raise KeyError(column_id)
 
 
+ROW_ID_CACHE = 256
+"""Hidden row ids that a node takes at once.  Released versions gave this cache to SERIAL and IDENTITY as well."""
+
+
 class SequenceDescriptor(msgspec.Struct, frozen=True, kw_only=True):
-    """A sequence.  Its next value has a key of its own; nodes take blocks of `cache` values."""
+    """A sequence.  Its position has rows of its own (`sequence_rows`)."""
 
     sequence_id: int
     database_id: int
@@ -332,6 +336,7 @@ class SequenceDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     minimum: int = 1
     maximum: int = 2**63 - 1
     cache: int = 1
+    """As stored; see `asked_cache`."""
     owner_table_id: int | None = None
     schema_id: int = 0
     """As of `TableDescriptor`."""
@@ -341,12 +346,24 @@ class SequenceDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     owner_column_id: int | None = None
     """The column that OWNED BY names.  A column whose default is the sequence needs no such field."""
     generation: int = 0
-    """Grows by one with ALTER SEQUENCE and RESTART IDENTITY.  Values that a node reserved before are not given any more."""
+    """Grows by one with ALTER SEQUENCE and RESTART IDENTITY.  Values that were reserved before are not given unchecked."""
     owner_id: int = ROOT_ID
     grants: tuple[Grant, ...] = ()
     """As of `TableDescriptor`, like the next field."""
     is_unlogged: bool = False
     comment: str | None = None
+    is_cache_asked: bool = False
+    """Whether a user asked for a cache of ROW_ID_CACHE, which is otherwise taken for the default of released versions."""
+
+    @property
+    def is_of_column(self) -> bool:
+        """Whether the definition of a column created it, and no OWNED BY has named an owner since."""
+        return self.owner_table_id is not None and self.owner_column_id is None
+
+    @property
+    def asked_cache(self) -> int:
+        """The CACHE that the user asked for: the number of values that a node takes at once."""
+        return 1 if self.cache == ROW_ID_CACHE and self.is_of_column and not self.is_cache_asked else self.cache
 
 
 class SchemaDescriptor(msgspec.Struct, frozen=True, kw_only=True):

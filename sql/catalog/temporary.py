@@ -22,9 +22,10 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog, Changes, IndexGarbage
-from dsdb.sql.catalog.catalog_rows import garbage_key, sequence_value_key
+from dsdb.sql.catalog.catalog_rows import garbage_key
 from dsdb.sql.catalog.descriptors import SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
+from dsdb.sql.catalog.sequence_rows import delete_mark
 from dsdb.sql.catalog.stored.type_copies import with_types
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
@@ -166,7 +167,7 @@ def discard(txn: Transaction, rows: TemporaryRows) -> None:
     for garbage in rows.indexes:
         txn.put(garbage_key(garbage), _encode(garbage))
     for sequence_id in rows.sequences:
-        txn.delete(sequence_value_key(sequence_id))
+        delete_mark(txn, sequence_id)
     txn.delete(_key(rows.schema_id))
 
 

@@ -22,13 +22,15 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, empty_draft
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.cluster_ports import ClusterSteering, ClusterView
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.notifications.listeners import Listeners
 from dsdb.sql.execute.result import Notice, Parameter, Result
-from dsdb.sql.execute.sequences.value_blocks import OwnSequences, SequenceCache
+from dsdb.sql.execute.sequences.client import IssuerRoute, Sequences
+from dsdb.sql.execute.sequences.own_sequences import OwnSequences
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.transactions.open_transaction import TransactionJob
 from dsdb.sql.parse.parser import ParsedStatement
@@ -52,6 +54,10 @@ class CatalogSource(Protocol):
     """The catalogue and its changes (implemented by `catalog.leases`)."""
 
     node_id: int
+
+    @property
+    def newest(self) -> Catalog | None:
+        """The newest catalogue that this node has read; None before its first lease."""
 
     def acquire_nowait(self) -> Catalog | None:
         """Return the catalogue and hold this version until `release`; None before the node's first lease."""
@@ -151,6 +157,7 @@ class Services:
         cluster: ClusterView,
         steering: ClusterSteering,
         statistics: StatisticsSource,
+        sequence_route: IssuerRoute,
         now: Callable[[], int],
         clock: Callable[[], float] = trio.current_time,
         audit: AuditSink | None = None,
@@ -183,7 +190,7 @@ class Services:
         self.backups = backups
         self.full_disks = full_disks
         """Sentences that name the nodes whose disks take no writes; None if none is known."""
-        self.sequences = SequenceCache(begin)
+        self.sequences = Sequences(begin, sequence_route)
         self.listeners = Listeners()
         self.sent_notifications_share = sent_notifications_share
         """How much this node has used of its limit for sending notifications, from 0 to 1."""
@@ -356,20 +363,40 @@ class Execution(msgspec.Struct, eq=False):
     async def next_values(self, sequence: SequenceDescriptor, count: int) -> list[int]:
         """Take the next `count` values of a sequence."""
         own = self._own(sequence)
-        return own.take(sequence, count) if own is not None else await self.services.sequences.take(sequence, count)
+        if own is not None:
+            return own.take(sequence, count)
+        return await self.services.sequences.take(await self._as_committed(sequence), count)
 
     async def set_sequence(self, sequence: SequenceDescriptor, value: int, *, is_called: bool) -> None:
         """Set the last value of a sequence, or its next one if not is_called."""
         own = self._own(sequence)
         if own is not None:
-            own.set(sequence, value, is_called=is_called)
+            own.set(sequence, Position(value, is_called))
         else:
-            await self.services.sequences.set(sequence, value, is_called=is_called)
+            await self.services.sequences.set(sequence, Position(value, is_called))
 
-    async def peek_next_value(self, sequence: SequenceDescriptor) -> int:
-        """Return the next value that this node would take from a sequence, without taking it."""
+    async def sequence_position(self, sequence: SequenceDescriptor, past: Transaction | None = None) -> Position:
+        """Return where a sequence stands.  past: reads at some time; the position is then after all values in rows of that time."""
+        own = self._own(sequence) if past is None else None
+        return own.position(sequence) if own is not None else await self.services.sequences.position(sequence, past)
+
+    async def settle_sequence(self, sequence: SequenceDescriptor) -> Position:
+        """Return where a sequence stands, before its options change."""
         own = self._own(sequence)
-        return own.peek(sequence) if own is not None else await self.services.sequences.peek(sequence)
+        return own.position(sequence) if own is not None else await self.services.sequences.settle(sequence)
+
+    async def _as_committed(self, sequence: SequenceDescriptor) -> SequenceDescriptor:
+        """Return a sequence with its latest committed generation, because a restart acts at once, also on open transactions."""
+        catalogs = self.services.catalogs
+        if catalogs.is_old:
+            # After an idle time the statement would also run again for its expired lease, and lose these values.
+            await catalogs.renew()
+        change = None if self.draft is None else self.draft.changes.get(("sequence", sequence.sequence_id))
+        if change is not None and isinstance(change[0], SequenceDescriptor):
+            # Not the generation of the draft: after a rollback, a restart would get the same one.
+            return msgspec.structs.replace(sequence, generation=change[0].generation)
+        newest = (catalogs.newest or self.catalog).sequence_by_id(sequence.sequence_id)
+        return newest if newest is not None and newest.generation > sequence.generation else sequence
 
     def _own(self, sequence: SequenceDescriptor) -> OwnSequences | None:
         if self.draft is not None and sequence.sequence_id in self.draft.own_sequences:
@@ -387,7 +414,7 @@ class Execution(msgspec.Struct, eq=False):
             if old is None and isinstance(new, SequenceDescriptor):
                 self.own_sequences.begin(new)
         for sequence, value in editor.restarted.items():
-            self.own_sequences.begin(sequence, value)
+            self.own_sequences.begin(sequence, Position(value, False))
 
     async def check_and_release_catalog(self) -> None:
         """Release the catalogue as soon as its lease covers the read timestamp, so that a long query delays no schema change.

@@ -149,7 +149,8 @@ def test_each_moment_between_increments_has_its_own_definitions_and_rows(node: C
         node.execute(f"RESTORE FROM '{tmp_path}/b' AS OF SYSTEM TIME {moment} INTO moment{number}")
         with entered(node, f"moment{number}") as copy:
             assert state(copy) == wanted, CHANGES[number]
-            assert rows(copy, "SELECT nextval('s') - 1") == [(value,)]
+            # It may skip the values that were reserved at that moment, but is not at the later setval.
+            assert value <= rows(copy, "SELECT nextval('s') - 1")[0][0] < 100
 
 
 def test_a_table_joins_the_types_tables_and_names_of_another_database(node: Connection, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.execute.sequences.value_blocks import SequenceCache
+from dsdb.sql.execute.sequences.client import Sequences
 
 ROWS = 20_000_000
 GROWTH_BYTES_MAX = 400 << 20
@@ -93,8 +93,8 @@ def test_only_long_sets_go_to_the_engine(connection: Connection, count: int, is_
 
 @pytest.mark.parametrize("value", ["nextval('s')", "0 + nextval('s')"])
 def test_many_rows_take_their_numbers_with_few_transactions(value: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    requests, take = [], SequenceCache.take
-    monkeypatch.setattr(SequenceCache, "take", lambda *arguments: requests.append(arguments) or take(*arguments))
+    requests, take = [], Sequences.take
+    monkeypatch.setattr(Sequences, "take", lambda *arguments: requests.append(arguments) or take(*arguments))
     with dsdb.connect(autocommit=True) as own:
         own.execute("CREATE SEQUENCE s; CREATE TABLE t (n BIGINT PRIMARY KEY, g INT)")
         own.execute(f"INSERT INTO t SELECT {value}, g FROM generate_series(1, 5000) AS g")

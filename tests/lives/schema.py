@@ -79,8 +79,13 @@ class Column(msgspec.Struct, frozen=True):
 
     @property
     def is_counter(self) -> bool:
-        """Whether it is SERIAL or an identity.  Each node of dsdb takes its own numbers for these, so statements give the values."""
+        """Whether it is SERIAL or an identity."""
         return bool(self.identity or re.search(r"_seq\d*\"?'", self.default))
+
+    @property
+    def takes_numbers(self) -> bool:
+        """Whether its default comes from a sequence."""
+        return bool(self.identity) or "nextval" in self.default
 
 
 class Named(msgspec.Struct, frozen=True):
@@ -135,8 +140,9 @@ class Schema(msgspec.Struct, frozen=True):
         return [relation for relation in self.relations if relation.kind in kinds and not relation.is_counter]
 
     @property
-    def has_sequence_defaults(self) -> bool:
-        return any("nextval" in column.default and not column.is_counter for table in self.relations for column in table.columns)
+    def sequences(self) -> list[Relation]:
+        """All sequences, also those of SERIAL and identity columns."""
+        return [relation for relation in self.relations if relation.kind == "S"]
 
 
 def read_schema(connection: psycopg.Connection[Any]) -> Schema:

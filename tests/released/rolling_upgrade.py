@@ -16,6 +16,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -106,6 +107,10 @@ class Upgrade:
             self.run(text.format(schema), creator)
         self.run(f"INSERT INTO {schema}.orders (word) VALUES ('a')", user)
         assert self.run(f"SELECT * FROM {schema}.unpaid", user) == [("A",)]
+        take = f"SELECT nextval('{schema}.numbers'), nextval('{schema}.orders_id_seq') FROM generate_series(1, 50)"
+        with ThreadPoolExecutor(2) as threads:
+            rows = [row for found in threads.map(lambda node: self.run(take, node), [creator, user] * 10) for row in found]
+        assert [len(set(values)) for values in zip(*rows)] == [1000, 1000], "a value was returned twice"
 
     def take_steps(self, *, has_schemas: bool) -> None:
         """Replace all nodes.  has_schemas: whether the released version knows the objects of SHARED_SCHEMA."""

@@ -25,6 +25,7 @@ from tests.sim import (
     notify_mutants,
     protocol_mutants,
     schema_mutants,
+    sequence_mutants,
     test_raft_sim,
 )
 from tests.sim.raft_checker import Violation
@@ -66,7 +67,7 @@ def planted(first: int = 1) -> Iterator[Planted]:
     ):
         find = lambda limit_s, mutant=mutant: protocol_mutants.find(mutant, limit_s, first)  # noqa: E731
         yield Planted(f"protocol: {_name(mutant.plant)}", mutant.plant.__doc__ or "", find, mutant.run)
-    for whole in (*node_mutants.MUTANTS, *notify_mutants.MUTANTS, *schema_mutants.MUTANTS):
+    for whole in (*node_mutants.MUTANTS, *notify_mutants.MUTANTS, *schema_mutants.MUTANTS, *sequence_mutants.MUTANTS):
         search = lambda limit_s, whole=whole: node_mutants.find(whole, limit_s, first)  # noqa: E731
         yield Planted(f"nodes: {_name(whole.plant)}", whole.plant.__doc__ or "", search, whole.run)
 

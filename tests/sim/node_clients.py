@@ -21,9 +21,10 @@ import trio
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import CannotConnectNowError, LockNotAvailableError, SerializationError, SqlError, UnknownOutcomeError
-from dsdb.sql.execute.result import Parameter
+from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, TransactionRetryError
+from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.types.sql_type import INT
 from tests.checkers.history import Append, ReadList, Recorder, Violation
 from tests.sim.column_clients import COLUMNS, ColumnClients
@@ -32,6 +33,7 @@ from tests.sim.notify_clients import NOTIFY, NotifyClients
 from tests.sim.past_clients import PastClients
 from tests.sim.recovery_clients import RECOVERED, RecoveryClients
 from tests.sim.schema_clients import SCHEMA, SchemaClients
+from tests.sim.sequence_clients import NUMBERS, SequenceClients
 from tests.sim.sql_clients import TABLES, SqlClients, only_row
 
 T = TypeVar("T")
@@ -114,6 +116,7 @@ class Clients:
         self.past = PastClients(chance, model, self._on_some_host, has_accounts="transfers" in kinds)
         self.columns = ColumnClients(chance, model.events, self._on_some_host)
         self.notify = NotifyClients(chance, model.events, self._on_some_host, hosts)
+        self.numbers = SequenceClients(chance, self._sql)
         # These keys lie beside those of the lists, and do not extend them: no stored key may be a prefix of another.
         prefixes = [key[:-1] + bytes([LISTS]) for key in list_keys[:COUNTERS]]
         self.recoveries = RecoveryClients(chance, model.events, self._on_some_host, partial(nursery.start_soon, self._try), prefixes)
@@ -225,6 +228,7 @@ class Clients:
             COLUMNS: partial(self.columns.act, client),
             NOTIFY: self.notify.act,
             RECOVERED: self.recoveries.act,
+            NUMBERS: partial(self.numbers.act, client),
         }
         what = await (others[kind]() if kind in others else self.sql.act(kind, client))
         self._model.events[what] += 1
@@ -299,7 +303,14 @@ async def execute(node: Node, text: str, *values: int) -> list[tuple[Any, ...]]:
     executor = node.parts.executor
     (statement,) = executor.prepare(text)
     result = await executor.run(SessionState(), statement, [Parameter(INT, value) for value in values])
-    return result.rows or []
+    return await all_rows(result)
+
+
+async def all_rows(result: Result) -> list[tuple[Any, ...]]:
+    """Return the rows of a result, also if they come in batches."""
+    if result.batches is None:
+        return result.rows or []
+    return [row async for batch in result.batches for row in rows_of_batch(batch, result.columns)]
 
 
 def check_counter(model: Model, counter: int, least: int, rows: list[tuple[Any, ...]]) -> None:

@@ -47,12 +47,13 @@ from tests.sim.notify_clients import NOTIFY, NOTIFY_TABLES, remove_rows_soon
 from tests.sim.rare_events import Hooks
 from tests.sim.recovery_clients import RECOVERED
 from tests.sim.schema_clients import SCHEMA, SCHEMA_SPLITS, SCHEMA_TABLES, SchemaClients
+from tests.sim.sequence_clients import NUMBER_TABLES
 from tests.sim.simulated_time import EventHeap, run_simulation
 from tests.sim.sql_clients import SPLITS, TABLES
 
 T = TypeVar("T")
 
-SET_UP = (TABLES, DDL_TABLES, SCHEMA_TABLES, COLUMN_TABLES, NOTIFY_TABLES)
+SET_UP = (TABLES, DDL_TABLES, SCHEMA_TABLES, COLUMN_TABLES, NOTIFY_TABLES, NUMBER_TABLES)
 """Statements for each kind of client."""
 HOSTS = 3
 BACK_S = 4.0

@@ -15,6 +15,7 @@ from tests.sim import (
     notify_mutants,
     protocol_mutants,
     schema_mutants,
+    sequence_mutants,
 )
 
 PLANTED = (
@@ -26,6 +27,7 @@ PLANTED = (
     *node_mutants.MUTANTS,
     *notify_mutants.MUTANTS,
     *schema_mutants.MUTANTS,
+    *sequence_mutants.MUTANTS,
 )
 PLANTS = [*(mutant.plant for mutant in PLANTED), *dead_span_mutants.PLANTS]
 

@@ -55,6 +55,12 @@ def test_hosts_that_leave_and_come_back_lose_nothing_and_leave_nothing_behind() 
     simulate_until(wanted, 2, 5, ("members",), ("insert", "count"))
 
 
+@pytest.mark.long
+def test_sequences_count_in_order_under_faults() -> None:
+    wanted = {"numbers: inserted": 20, "numbers: taken": 20, "numbers: set": 1, "fault: crash": 1, "transferred": 1}
+    simulate_until(wanted, 1, 3, ("crash", "transfer"), ("numbers",))
+
+
 def test_without_a_quorum_statements_fail_in_time_and_all_comes_back() -> None:
     """B22: statements hang while a range has no quorum."""
     model = simulate(4, 4, ("quorum",), clients=("insert", "count"))

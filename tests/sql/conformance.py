@@ -20,6 +20,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.executor import StatementExecutor
 from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.sequences.issuer import SequenceIssuer
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
@@ -32,6 +33,17 @@ from tests.sql.local_txn import LocalCluster, LocalRunner, LocalStore
 
 ENGINE = "dsdb"
 _EPOCH = dt.datetime(1970, 1, 1)
+
+
+class LocalIssuer:
+    """The issuer of sequence values in a cluster of one node."""
+
+    def __init__(self, store: LocalStore) -> None:
+        self.issuer = SequenceIssuer(store.begin, lambda: 1)
+        self.ask = self.issuer.serve
+
+    def has_older_nodes(self) -> bool:
+        return False
 
 
 class LocalDatabase:
@@ -56,6 +68,7 @@ class LocalDatabase:
             cluster=LocalCluster(self.store),
             steering=LocalSteering(),
             statistics=LocalStatistics(self.store),
+            sequence_route=LocalIssuer(self.store),
             now=lambda: time.time_ns() // 1000,
         )
         self.executor = StatementExecutor(self.services)

@@ -2,13 +2,11 @@
 
 import msgspec
 
-from dsdb.sql.catalog.descriptors import SequenceDescriptor
+from dsdb.sql.catalog.descriptors import ROW_ID_CACHE, SequenceDescriptor
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.parse.sequence_options import SequenceOptions
 from dsdb.sql.types.sql_type import SqlType, TypeName
 
-OWNED_CACHE = 256
-"""Block size for SERIAL, IDENTITY and row id columns."""
 _LIMITS = {"smallint": 2**15, "integer": 2**31, "bigint": 2**63}
 _TYPES = {**{name: name for name in _LIMITS}, "int": "integer", "int2": "smallint", "int4": "integer", "int8": "bigint"}
 _OF_COLUMNS = {TypeName.SMALLINT: "smallint", TypeName.INT: "integer"}
@@ -26,11 +24,16 @@ def column_sequence(name: str, column_type: SqlType, options: SequenceOptions | 
         sequence_id=0,
         database_id=0,
         name=name if options.name is None else options.name[-1],
-        cache=OWNED_CACHE,
         data_type=_OF_COLUMNS.get(column_type.name, "bigint"),
     )
     # The column has the type, and can get a larger one.
-    return msgspec.structs.replace(with_options(plain, options, is_new=True), data_type="bigint")
+    sequence = with_options(plain, options, is_new=True)
+    return msgspec.structs.replace(sequence, data_type="bigint", is_cache_asked=options.cache == ROW_ID_CACHE)
+
+
+def row_id_sequence(name: str) -> SequenceDescriptor:
+    """Return the sequence of a hidden row id.  Its ids are still 0."""
+    return SequenceDescriptor(sequence_id=0, database_id=0, name=name, cache=ROW_ID_CACHE)
 
 
 def retyped(sequence: SequenceDescriptor, old: SqlType, new: SqlType) -> SequenceDescriptor:
@@ -67,7 +70,7 @@ def with_options(old: SequenceDescriptor, options: SequenceOptions, *, is_new: b
     if least >= most:
         raise InvalidParameterError(f"MINVALUE ({least}) must be less than MAXVALUE ({most})")
     start = options.start if options.start is not None else (least if increment > 0 else most) if is_new else old.start
-    cache = old.cache if options.cache is None else options.cache
+    cache = old.asked_cache if options.cache is None else options.cache
     if cache < 1:
         raise InvalidParameterError(f"CACHE ({cache}) must be greater than zero")
     new = msgspec.structs.replace(
@@ -78,6 +81,7 @@ def with_options(old: SequenceDescriptor, options: SequenceOptions, *, is_new: b
         maximum=most,
         start=start,
         cache=cache,
+        is_cache_asked=cache == ROW_ID_CACHE and old.is_of_column,
         is_cyclic=old.is_cyclic if options.is_cyclic is None else options.is_cyclic,
     )
     check_within(new, start, "START")
@@ -104,8 +108,8 @@ def options_text(sequence: SequenceDescriptor, column_type: SqlType | None = Non
         words.append(f"INCREMENT BY {sequence.increment}")
     if (sequence.minimum, sequence.maximum) != (plain.minimum, plain.maximum):
         words.append(f"MINVALUE {sequence.minimum} MAXVALUE {sequence.maximum}")
-    if sequence.cache != plain.cache:
-        words.append(f"CACHE {sequence.cache}")
+    if sequence.asked_cache != plain.cache:
+        words.append(f"CACHE {sequence.asked_cache}")
     if sequence.is_cyclic:
         words.append("CYCLE")
     return " ".join(words)

@@ -16,7 +16,7 @@ from sqlglot import exp
 from dsdb.sql.bind.definitions.constraints import Constraint, ForeignKey, add_constraint, primary_key_name, read_constraint, repeats_key
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.indexes import read_storage
-from dsdb.sql.bind.definitions.sequences import column_sequence
+from dsdb.sql.bind.definitions.sequences import column_sequence, row_id_sequence
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
@@ -287,8 +287,9 @@ class _Reader:
         while any(column.descriptor.name == name for column in self._columns):
             name += "_"
         hidden = ColumnDescriptor(column_id=0, name=name, type=BIGINT, nullable=False, hidden=True)
-        self._columns.append(_Column(descriptor=hidden))
-        self._add_sequence(self._columns[-1], IdentityKind(0))
+        column = _Column(descriptor=_replace(hidden, identity=IdentityKind(0)))
+        column.sequence = row_id_sequence(f"{self._name}_{name}_seq")
+        self._columns.append(column)
         self._table = _replace(self._table, key=((name, False),))
 
     def _store_expressions(self) -> None:

@@ -81,7 +81,8 @@ class WriteBinder:
         sequence = None if column.identity is None else self.state.catalog.sequence_by_id(column.identity.sequence_id)
         assert sequence is not None, column
         check_default(self.binder, column)
-        return Numbered(position, sequence, rows)
+        # Nobody sees the order of row ids, so each node takes many at once.
+        return Numbered(position, msgspec.structs.replace(sequence, is_cache_asked=True) if column.hidden else sequence, rows)
 
     def insertion(self, given: dict[int, exp.Expr], numbered: Sequence[Numbered] = ()) -> Action:
         """Return the action that inserts rows with bound values at some positions, and defaults at the others."""

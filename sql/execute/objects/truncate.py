@@ -41,7 +41,6 @@ def plan_truncate(statement: TruncateStatement, binder: StatementBinder) -> DdlP
                             editor.replace_sequence(sequence, again)
                             access.check_owner(table)
                             editor.restart_sequence(again)
-                            execution.services.sequences.forget(sequence)
             return notices
 
         return edit

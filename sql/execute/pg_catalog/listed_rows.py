@@ -9,7 +9,7 @@ from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.pg_catalog.definitions import index_definition
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted, relation_oid
-from dsdb.sql.execute.sequences.show_sequences import position_of_sequence, type_of_sequence
+from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
 
 
 def _own(shown: Shown, wanted: Wanted, names: str) -> Iterator[TableDescriptor]:
@@ -69,7 +69,7 @@ async def sequence_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
     for found in shown.relations(wanted, "", "sequencename"):
         if isinstance(found, SequenceDescriptor):
             may_read = bool(shown.access.rights(found) & (Right.SELECT | Right.USAGE))
-            last_value, is_called = await position_of_sequence(shown.execution, found) if may_read else (None, False)
+            last_value, is_called = await shown.execution.sequence_position(found) if may_read else (None, False)
             rows.append(
                 {
                     "schemaname": shown.schema_name(found),
@@ -81,7 +81,7 @@ async def sequence_rows(shown: Shown, wanted: Wanted) -> list[Fields]:
                     "max_value": found.maximum,
                     "increment_by": found.increment,
                     "cycle": found.is_cyclic,
-                    "cache_size": found.cache,
+                    "cache_size": found.asked_cache,
                     "last_value": last_value if is_called else None,
                 }
             )

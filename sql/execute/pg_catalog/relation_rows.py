@@ -308,6 +308,6 @@ def sequence_rows(shown: Shown, wanted: Wanted) -> Rows:
                 "seqincrement": found.increment,
                 "seqmax": found.maximum,
                 "seqmin": found.minimum,
-                "seqcache": found.cache,
+                "seqcache": found.asked_cache,
                 "seqcycle": found.is_cyclic,
             }

@@ -1,1 +1,1 @@
-"""Sequences: the values that a node has reserved (`value_blocks`), nextval and its relatives (`functions`), and SHOW SEQUENCES."""
+"""Sequences: one node hands out values (`issuer`) to all (`client`); nextval and its relatives (`functions`); DDL and SHOW SEQUENCES."""

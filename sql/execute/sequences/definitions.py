@@ -1,7 +1,8 @@
 """CREATE SEQUENCE and ALTER SEQUENCE.
 
 Invariants:
-- After ALTER SEQUENCE, no node gives values that it reserved before: `SequenceDescriptor.generation` has changed.
+- After ALTER SEQUENCE, no node gives values that were reserved under the old options: `SequenceDescriptor.generation` has changed.
+- Only RESTART writes the position with the commit.  So other sessions may take values meanwhile, and none is handed out again.
 """
 
 from collections.abc import Sequence
@@ -15,11 +16,11 @@ from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.errors import ObjectNotInStateError, UndefinedColumnError, UndefinedTableError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.new_place import names_for_new, new_place, placed_sequence
 from dsdb.sql.execute.result import Notice, Result
-from dsdb.sql.execute.sequences.show_sequences import position_of_sequence
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.sequence_options import SequenceOptions
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
@@ -64,7 +65,7 @@ class AlterSequencePlan:
             if not self._statement.if_exists:
                 raise
             return Result("ALTER SEQUENCE", notices=(Notice(f'relation "{name[-1]}" does not exist, skipping'),))
-        position = await position_of_sequence(execution, known)
+        position = await execution.settle_sequence(known)
 
         async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
             names = names_of(editor.catalog, execution.session)
@@ -76,20 +77,17 @@ class AlterSequencePlan:
 
 
 def alter_sequence(
-    old: SequenceDescriptor, new: SequenceDescriptor, options: SequenceOptions, position: tuple[int, bool], editor: CatalogEditor
+    old: SequenceDescriptor, new: SequenceDescriptor, options: SequenceOptions, position: Position, editor: CatalogEditor
 ) -> None:
-    """Replace a sequence by one with some options, and restart it if they say so.  position: its `last_value` and `is_called`."""
-    last_value, is_called = position
+    """Replace a sequence by one with some options, and restart it if they say so.  position: from `settle_sequence`."""
     new = _replace(new, generation=old.generation + 1)
     editor.replace_sequence(old, new)
     if options.restart is not None:
         first = options.restart if isinstance(options.restart, int) else new.start
         check_within(new, first, "RESTART")
         editor.restart_sequence(new, first)
-        return
-    check_within(new, last_value, "RESTART")
-    if new.increment != old.increment:
-        editor.restart_sequence(new, last_value + new.increment if is_called else last_value)
+    else:
+        check_within(new, position.last_value, "RESTART")
 
 
 def _with_owner(sequence: SequenceDescriptor, options: SequenceOptions, names: Names) -> SequenceDescriptor:

@@ -1,6 +1,6 @@
 """nextval, setval, currval and lastval.  Each checks the user's rights when it is called.
 
-Not here: how a node reserves values (`value_blocks`).
+Not here: where values come from (`client`).
 """
 
 from collections.abc import Sequence

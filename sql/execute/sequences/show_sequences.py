@@ -8,7 +8,6 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.names import quoted_name
-from dsdb.sql.ports import Transaction
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, SMALLINT, TEXT, SqlType
 
@@ -29,23 +28,10 @@ async def sequence_rows(execution: Execution) -> list[Row]:
             continue
         create = f"CREATE SEQUENCE {quoted_name(sequence.name)} {options_text(sequence)}".rstrip()
         may_read = bool(execution.access.rights(sequence) & (Right.SELECT | Right.USAGE))
-        last_value, is_called = await position_of_sequence(execution, sequence) if may_read else (None, None)
+        last_value, is_called = await execution.sequence_position(sequence) if may_read else (None, None)
         owner = (None if table is None else table.name, None if column is None else column.name)
         rows.append((sequence.name, create, last_value, is_called, *owner))
     return rows
-
-
-async def position_of_sequence(execution: Execution, sequence: SequenceDescriptor, past: Transaction | None = None) -> tuple[int, bool]:
-    """Return the arguments of setval that make another sequence continue at the same place.
-
-    past: a transaction that reads at some time.  The place is then behind all values in rows of that time.
-    """
-    if past is None:
-        next_value = await execution.peek_next_value(sequence)
-    else:
-        next_value = await execution.services.sequences.peek(sequence, past)
-    is_called = next_value != sequence.start and sequence.minimum <= next_value - sequence.increment <= sequence.maximum
-    return next_value - sequence.increment if is_called else next_value, is_called
 
 
 def owner_of(catalog: Catalog, sequence: SequenceDescriptor) -> tuple[TableDescriptor | None, ColumnDescriptor | None]:

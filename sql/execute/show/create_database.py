@@ -23,7 +23,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, S
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.texts import ids_in
-from dsdb.sql.execute.sequences.show_sequences import owner_of, position_of_sequence
+from dsdb.sql.execute.sequences.show_sequences import owner_of
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.show.rights_text import default_rights_texts, policy_texts, rights_texts
 from dsdb.sql.names import quoted_name, quoted_text
@@ -107,7 +107,7 @@ async def create_statements(
             made.append(_made("sequence", sequence, create_sequence_text(sequence, catalog), catalog, _needed_schema(sequence, catalog)))
         if past is None:
             execution.access.check(sequence, Right.SELECT)
-        last_value, is_called = await position_of_sequence(execution, sequence, past)
+        last_value, is_called = await execution.sequence_position(sequence, past)
         text = f"SELECT setval({quoted_text(relation_name(sequence, catalog))}, {last_value}, {str(is_called).lower()})"
         positions.append(_made("position", sequence, text, catalog, (_object(declared.get(sequence.sequence_id, sequence), catalog),)))
     firsts = [_first_form(table, declared, catalog) for table in tables]

@@ -24,7 +24,6 @@ from dsdb.sql.execute.pg_catalog.shown import Wanted
 from dsdb.sql.execute.pg_catalog.tables import catalog_rows
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.administration import check_superuser
-from dsdb.sql.execute.sequences.show_sequences import position_of_sequence
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.setting_kinds import SETTINGS
 from dsdb.sql.execute.show.cluster_rows import cluster_setting_rows, job_rows, store_rows
@@ -68,7 +67,7 @@ async def _all_rows(execution: Execution, table: TableDescriptor) -> Sequence[Ro
         return await _TABLES[table.name](execution)
     sequence = execution.catalog.sequence_by_id(-table.table_id)
     assert sequence is not None, "the statement was planned for this version of the catalogue"
-    last_value, is_called = await position_of_sequence(execution, sequence)
+    last_value, is_called = await execution.sequence_position(sequence)
     return [(last_value, 0, is_called)]
 
 

@@ -25,7 +25,7 @@ from dsdb.sql.catalog.grants.present_rights import with_rights_of
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.cluster_ports import ImportEnd, ImportJob
 from dsdb.sql.errors import ActiveTransactionError, UndefinedSavepointError
-from dsdb.sql.execute.sequences.value_blocks import OwnSequences
+from dsdb.sql.execute.sequences.own_sequences import OwnSequences
 from dsdb.sql.execute.setting_values import Settings, level_of_mode
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import Transaction

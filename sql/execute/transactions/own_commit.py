@@ -25,7 +25,6 @@ class OwnCommit:
         self._transaction = transaction
         self._services = services
         self._changed = session.temporary
-        self._sequences: list[SequenceDescriptor] = []
 
     def prepare(self) -> CatalogDraft | None:
         """Write what the commit needs for temporary objects.  Return the changes of the shared catalogue, None without any."""
@@ -38,13 +37,9 @@ class OwnCommit:
         shared, own = split_draft(draft)
         _check_references(shared, own)
         if own.changes or own.discarded:
-            self._sequences = [
-                sequence
-                for (kind, number), (_, sequence) in own.changes.items()
-                if isinstance(sequence, SequenceDescriptor) and number in draft.own_sequences
-            ]
-            for sequence in self._sequences:
-                transaction.own_sequences.store(sequence, transaction.txn)
+            for (_, number), (_, sequence) in own.changes.items():
+                if isinstance(sequence, SequenceDescriptor) and number in draft.own_sequences:
+                    transaction.own_sequences.store(sequence, transaction.txn)
             self._services.temporary_schemas.add(draft.catalog.temporary_schema_id)
             self._changed = write_own(transaction.txn, own, session.temporary, session.node_id)
             transaction.has_written = True
@@ -53,8 +48,6 @@ class OwnCommit:
     def finish(self) -> None:
         """Show the new objects to the session's next statements."""
         self._session.temporary = self._changed
-        for sequence in self._sequences:
-            self._services.sequences.forget(sequence)
 
 
 def _check_references(shared: CatalogDraft, own: CatalogDraft) -> None:

@@ -464,8 +464,6 @@ class SessionTransactions:
             temporary.finish()
             transaction.end_imports(ImportEnd.SUCCEEDED)
             session.note_commit()
-            for sequence in own:
-                services.sequences.forget(sequence)
 
         txn.begin_statement()
         await services.catalogs.commit_draft(txn, draft, check, is_alone=not transaction.has_rows, committed=committed)

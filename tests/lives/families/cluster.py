@@ -83,6 +83,7 @@ def restart(life: Life, number: str, how: str) -> None:
     except RuntimeError as error:
         life.servers.is_spoilt = True
         raise DifferenceError("the node does not start", str(error), ends_life=True) from error
+    life.sequences_may_differ |= how == "kill"
     # The inspector moves, so that commands also go through every node.
     life.inspector = Session(life.servers, "psycopg", int(number))
     for name, session in lost.items():

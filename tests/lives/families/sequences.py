@@ -51,7 +51,7 @@ def attach_sequence(draw: Draw) -> Iterator[str]:
 
 @habit
 def realign(draw: Draw) -> Iterator[str | Command]:
-    if draw.life.sequences_may_differ and draw.schema.has_sequence_defaults:
+    if draw.life.sequences_may_differ and draw.schema.sequences:
         if draw.life.in_transaction:
             yield "ROLLBACK"
         yield call("align_sequences")
@@ -61,6 +61,6 @@ def realign(draw: Draw) -> Iterator[str | Command]:
 @command
 def align_sequences(life: Life) -> None:
     """Give dsdb's sequences the positions of PostgreSQL's."""
-    for sequence in life.schema().of_kind("S"):
+    for sequence in life.schema().sequences:
         [[last, is_called]] = life.inspector.theirs.run(f"SELECT last_value, is_called::text FROM {sequence}").rows
         life.ask(f"SELECT setval({literal(str(sequence))}, {last}, {is_called})")

@@ -11,9 +11,12 @@ def _given(draw: Draw, table: Relation, *, takes_numbers: bool = True) -> list[C
     """Choose the columns of an INSERT.  takes_numbers: its rows have an order, so that defaults may use sequences."""
 
     def is_needed(column: Column) -> bool:
-        return column.is_counter or (column.is_required and not column.default) or ("nextval" in column.default and not takes_numbers)
+        return not takes_numbers if column.takes_numbers else column.is_required and not column.default
 
-    columns = [each for each in table.columns if not each.is_generated and (is_needed(each) or draw.chance(0.5 if each.default else 0.85))]
+    def is_given(column: Column) -> bool:
+        return is_needed(column) or draw.chance(0.5 if column.default or column.identity else 0.85)
+
+    columns = [each for each in table.columns if not each.is_generated and is_given(each)]
     if not columns:
         raise UnfitError
     return columns
@@ -94,7 +97,7 @@ def insert_query(draw: Draw) -> str:
 
 
 def _assignment(draw: Draw, table: Relation, column: Column) -> str:
-    if "nextval" not in column.default and not column.is_counter and draw.chance(0.1):
+    if not column.takes_numbers and draw.chance(0.1):
         return f"{column} = DEFAULT"
     if column.sort == "int" and draw.chance(0.3):
         return f"{column} = {column} + 100"

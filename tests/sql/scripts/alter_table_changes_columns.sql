@@ -293,13 +293,13 @@ ALTER TABLE
 SHOW CREATE TABLE n;
 ---
 table_name | create_statement
-n | CREATE SEQUENCE n_s_seq AS integer MINVALUE 1 MAXVALUE 2147483647 CACHE 256;
+n | CREATE SEQUENCE n_s_seq AS integer MINVALUE 1 MAXVALUE 2147483647;
 CREATE TABLE n (
     id integer NOT NULL,
     b integer DEFAULT 5,
     s integer NOT NULL,
     u uuid NOT NULL DEFAULT gen_random_uuid(),
-    i integer NOT NULL GENERATED ALWAYS AS IDENTITY (SEQUENCE NAME numbers INCREMENT BY 5 CACHE 1),
+    i integer NOT NULL GENERATED ALWAYS AS IDENTITY (SEQUENCE NAME numbers INCREMENT BY 5),
     CONSTRAINT n_pkey PRIMARY KEY (id),
     CONSTRAINT n_b_id_key UNIQUE (b, id),
     CONSTRAINT n_b_check CHECK (b > 3)

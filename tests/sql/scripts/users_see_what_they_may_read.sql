@@ -96,7 +96,7 @@ SELECT 0
 SHOW SEQUENCES;
 ---
 sequence_name | create_statement | last_value | is_called | owner_table | owner_column
-child_id_seq | CREATE SEQUENCE child_id_seq MINVALUE 1 MAXVALUE 2147483647 CACHE 256 | NULL | NULL | child | id
+child_id_seq | CREATE SEQUENCE child_id_seq MINVALUE 1 MAXVALUE 2147483647 | NULL | NULL | child | id
 SHOW
 
 SHOW CREATE DATABASE;

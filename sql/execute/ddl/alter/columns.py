@@ -178,7 +178,8 @@ def _keep_own_sequence(column: ColumnDescriptor, alteration: Alteration) -> None
         # From here on it keeps its type, if its bounds fit that.
         type_ = type_of_sequence(catalog, sequence)
         data_type = str(type_) if sequence.maximum <= column_sequence("", type_).maximum else sequence.data_type
-        alteration.editor.replace_sequence(sequence, _replace(sequence, owner_column_id=column.column_id, data_type=data_type))
+        kept = _replace(sequence, owner_column_id=column.column_id, data_type=data_type, cache=sequence.asked_cache)
+        alteration.editor.replace_sequence(sequence, kept)
 
 
 def set_not_null(action: SetNotNull, alteration: Alteration) -> None:

@@ -5,12 +5,12 @@ import msgspec
 from dsdb.sql.bind.definitions.sequences import column_sequence, with_options
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import IdentityKind, SequenceDescriptor
+from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import drop_sequence_users
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.sequences.definitions import alter_sequence
-from dsdb.sql.execute.sequences.show_sequences import position_of_sequence
 from dsdb.sql.parse.sequence_options import SequenceOptions
 from dsdb.sql.parse.tables.alter_actions import AddIdentity, DropGenerated, SetIdentity
 
@@ -59,7 +59,7 @@ async def set_identity(action: SetIdentity, alteration: Alteration) -> None:
         alteration.replace_column(column, identity=_replace(column.identity, always=action.is_always))
     if action.options != SequenceOptions():
         stored = alteration.editor.catalog.sequence_by_id(sequence.sequence_id)
-        position = (sequence.start, False) if stored is None else await position_of_sequence(alteration.execution, stored)
+        position = Position(sequence.start, False) if stored is None else await alteration.execution.settle_sequence(stored)
         alter_sequence(sequence, with_options(sequence, action.options), action.options, position, alteration.editor)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.bind.definitions.constraints import is_relation
-from dsdb.sql.bind.definitions.sequences import column_sequence
+from dsdb.sql.bind.definitions.sequences import row_id_sequence
 from dsdb.sql.bind.definitions.tables import ROW_ID
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, IndexColumn, IndexDescriptor
@@ -54,7 +54,7 @@ async def drop_primary_key(alteration: Alteration) -> None:
             break
         free = f"{base}{number}"
     sequence = _replace(
-        column_sequence(free, BIGINT),
+        row_id_sequence(free),
         sequence_id=await editor.new_id(),
         database_id=table.database_id,
         owner_table_id=table.table_id,
