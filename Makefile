@@ -78,14 +78,15 @@ upgrade: $(STAMP)
 	$(BIN)/python -m tests.released.rolling_upgrade $(if $(RELEASE),--release $(RELEASE))
 
 MINUTES ?= 5
-# make crash [MINUTES=5] [SEED=1]
+# make crash [MINUTES=5] [SEED=1] [ISOLATION=serializable|repeatable-read|read-committed|mixed]
 crash: $(STAMP)
-	$(BIN)/python -m tests.faults.crash_loop --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
+	$(BIN)/python -m tests.faults.crash_loop --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(ISOLATION),--isolation $(ISOLATION))
 
-# make chaos [MINUTES=5] [SEED=1] [NODES=3] [NETWORK=proxy] [ELASTIC=1] [TLS=1] [PICTURE=chaos.svg]
+# make chaos [MINUTES=5] [SEED=1] [NODES=3] [NETWORK=proxy] [ELASTIC=1] [TLS=1] [PICTURE=chaos.svg] [ISOLATION=mixed]
 chaos: $(STAMP)
 	$(BIN)/python -m tests.faults.chaos --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(if $(NODES),--nodes $(NODES)) \
-		$(if $(NETWORK),--network $(NETWORK)) $(if $(ELASTIC),--elastic) $(if $(TLS),--tls) $(if $(PICTURE),--picture $(PICTURE))
+		$(if $(NETWORK),--network $(NETWORK)) $(if $(ELASTIC),--elastic) $(if $(TLS),--tls) $(if $(PICTURE),--picture $(PICTURE)) \
+		$(if $(ISOLATION),--isolation $(ISOLATION))
 
 # make ranges [RANGES=10000]: the cost of very many ranges
 ranges: $(STAMP)

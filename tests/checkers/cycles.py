@@ -92,8 +92,8 @@ class Dependencies:
         order = Kind.REALTIME if realtime else Kind(0)
         return [place for component in self._components(order | Kind.PROCESS, range(len(self.txns))) for place in component]
 
-    def anomalies(self, *, process: bool = True, realtime: bool = True) -> list[Anomaly]:
-        """Return the anomalies.  process, realtime: also use these orders."""
+    def anomalies(self, *, process: bool = True, realtime: bool = True, allows_skew: bool = False) -> list[Anomaly]:
+        """Return the anomalies.  process, realtime: also use these orders.  allows_skew: cycles with two rw edges or more are none."""
         if process:
             self._add_processes()
         found: list[Anomaly] = []
@@ -102,9 +102,9 @@ class Dependencies:
             explained: set[int] = set()
             for suffix, order in levels:
                 for part in self._components(order, component):
-                    if explained.isdisjoint(part):
+                    if explained.isdisjoint(part) and (worst := self._anomaly(part, order, suffix, allows_skew)) is not None:
                         explained.update(part)
-                        found.append(self._anomaly(part, order, suffix))
+                        found.append(worst)
         return found
 
     def _add_processes(self) -> None:
@@ -149,7 +149,7 @@ class Dependencies:
 
     # ---- Cycles ----
 
-    def _anomaly(self, component: list[int], order: Kind, suffix: str) -> Anomaly:
+    def _anomaly(self, component: list[int], order: Kind, suffix: str, allows_skew: bool) -> Anomaly | None:
         """Return the worst anomaly of a component: the first kind of cycle that it has."""
         for name, data in (("G0", Kind.WW), ("G1c", Kind.WW | Kind.WR)):
             for part in self._components(order, component, data):
@@ -158,6 +158,8 @@ class Dependencies:
         single = self._shortest_by(closing, component, Kind.WW | Kind.WR | order, positions)
         if single is not None:
             return self._explained("G-single" + suffix, single)
+        if allows_skew:
+            return None
         cycle = self._shortest_by(closing, component, Kind.WW | Kind.WR | ANTI | order)
         assert cycle is not None, f"no cycle among {component}"
         has_predicate = any(kind is Kind.PREDICATE_RW for _, kind, _ in cycle)

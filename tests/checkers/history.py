@@ -54,6 +54,14 @@ class Outcome(StrEnum):
     INFO = "info"
 
 
+class Level(StrEnum):
+    """The isolation level that a transaction was promised.  Only checkers of lists look at it."""
+
+    SERIALIZABLE = "serializable"
+    REPEATABLE_READ = "repeatable read"
+    READ_COMMITTED = "read committed"
+
+
 # ---- Micro-operations; positional, as histories are also written by hand ----
 
 
@@ -140,6 +148,7 @@ class Txn(msgspec.Struct, frozen=True, kw_only=True):
     ops: tuple[Op, ...] = ()
     ts: int | None = None  # the commit timestamp, if the client knows it
     error: str = ""  # the error message for `fail` or `info`
+    level: Level = Level.SERIALIZABLE
 
     def ended(self) -> int | None:
         """Return the time after which it can no longer take effect, or None."""
@@ -149,6 +158,7 @@ class Txn(msgspec.Struct, frozen=True, kw_only=True):
         """Describe it in one line."""
         until = "…" if self.completed is None else self.completed
         ts = "" if self.ts is None else f" at {self.ts}"
+        ts += "" if self.level is Level.SERIALIZABLE else f", {self.level}"
         return f"T{self.number} (process {self.process}, {self.invoked}–{until}, {self.outcome}{ts}): {'; '.join(map(describe, self.ops))}"
 
 
@@ -281,6 +291,7 @@ class Pending:
         self.process = process
         self.invoked = invoked
         self.ops: list[Op] = []
+        self.level = Level.SERIALIZABLE
         self.is_over = False
 
     def restart(self) -> None:
@@ -335,6 +346,7 @@ class Recorder:
             ops=ops,
             ts=ts,
             error=error,
+            level=pending.level,
         )
 
     def history(self, about: str = "") -> History:

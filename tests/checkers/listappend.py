@@ -14,7 +14,14 @@ order.  This gives the dependencies (`cycles`); an append that nobody has read c
     lost-update         two transactions appended to the same version of a list that both had read
     lost-write          an acknowledged append that the last read of the list, begun afterwards, does not have, nor any other read (with
                         real time only)
+    stale-read          under READ COMMITTED, a read without an append that was acknowledged before the reader began (with real time only)
     G0 … G2-item        see `cycles`; also -process and -realtime
+
+Transactions may have different levels (Adya's "mixed serialization graph").  A reader's level decides which cycles its rw edges may close:
+
+    SERIALIZABLE      none
+    REPEATABLE READ   those with two rw edges or more
+    READ COMMITTED    all.  Its reads of a list may also grow, until it appends: so only a read after its append shows a lost update
 
 Invariants:
 - Sound: a history that a strictly serializable system can produce has no anomaly.  Not complete: of versions that nobody read, nothing is
@@ -26,9 +33,10 @@ Invariants:
 Speed: linear in the elements that were read; 20,000 transactions take about a second.
 """
 
+import math
 from collections import defaultdict
 from collections.abc import Iterator
-from itertools import pairwise
+from itertools import accumulate, pairwise
 
 from tests.checkers.cycles import Dependencies, Kind
 from tests.checkers.history import (
@@ -37,6 +45,7 @@ from tests.checkers.history import (
     BadHistoryError,
     History,
     Key,
+    Level,
     Outcome,
     ReadList,
     Txn,
@@ -70,7 +79,9 @@ class _Check:
         self.reads: dict[Key, dict[Values, list[int]]] = defaultdict(dict)  # list and version → its readers, not counting own appends
         self.updates: dict[Key, dict[Values, list[int]]] = defaultdict(dict)  # the readers that then appended to the list
         self.last_read: dict[Key, int] = {}  # when the last acknowledged read of the list was invoked
-        self.dependencies = Dependencies(self.committed)
+        self.dependencies = Dependencies(self.committed)  # without the rw edges of weaker levels
+        has_snapshots = any(txn.level is Level.REPEATABLE_READ for txn in self.committed)
+        self.with_snapshots = Dependencies(self.committed) if has_snapshots else None  # also with those of REPEATABLE READ
 
     def run(self, *, process: bool, realtime: bool) -> list[Anomaly]:
         """Check transactions, then lists, then cycles."""
@@ -82,8 +93,12 @@ class _Check:
             self._check_updates(key)
             if realtime:
                 self._check_lost(key)
+                self._check_stale(key, order)
             self._depend(key, tuple(dict.fromkeys(order)))
-        return [*self.found, *self.dependencies.anomalies(process=process, realtime=realtime)]
+        cycles = self.dependencies.anomalies(process=process, realtime=realtime)
+        if not cycles and self.with_snapshots is not None:
+            cycles = self.with_snapshots.anomalies(process=process, realtime=realtime, allows_skew=True)
+        return [*self.found, *cycles]
 
     def _note(self, name: str, explanation: str, *txns: Txn) -> None:
         self.found.append(anomaly(name, explanation, *txns))
@@ -113,16 +128,19 @@ class _Check:
         own: dict[Key, Values] = {}  # its own appends
         seen: dict[Key, Values] = {}  # its reads of other transactions
         updated: set[Key] = set()
+        may_grow = txn.level is Level.READ_COMMITTED
         elements = [(op.key, op.value) for op in txn.ops if isinstance(op, Append)]
         for op in txn.ops:
             if isinstance(op, Append):
                 own[op.key] = (*own.get(op.key, ()), op.value)
-                if op.key in seen and op.key not in updated:
+                if op.key in seen and op.key not in updated and not may_grow:
                     updated.add(op.key)
                     self.updates[op.key].setdefault(seen[op.key], []).append(place)
             elif isinstance(op, ReadList):
                 key, mine = op.key, own.get(op.key, ())
                 others = op.values[: max(len(op.values) - len(mine), 0)]
+                if may_grow and key in seen and key not in updated and others[: len(seen[key])] == seen[key]:
+                    del seen[key]
                 if op.values[len(others) :] != mine or seen.get(key, others) != others:
                     expected = str([*seen[key], *mine]) if key in seen else f"something that ends in {list(mine)}"
                     self._note("internal", f"{describe(op)}, where its own earlier reads and appends make it {expected}", txn)
@@ -131,6 +149,9 @@ class _Check:
                 elif key not in seen:
                     seen[key] = others
                     self.reads[key].setdefault(others, []).append(place)
+                    if mine:
+                        updated.add(key)
+                        self.updates[key].setdefault(others, []).append(place)
                     if txn.outcome is Outcome.OK:
                         self.last_read[key] = max(self.last_read.get(key, txn.invoked), txn.invoked)
 
@@ -188,31 +209,47 @@ class _Check:
                 text = f"{value!r} was appended to {key} and acknowledged; no read has it, not even that at {last}"
                 self._note("lost-write", text, writer)
 
+    def _check_stale(self, key: Key, order: Values) -> None:
+        """Check the reads under READ COMMITTED.  At the other levels a stale read closes a cycle."""
+        ends = [math.inf if (writer := self.writers.get((key, value))) is None else writer.ended() or math.inf for value in order]
+        first_ends = [*reversed(list(accumulate(reversed(ends), min))), math.inf]
+        for version, readers in self.reads[key].items():
+            for reader in map(self.committed.__getitem__, readers):
+                if reader.level is Level.READ_COMMITTED and (ended := first_ends[len(version)]) < reader.invoked:
+                    self._note("stale-read", f"{key} was read without an append that was acknowledged at {ended}", reader)
+
     # ---- Dependencies ----
+
+    def _add(self, kind: Kind, before: int, after: int, text: str, *arguments: object) -> None:
+        level = self.committed[before].level if kind is Kind.RW else Level.SERIALIZABLE
+        if level is Level.SERIALIZABLE:
+            self.dependencies.add(kind, before, after, text, *arguments)
+        if self.with_snapshots is not None and level is not Level.READ_COMMITTED:
+            self.with_snapshots.add(kind, before, after, text, *arguments)
 
     def _depend(self, key: Key, order: Values) -> None:
         """Add the edges of one list, of which `order` is known."""
         writers = [self._committed_writer(key, value) for value in order]
         known = [(place, value) for place, value in zip(writers, order) if place is not None]
         for (before, value), (after, next_value) in pairwise(known):
-            self.dependencies.add(Kind.WW, before, after, "appended {1!r} to {0}, the other {2!r} right behind it", key, value, next_value)
+            self._add(Kind.WW, before, after, "appended {1!r} to {0}, the other {2!r} right behind it", key, value, next_value)
         seen = set(order)
         missing = [(self._committed_writer(key, value), value) for value in self.appended[key] if value not in seen]
         unseen = [(place, value) for place, value in missing if place is not None]
         if known:
             for place, value in unseen:
                 text = "appended {1!r} to {0}, the last that anybody read, the other {2!r}"
-                self.dependencies.add(Kind.WW, known[-1][0], place, text, key, known[-1][1], value)
+                self._add(Kind.WW, known[-1][0], place, text, key, known[-1][1], value)
         for version, readers in self.reads[key].items():
             after_it = self._after(writers, order, version, unseen)
             writer = self._committed_writer(key, version[-1]) if version else None
             for reader in readers:
                 if writer is not None:
                     text = "appended {1!r} to {0}, which the other read at its end"
-                    self.dependencies.add(Kind.WR, writer, reader, text, key, version[-1])
+                    self._add(Kind.WR, writer, reader, text, key, version[-1])
                 for place, value in after_it:
                     text = "read {0} as {2}, the other appended {1!r} behind that"
-                    self.dependencies.add(Kind.RW, reader, place, text, key, value, _Tail(version))
+                    self._add(Kind.RW, reader, place, text, key, value, _Tail(version))
 
     @staticmethod
     def _after(writers: list[int | None], order: Values, version: Values, unseen: list[tuple[int, Value]]) -> list[tuple[int, Value]]:

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.checkers import listappend
-from tests.checkers.history import Append, BadHistoryError, History, Op, Outcome, ReadList, Txn, Write
+from tests.checkers.history import Append, BadHistoryError, History, Level, Op, Outcome, ReadList, Txn, Write
 from tests.checkers.replay import is_explained
 from tests.checkers.serial import MOMENT, Execute, Mix, serial
 
@@ -406,3 +406,45 @@ def test_twenty_thousand_transactions_are_judged_in_seconds() -> None:
     (anomaly,) = listappend.check(replaced(history, each, position, ReadList(op.key, op.values[:-20])))
     assert anomaly.name.startswith("G-single")
     assert time.process_time() - began < 10  # two checks; the figure on an idle core is 2 s
+
+
+BY_LEVEL: dict[str, tuple[list[Txn], tuple[str, ...], tuple[str, ...], tuple[str, ...]]] = {
+    # claim: (history, anomalies if all are serializable, under REPEATABLE READ, under READ COMMITTED)
+    "write skew": ([txn(1, r("x"), a("y", 1)), txn(2, r("y"), a("x", 2)), txn(3, r("x", 2), r("y", 1))], ("G2-item",), (), ()),
+    "read skew": ([txn(1, a("x", 1), a("y", 1)), txn(2, r("x"), r("y", 1))], ("G-single",), ("G-single",), ()),
+    "a read that grows": ([txn(1, a("x", 1)), txn(2, r("x"), r("x", 1))], ("internal",), ("internal",), ()),
+    "a read that shrinks": ([txn(1, a("x", 1)), txn(2, r("x", 1), r("x"))], ("internal",), ("internal",), ("internal",)),
+    "each reads the other": ([txn(1, a("x", 1), r("y", 2)), txn(2, a("y", 2), r("x", 1))], ("G1c",), ("G1c",), ("G1c",)),
+    "a stale read": (
+        [txn(1, a("x", 1), at=(1, 2)), txn(2, r("x"), at=(3, 4)), txn(3, r("x", 1))],
+        ("G-single-realtime",),
+        ("G-single-realtime",),
+        ("stale-read",),
+    ),
+    "an append after an old read": (
+        [txn(1, r("x"), a("x", 1)), txn(2, r("x"), a("x", 2)), txn(3, r("x", 1, 2))],
+        ("lost-update", "G-single"),
+        ("lost-update", "G-single"),
+        (),
+    ),
+    "two appends to one version": (
+        [txn(1, a("x", 1), r("x", 1)), txn(2, a("x", 2), r("x", 2))],
+        ("lost-update", "G2-item"),
+        ("lost-update",),
+        ("lost-update",),
+    ),
+}
+
+
+@pytest.mark.parametrize("claim", BY_LEVEL)
+def test_each_level_allows_its_own_anomalies(claim: str) -> None:
+    txns, *expected = BY_LEVEL[claim]
+    found = [listappend.check(History([msgspec.structs.replace(one, level=level) for one in txns])) for level in Level]
+    assert [tuple([each.name for each in anomalies]) for anomalies in found] == expected
+
+
+def test_serializable_transactions_keep_their_promise_beside_weaker_ones() -> None:
+    writer = msgspec.structs.replace(txn(1, a("x", 1), a("y", 1)), level=Level.READ_COMMITTED)
+    assert [each.name for each in listappend.check(History([writer, txn(2, r("x"), r("y", 1))]))] == ["G-single"]
+    first, second, last = BY_LEVEL["write skew"][0]
+    assert not listappend.check(History([first, msgspec.structs.replace(second, level=Level.REPEATABLE_READ), last]))

@@ -6,7 +6,7 @@ run ends with a read of all lists, which needs no timestamp.
 
     order       a transaction that began after another one ended has no higher timestamp
     list-order  the appends of a list are not in the order of their timestamps
-    wrong-read  a read of a list differs from the appends below the transaction's timestamp
+    wrong-read  a serializable read of a list differs from the appends below the transaction's timestamp
 
 Invariants:
 - Transactions without a timestamp may be anywhere.  Their reads must still be prefixes of the final lists, whatever their outcome, because
@@ -17,7 +17,7 @@ Invariants:
 from collections import defaultdict
 from collections.abc import Iterator
 
-from tests.checkers.history import Anomaly, Append, History, Key, Outcome, ReadList, Txn, Value, anomaly
+from tests.checkers.history import Anomaly, Append, History, Key, Level, Outcome, ReadList, Txn, Value, anomaly
 
 Values = tuple[Value, ...]
 
@@ -70,7 +70,7 @@ def check_order(history: History) -> Iterator[Anomaly]:
 def _check_read(txn: Txn, key: Key, values: Values, last: Values, timestamps: list[int | None]) -> Iterator[Anomaly]:
     if last[: len(values)] != values:
         yield anomaly("wrong-read", f"{key} was read as {list(values)}, and became {list(last)}", txn)
-    elif txn.ts is not None:
+    elif txn.ts is not None and txn.level is Level.SERIALIZABLE:
         appended = {op.value for op in txn.ops if isinstance(op, Append) and op.key == key}
         for position, ts in enumerate(timestamps):
             if ts is not None and last[position] not in appended and (ts < txn.ts) != (position < len(values)):

@@ -4,10 +4,11 @@
         └─ history ─▶ checkers ─▶ verdict      (namespaces, or a proxy)             └─▶ timeline.svg: faults beside throughput
 
     python -m tests.faults.chaos --minutes 3 [--seed N] [--nodes 5] [--network namespaces|proxy] [--elastic] [--tls] [--picture FILE]
+                                 [--isolation serializable|repeatable-read|read-committed|mixed]
 
 A killed node loses any unsynced part of its log.  Faults may overlap.  Except for broken connections and a rare kill of all nodes, they
 always leave a quorum of nodes alone, and mostly one of each range.  With --elastic nodes also join and leave the cluster
-(`elastic`).  With --tls all connections are encrypted.
+(`elastic`).  With --tls all connections are encrypted.  --isolation sets the level of the transactions on lists.
 
 At the end all faults are healed.  Then every kind of client must make progress, every request must have an answer, no client may have
 received an internal error, no node may have ended by itself, and all histories must pass their checkers.  Otherwise the exit code is 1, and
@@ -79,7 +80,9 @@ class Chaos:
         *,
         is_elastic: bool = False,
         has_tls: bool = False,
+        isolation: str = "serializable",
     ) -> None:
+        self.levels = chaos_clients.ISOLATIONS[isolation]
         self.chance = random.Random(seed)
         self.network = network
         self.kinds = KINDS | network.faults
@@ -139,6 +142,8 @@ class Chaos:
             for _ in range(count):
                 number += 1
                 client = kind(lambda: self.cluster.url, number, self.chance.getrandbits(32), self.recorders[name], self._stop)
+                if kind is ListAppender:
+                    client.levels = self.levels
                 self.clients.append(client)
                 client.start()
         until = self.began + seconds
@@ -415,6 +420,7 @@ def main() -> int:
     parser.add_argument("--network", choices=("auto", "namespaces", "proxy"), default="auto")
     parser.add_argument("--elastic", action="store_true", help="nodes join, are drained and decommissioned, and die for good")
     parser.add_argument("--tls", action="store_true", help="with certificates; only in namespaces, as the proxy reads who connects")
+    parser.add_argument("--isolation", choices=chaos_clients.ISOLATIONS, default="serializable", help="of the transactions on lists")
     parser.add_argument("--picture", type=Path, default=Path(tempfile.gettempdir()) / "dsdb-chaos.svg")
     arguments = parser.parse_args()
     if arguments.tls and arguments.network == "proxy":
@@ -431,7 +437,7 @@ def main() -> int:
     seed = random.SystemRandom().randrange(1 << 32) if arguments.seed is None else arguments.seed
     network = CutNetwork() if arguments.network == "proxy" or not namespaces.is_inside() else NamespaceNetwork()
     through = "network namespaces" if isinstance(network, NamespaceNetwork) else "a proxy"
-    how = f"{', elastic' if arguments.elastic else ''}{', TLS' if arguments.tls else ''}"
+    how = f"{', elastic' if arguments.elastic else ''}{', TLS' if arguments.tls else ''}, lists {arguments.isolation}"
     print(f"seed {seed}, {arguments.nodes} nodes through {through}{how}, {arguments.minutes:g} minutes", flush=True)
     directory = Path(tempfile.mkdtemp(prefix="dsdb-chaos-"))
     try:
@@ -444,6 +450,7 @@ def main() -> int:
             arguments.picture,
             is_elastic=arguments.elastic,
             has_tls=arguments.tls,
+            isolation=arguments.isolation,
         )
     except (KeyboardInterrupt, SystemExit):
         shutil.rmtree(directory)
@@ -466,9 +473,10 @@ def run(
     *,
     is_elastic: bool = False,
     has_tls: bool = False,
+    isolation: str = "serializable",
 ) -> list[str]:
     """Run once, print a report and draw the timeline.  Returns what is wrong."""
-    chaos = Chaos(directory, seed, nodes, network, is_elastic=is_elastic, has_tls=has_tls)
+    chaos = Chaos(directory, seed, nodes, network, is_elastic=is_elastic, has_tls=has_tls, isolation=isolation)
     try:
         faults: list[str] = []
         try:

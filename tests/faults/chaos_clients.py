@@ -14,11 +14,11 @@ import random
 import re
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 import dsdb
 from dsdb.driver.connection import Connection
-from tests.checkers.history import Append, Insert, Op, Pending, Read, ReadList, Recorder, Scan, Write
+from tests.checkers.history import Append, Insert, Level, Op, Pending, Read, ReadList, Recorder, Scan, Write
 from tests.faults.verdict import Told
 
 LISTS, ACCOUNTS, REGISTERS = 12, 24, 8
@@ -26,6 +26,8 @@ BALANCE = 100
 _PARTICULARS = re.compile(r"b'(?:[^'\\]|\\.)*'|b\"(?:[^\"\\]|\\.)*\"|[0-9a-f]{8,}|\d{2,}|\(\d+\)")
 PATIENCE_S = 8
 """Statement timeout, in seconds."""
+ISOLATIONS: dict[str, Sequence[Level]] = {level.replace(" ", "-"): (level,) for level in Level} | {"mixed": tuple(Level)}
+"""Value of --isolation → the levels from which each transaction on lists draws one."""
 RECONNECTS = 0.1
 """Share of the failed transactions after which the client reconnects.  After the others the driver must find another node."""
 
@@ -79,6 +81,7 @@ class Client(threading.Thread):
         self.chance = random.Random(seed)
         self._url, self._process, self._recorder, self._stop_asked = url, number, recorder, stop
         self.error: BaseException | None = None
+        self.levels: Sequence[Level] = (Level.SERIALIZABLE,)
 
     def run(self) -> None:
         connection: Connection | None = None
@@ -102,11 +105,15 @@ class Client(threading.Thread):
 
     def connect(self) -> Connection:
         """Connect to one of the nodes."""
-        return dsdb.connect(f"{self._url()}load_balance=random&statement_timeout={PATIENCE_S}s")
+        mode = "" if self.levels == (Level.SERIALIZABLE,) else "&isolation_mode=postgres"
+        return dsdb.connect(f"{self._url()}load_balance=random&statement_timeout={PATIENCE_S}s{mode}")
 
     def _one(self, connection: Connection) -> bool:
         pending = self._recorder.begin(self._process)
+        pending.level = self.chance.choice(self.levels)
         try:
+            if self.levels != (Level.SERIALIZABLE,):
+                connection.execute(f"SET TRANSACTION ISOLATION LEVEL {pending.level}")
             self.work(connection, pending.ops)
         except dsdb.UnknownOutcome as error:
             self._recorder.info(pending, str(error))
@@ -138,6 +145,8 @@ class ListAppender(Client):
                 value = self._process % 1000 * 10_000_000 + self._appended
                 connection.execute("UPDATE lists SET v = v || ? WHERE k = ?", (f",{value}", key))
                 ops.append(Append(key, value))
+                if self.chance.random() < 0.3:
+                    ops.append(read_list(connection, key))
             else:
                 ops.append(read_list(connection, key))
         connection.commit()

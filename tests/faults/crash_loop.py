@@ -3,9 +3,10 @@
     writers ─ INSERT ─▶ three nodes, RocksDB ◀─ SIGKILL, cut the log's unsynced tail, restart ─ the loop
                                              ◀─ SELECT everything, compare with what the writers were told ─
 
-    python -m tests.faults.crash_loop --minutes 5 [--seed N]
+    python -m tests.faults.crash_loop --minutes 5 [--seed N] [--isolation serializable|repeatable-read|read-committed|mixed]
 
 Each round kills one, two or three nodes.  The exit code is 1 if an acknowledged row is missing or a refused one exists.
+With --isolation, further clients append to lists at this level, and `listappend` checks their history.
 """
 
 import argparse
@@ -22,11 +23,15 @@ from pathlib import Path
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from dsdb.driver.connection import Connection
+from tests.checkers import listappend
+from tests.checkers.history import explain
 from tests.cluster.writer import Writer
+from tests.faults import chaos_clients
+from tests.faults.chaos_clients import ListAppender, SharedRecorder
 from tests.faults.node_main import lose_unsynced
 
 LAUNCHER = (sys.executable, str(Path(__file__).parent / "node_main.py"))
-WRITERS = 3
+WRITERS = APPENDERS = 3
 PROGRESS_S = 90.0
 """Time limit for new writes after all nodes were killed, on a busy machine."""
 
@@ -34,7 +39,7 @@ PROGRESS_S = 90.0
 class CrashLoop:
     """The cluster, its writers, and the results of the rounds."""
 
-    def __init__(self, directory: Path, seed: int) -> None:
+    def __init__(self, directory: Path, seed: int, isolation: str | None = None) -> None:
         self.chance = random.Random(seed)
         self.rounds = self.kills = self.bytes_lost = 0
         self.starts_s: list[float] = []
@@ -44,6 +49,14 @@ class CrashLoop:
         self.faults: list[str] = []
         self.cluster = ProcessCluster(directory, nodes=3, launcher=LAUNCHER)
         self.writers: list[Writer] = []
+        self.lists = SharedRecorder(time.monotonic_ns)
+        self._stop = threading.Event()
+        self._appenders: list[ListAppender] = []
+        if isolation is not None:
+            for number in range(1, APPENDERS + 1):
+                appender = ListAppender(lambda: f"{self.cluster.url}?", number, self.chance.getrandbits(32), self.lists, self._stop)
+                appender.levels = chaos_clients.ISOLATIONS[isolation]
+                self._appenders.append(appender)
 
     def run(self, *, seconds: float, rounds_min: int = 1) -> None:
         """Write, kill and check for some time, then stop the writers and check a last time."""
@@ -55,7 +68,10 @@ class CrashLoop:
             for writer in self.writers:
                 writer.stop()
             self._check(is_final=True)
+            if self._appenders:
+                self._check_lists()
         finally:
+            self._stop.set()
             self.cluster.close()
 
     def _begin(self) -> None:
@@ -65,8 +81,10 @@ class CrashLoop:
                 connection.execute(f"CREATE TABLE written{number} (n INT PRIMARY KEY)")
         for number in range(WRITERS):
             self.writers.append(Writer(f"{self.cluster.url}?load_balance=random&statement_timeout=8s", f"written{number}"))
-        for writer in self.writers:
-            writer.start()
+        if self._appenders:
+            chaos_clients.make_tables(f"{self.cluster.url}?")
+        for thread in (*self.writers, *self._appenders):
+            thread.start()
         self._wait_progress(20)
 
     def _round(self) -> None:
@@ -107,9 +125,23 @@ class CrashLoop:
                 if is_final and (strangers := sorted(found - acknowledged - set(writer.unknown))):
                     self.faults.append(f"written{number} has {len(strangers)} rows that nobody wrote: {strangers[:10]}")
 
+    def _check_lists(self) -> None:
+        self._stop.set()
+        for appender in self._appenders:
+            appender.join(PROGRESS_S)
+            if appender.error is not None or appender.is_alive():
+                self.faults.append(f"a client of lists has failed, or waits for an answer: {appender.error!r}")
+        last = self.lists.begin(999)
+        with dsdb.connect(self.cluster.url, autocommit=True) as connection:
+            last.ops += [chaos_clients.read_list(connection, key) for key in range(chaos_clients.LISTS)]
+        self.lists.ok(last)
+        if found := listappend.check(self.lists.recorder.history("lists")):
+            self.faults.append(f"lists: {explain(found)}")
+
     def report(self) -> str:
         """Return a summary."""
         counts = [sum(len(getattr(writer, name)) for writer in self.writers) for name in ("acknowledged", "unknown", "refused")]
+        lists = self.lists
         pause = max(writer.longest_pause_s for writer in self.writers)
         spent = [
             f"{what} {statistics.median(times):.1f} s in the median, {max(times):.1f} s at most"
@@ -119,6 +151,7 @@ class CrashLoop:
         lines = [
             f"{self.rounds} rounds, {self.kills} kills, {self.bytes_lost} unsynced bytes cut off",
             "rows: {} acknowledged, {} of unknown outcome, {} refused".format(*counts) + f"; longest pause of a writer {pause:.1f} s",
+            *([f"lists: {len(lists.committed)} committed, {lists.failed} failed, {lists.unknown} unknown"] if self._appenders else []),
             "; ".join(spent),
             *self.faults,
             "FAULTS WERE FOUND" if self.faults else "nothing acknowledged was lost",
@@ -142,11 +175,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--minutes", type=float, default=5.0)
     parser.add_argument("--seed", type=int, default=None)
+    parser.add_argument("--isolation", choices=chaos_clients.ISOLATIONS, help="also append to lists, at this level")
     arguments = parser.parse_args()
     seed = random.SystemRandom().randrange(1 << 32) if arguments.seed is None else arguments.seed
     print(f"seed {seed}, {arguments.minutes:g} minutes", flush=True)
     directory = Path(tempfile.mkdtemp(prefix="dsdb-crash-"))
-    loop = CrashLoop(directory, seed)
+    loop = CrashLoop(directory, seed, arguments.isolation)
     try:
         loop.run(seconds=arguments.minutes * 60)
     except TimeoutError as error:

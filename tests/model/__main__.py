@@ -23,6 +23,7 @@ def arguments(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--first-seed", type=int, default=0)
     parser.add_argument("--stop-after", type=int, default=10, help="so many violations are enough; 0: never (default: %(default)s)")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes (default: %(default)s)")
+    parser.add_argument("--levels", action="store_true", help="clients have different isolation levels")
     parser.add_argument("--seed", type=int, help="print one history, every request and its answer")
     parser.add_argument("--scenarios", action="store_true", help="print what the written scenarios come to")
     parser.add_argument("--early-intents", type=int, metavar="HISTORIES", help="the smaller model of intents laid early")
@@ -30,12 +31,12 @@ def arguments(argv: list[str]) -> argparse.Namespace:
     return parser.parse_args(argv)
 
 
-def show(seed: int, off: frozenset[str]) -> bool:
+def show(seed: int, off: frozenset[str], is_mixed: bool) -> bool:
     """Print one history; gives whether it is right."""
-    kind, world, clients = history(seed, off, trace=True)
+    kind, world, clients = history(seed, off, trace=True, is_mixed=is_mixed)
     for client in clients:
         attempts = [(attempt.id, attempt.read_ts, attempt.commit_ts, attempt.reads, attempt.writes) for attempt in client.attempts]
-        print(client.id, client.program, client.invoked, client.returned, client.told, attempts)
+        print(client.id, client.level, client.program, client.invoked, client.returned, client.told, attempts)
     for rg in world.ranges:
         print(rg.keys, rg.versions, rg.intents, rg.records)
     print("past", world.past)
@@ -57,7 +58,7 @@ def main(argv: list[str]) -> int:
     if asked.lock_waits:
         return 0 if lock_waits.show(asked.lock_waits) else 1
     if asked.seed is not None:
-        return 0 if show(asked.seed, next(iter(offs.values()))) else 1
+        return 0 if show(asked.seed, next(iter(offs.values())), asked.levels) else 1
     histories = asked.histories or (FOREVER_HISTORIES if asked.minutes else 12_000)
     broken = False
     with multiprocessing.Pool(asked.jobs) as pool:
@@ -65,7 +66,7 @@ def main(argv: list[str]) -> int:
             begin = time.monotonic()
             until = begin + 60 * asked.minutes if asked.minutes else None
             seeds = range(asked.first_seed, asked.first_seed + histories)
-            tally = campaign(off, seeds, asked.stop_after, until, pool.map, asked.jobs)
+            tally = campaign(off, seeds, asked.stop_after, until, pool.map, asked.jobs, asked.levels)
             print(tally.line(name, time.monotonic() - begin), flush=True)
             if not off:
                 print("  " + ", ".join(f"{what} {n}" for what, n in sorted(tally.seen.items())), flush=True)

@@ -7,7 +7,7 @@ concurrently, or None to let others continue.  They are resumed with the reply, 
 from __future__ import annotations
 
 from collections.abc import Generator
-from typing import Any
+from typing import Any, NamedTuple
 
 from tests.model.leaseholder import Ignored, Range
 from tests.model.state import MISMATCH, TIMEOUT, AttemptId, Intent, Record
@@ -21,12 +21,22 @@ Steps = Generator[Any, Any, Any]
 SWEEP_ROUNDS = 8
 
 
+class Snapshot(NamedTuple):
+    """A statement under READ COMMITTED, or a transaction under REPEATABLE READ."""
+
+    invoked: int
+    reads: list[tuple[str, Any]]
+    written: list[tuple[int, str]]
+    """(sequence, key) of its writes that were not rolled back."""
+
+
 class Attempt:
     """One execution of a client transaction; a restart is a new attempt with a new id."""
 
     __slots__ = (
         *("anchor", "client", "commit_ts", "first_ts", "id", "ignored", "laid", "may_be_staged", "misread", "read_ts", "reads", "seq"),
         *("mark", "spans", "statements", "was_one", "writes"),
+        *("checked", "checks", "latest", "level", "present", "savepoint", "since", "snapshots"),
     )
 
     def __init__(self, attempt: AttemptId, client: Any) -> None:
@@ -56,6 +66,19 @@ class Attempt:
         """Whether a stage was acknowledged, or sent without an answer."""
         self.was_one = False
         """Whether a one-range commit was sent."""
+        # The rest serves `levels`.
+        self.level = "serializable"
+        self.present: dict[str, tuple[int, int]] = {}
+        """key → (low, sequence) of an existence check that found a row."""
+        self.checks: dict[str, tuple[int, int]] = {}
+        """key → (low, sequence) of a key that must stay unchanged, below SERIALIZABLE."""
+        self.latest = self.savepoint = 0
+        """The highest timestamp of its reads; the sequence at its savepoint."""
+        self.since: int | None = None
+        """A flush fails on a version above it."""
+        self.checked: list[tuple[int, str, Any]] = []
+        """(sequence, key, value) of the reads that must hold at its commit, which `verdict` checks."""
+        self.snapshots: list[Snapshot] = []
 
     def write(self, key: str, value: Any) -> None:
         """Buffer a write."""

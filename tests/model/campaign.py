@@ -55,13 +55,13 @@ def rules_of(name: str) -> frozenset[str]:
     return off
 
 
-def batch(args: tuple[frozenset[str], int, int, int]) -> Tally:
-    """Run histories.  Arguments: removed rules, first seed, number of histories, violations after which to stop (0: never)."""
-    off, first, count, stop = args
+def batch(args: tuple[frozenset[str], int, int, int, bool]) -> Tally:
+    """Run histories.  Arguments: removed rules, first seed, number of histories, violations after which to stop (0: never), is_mixed."""
+    off, first, count, stop, is_mixed = args
     violations, told, seen = Counter[str](), Counter[str](), Counter[str]()
     first_seed, done = None, 0
     for seed in range(first, first + count):
-        kind, world, clients = history(seed, off)
+        kind, world, clients = history(seed, off, is_mixed=is_mixed)
         done += 1
         seen.update(world.seen)
         told.update(client.told for client in clients)
@@ -73,11 +73,13 @@ def batch(args: tuple[frozenset[str], int, int, int]) -> Tally:
     return Tally(done, violations, told, seen, first_seed)
 
 
-def campaign(off: frozenset[str], seeds: range, stop: int = 0, until: float | None = None, run: Run = map, jobs: int = 1) -> Tally:
+def campaign(
+    off: frozenset[str], seeds: range, stop: int = 0, until: float | None = None, run: Run = map, jobs: int = 1, is_mixed: bool = False
+) -> Tally:
     """Run the histories of `seeds`, until `stop` violations (0: all of them) or `until` on the monotonic clock."""
     total = NOTHING
     starts = range(seeds.start, seeds.stop, BATCH_HISTORIES)
-    todo = ((off, first, min(BATCH_HISTORIES, seeds.stop - first), stop) for first in starts)
+    todo = ((off, first, min(BATCH_HISTORIES, seeds.stop - first), stop, is_mixed) for first in starts)
     for part in parts(todo, 2 * jobs):
         for tally in run(batch, part):
             total = total.plus(tally)

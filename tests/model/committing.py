@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.model.anyone import Anyone, Attempt, Steps
+from tests.model.anyone import NEVER, Anyone, Attempt, Steps
 from tests.model.leaseholder import Range
 from tests.model.state import MISMATCH, TIMEOUT
 
@@ -27,6 +27,8 @@ class Committing(Anyone):
 
     def refresh(self, attempt: Attempt, ts: int, skip: tuple[str, ...] = ()) -> Steps:
         """Refresh all spans over (read_ts, ts], except `skip`.  Returns whether nothing has changed."""
+        if attempt.present and not (yield from self.refresh_present(attempt, list(attempt.present), ts)):
+            return False
         todo = [k for k in attempt.spans if k not in skip]
         for _ in range(REFRESH_TRIES_MAX):
             while todo:
@@ -45,6 +47,19 @@ class Committing(Anyone):
             else:
                 return True
         return False
+
+    def refresh_present(self, attempt: Attempt, keys: list[str], ts: int) -> Steps:
+        """Read keys at ts, as any read does: with the attempt's own intents.  Returns whether all have rows."""
+        for k in keys if "exist_refresh" not in self.off else ():
+            for _ in range(REFRESH_TRIES_MAX):
+                reply = yield from self.ask(k, Range.read, attempt.id, attempt.ignored, [k], ts, None, NEVER)
+                if reply is TIMEOUT or reply[0] != "intent":
+                    break
+                yield from self.clear(attempt, reply, ts, False)
+            if reply is TIMEOUT or reply[0] != "ok" or reply[1][k] is None:
+                return False
+            self.world.seen["existence refreshed"] += 1
+        return True
 
     def choose_first_ts(self, ts: int) -> int:
         """Choose first_ts: any timestamp that was issued before, even before the transaction began."""
@@ -65,7 +80,7 @@ class Committing(Anyone):
             rg = self.world.at[next(iter(attempt.writes))]
             # Repeat this before each send, because a split may have moved reads to another range.
             local = {k: existed for k, existed in attempt.spans.items() if self.world.at[k] is rg}
-            all_local = len(local) == len(attempt.spans)
+            all_local = len(local) == len(attempt.spans) and (not attempt.present or "exist_gateway" in self.off)
             if ts > attempt.read_ts and not all_local and not (yield from self.refresh(attempt, ts, tuple(local))):
                 break
             args = (attempt.id, attempt.first_ts, attempt.ignored, attempt.writes, local, attempt.read_ts, ts, all_local)
@@ -114,11 +129,11 @@ class Committing(Anyone):
     def prewrite(self, attempt: Attempt, key: str, ts: int, value: Any, seq: int = 0) -> Steps:
         """Lay one intent.  Returns ("ok", its timestamp), ("fail",) or TIMEOUT."""
         for _ in range(PREWRITE_TRIES_MAX):
-            intent = (attempt.id, key, value, ts, attempt.anchor, attempt.first_ts, seq, attempt.mark or 0)
+            intent = (attempt.id, key, value, ts, attempt.anchor, attempt.first_ts, seq, attempt.mark or 0, attempt.since)
             reply = yield from self.ask(key, Range.prewrite, *intent)
             if reply is TIMEOUT or reply[0] == "ok":
                 return reply
-            if self.world.chance(0.1):
+            if reply[0] != "intent" or self.world.chance(0.1):
                 return ("fail",)
             if self.world.chance(0.7):
                 yield from self.clear(attempt, reply, ts, True)

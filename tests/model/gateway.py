@@ -18,6 +18,8 @@ class Client:
 
     def __init__(self, number: int, program: Program) -> None:
         self.id, self.program = number, program
+        self.level: str | None = None
+        """Its isolation level, in a history of mixed levels."""
         self.invoked = self.returned = None
         self.told = "unknown"
         self.attempt: Attempt | None = None
@@ -157,7 +159,7 @@ class Gateway(Flushing):
             if outcome == "moved":
                 outcome = yield from self.commit_many(attempt)
                 world.start(self.finish_many(attempt, outcome) if outcome != "unknown" else nothing(), client)
-        if any(op == "u" for op, _ in client.program):
+        if any(op in "ul" for op, _ in client.program):
             world.start(self.unlock_all(attempt), client)
         if outcome == "refused" and world.chance(0.5):
             return "restart"

@@ -1,20 +1,37 @@
 """Runs one history from a seed: creates the world and its clients, runs them, ends all faults and checks the result."""
 
 from tests.model.gateway import Client, Gateway
+from tests.model.levels import LEVELS, MixedGateway, mixed_programs
+from tests.model.rules import LEVEL_RULES
 from tests.model.verdict import verdict
 from tests.model.workload import programs
 from tests.model.world import World
 
 
-def history(seed: int, off: frozenset[str] = frozenset(), trace: bool = False) -> tuple[str | None, World, list[Client]]:
-    """Run one history without the rules `off`.  Returns the kind of violation or None, the world at its end, and the clients."""
+def history(
+    seed: int, off: frozenset[str] = frozenset(), trace: bool = False, is_mixed: bool = False
+) -> tuple[str | None, World, list[Client]]:
+    """Run one history without the rules `off`.  Returns the kind of violation or None, the world at its end, and the clients.
+
+    is_mixed: the clients have different isolation levels, as they also do if a rule about levels is removed.
+    """
     world = World(seed, off, trace)
     rng = world.rng
-    gateway = Gateway(world)
-    made = programs(rng, world.keys, world.p_flush)
-    if world.drill:
-        made[:2] = [[("w", k) for k in rng.sample(world.keys, 2)] for _ in range(2)]
-    clients = [Client(number, program) for number, program in enumerate(made)]
+    if is_mixed or not off.isdisjoint(LEVEL_RULES):
+        gateway: Gateway = MixedGateway(world)
+        first = [Client(0, [("w", k) for k in world.keys])]
+        # Existence checks need rows.
+        world.start(gateway.run(first[0]), first[0])
+        world.run()
+        clients = [Client(number, program) for number, program in enumerate(mixed_programs(rng, world.keys, world.p_flush), 1)]
+        for client in clients:
+            client.level = rng.choice((*LEVELS, LEVELS[-1]))
+    else:
+        gateway, first = Gateway(world), []
+        made = programs(rng, world.keys, world.p_flush)
+        if world.drill:
+            made[:2] = [[("w", k) for k in rng.sample(world.keys, 2)] for _ in range(2)]
+        clients = [Client(number, program) for number, program in enumerate(made)]
     for client in clients:
         if rng.random() < world.p_crash:
             client.crash_at = rng.randint(4, 30)
@@ -33,4 +50,5 @@ def history(seed: int, off: frozenset[str] = frozenset(), trace: bool = False) -
     if not world.problem:
         world.start(gateway.sweep())
         world.run()
+    clients = first + clients
     return verdict(world, clients), world, clients

@@ -25,9 +25,7 @@ class Range(Splitting):
 
     # ---- Reads ----
 
-    def read(
-        self, attempt: AttemptId, ignored: Ignored, keys: list[str], ts: int, lock: AttemptId | None, own: Own = None
-    ) -> object:
+    def read(self, attempt: AttemptId, ignored: Ignored, keys: list[str], ts: int, lock: AttemptId | None, own: Own = None) -> object:
         """Return values at ts, or the first foreign intent that may matter.
 
         lock: the attempt that wants an unreplicated lock.  own: key → sequence of the reader's own write there; or its mark.
@@ -222,9 +220,18 @@ class Range(Splitting):
     # ---- Many-range commit: intents ----
 
     def prewrite(
-        self, attempt: AttemptId, key: str, value: Any, ts: int, anchor: str, first_ts: int, seq: int = 0, mark: int = 0
+        self,
+        attempt: AttemptId,
+        key: str,
+        value: Any,
+        ts: int,
+        anchor: str,
+        first_ts: int,
+        seq: int = 0,
+        mark: int = 0,
+        since: int | None = None,
     ) -> object:
-        """Lay an intent at or above ts.  It keeps the write that stood at the mark."""
+        """Lay an intent at or above ts.  It keeps the write that stood at the mark.  since: a version above it is a conflict."""
         if self.lacks((key,)):
             return MISMATCH
         if self.latched((key,)):
@@ -234,6 +241,11 @@ class Range(Splitting):
             return "intent", key, intent, None
         if intent and (intent.seq == seq or (intent.seq > seq and "flush_sequence" not in self.off)):
             return "ok", intent.ts
+        if since is not None and not intent:
+            if since < self.threshold and "level_flush_gc" not in self.off:
+                return ("below",)
+            if self.versions[key] and self.versions[key][-1][0] > since:
+                return ("conflict",)
         bound = self.bump(key, ts, attempt)
         kept = None
         if intent and "mark_kept" not in self.off:

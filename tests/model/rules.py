@@ -1,5 +1,23 @@
 """Names of the rules of the commit protocol that the model can remove (`python -m tests.model NAME`)."""
 
+LEVEL_RULES: dict[str, str] = {
+    "level_statement": "under READ COMMITTED each statement takes a fresh timestamp",
+    "level_written": "below SERIALIZABLE the commit checks every written key",
+    "level_locked": "... and every locked read, as its lock may be lost",
+    "level_checked": "... and every checked read",
+    "level_low": "... each from its own timestamp, not from that of the last statement",
+    "level_lowest": "... and from the lowest one, if there are several",
+    "level_rollback": "a rollback keeps a check that was first made before the savepoint",
+    "level_commit_latest": "the commit lies at or above the timestamps of all reads, also of plain ones",
+    "level_flush_checked": "a flush fails on a version above the statement's timestamp",
+    "level_flush_refresh": "... after the checks of its keys are refreshed up to that timestamp",
+    "level_flush_gc": "... which must not lie below the garbage collection threshold",
+    "exist_refresh": "a key that was found to exist is read again at the commit timestamp",
+    "exist_written": "... or refreshed as any read if the transaction writes it, as its own intent would pass for the row",
+    "exist_gateway": "... so the leaseholder of a one-range commit does not choose another timestamp",
+}
+"""Rules that act only in histories of mixed levels."""
+
 RULES: dict[str, str] = {
     # oracle
     "oracle_fence": "an oracle leaseholder stops before the next one starts",
@@ -107,4 +125,5 @@ RULES: dict[str, str] = {
     "closed_lease": "... and is promised by a leaseholder alone",
     "closed_issued": "what is closed was issued before",
     "resolved_intents": "a follower does not read at or above an intent that is not resolved",
+    **LEVEL_RULES,
 }

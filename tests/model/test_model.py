@@ -52,6 +52,12 @@ CAUGHT_WITHIN_HISTORIES = {
     "mark_kept": 200,
     "mark_layers": 200,
     "full_verdicts": 1000,
+    "level_statement": 600,
+    "level_written": 200,
+    "level_low": 600,
+    "level_flush_checked": 600,
+    "exist_refresh": 400,
+    "exist_gateway": 400,
 }
 """Removed rule → number of histories from seed 0 that suffice to find a violation."""
 
@@ -62,6 +68,12 @@ def test_histories_hold_and_rare_events_happen() -> None:
     assert tally.done == len(SEEDS)
     too_few = {what: tally.seen[what] for what, least in AT_LEAST.items() if tally.seen[what] < least}
     assert not too_few, too_few
+
+
+def test_histories_of_mixed_levels_hold() -> None:
+    tally = campaign(frozenset(), range(500), is_mixed=True)
+    assert not tally.bad, f"{tally.violations}, first with seed {tally.first_seed}"
+    assert min(tally.seen[what] for what in ("checks settled", "existence refreshed", "flushed commit", "statement run again")) >= 5
 
 
 @pytest.mark.parametrize(("rule", "histories"), CAUGHT_WITHIN_HISTORIES.items())

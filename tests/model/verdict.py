@@ -1,20 +1,26 @@
 """Checks a history.  Kinds of violations:
 
-order   no serial order of the committed transactions explains their reads and respects real time
+order   no serial order of the committed transactions explains their reads and respects real time; below SERIALIZABLE only locked and
+        checked reads count
 lost    an acknowledged transaction is not visible as a whole at one timestamp
 zombie  an aborted transaction is visible, or a write that no client requested
 twice   one client transaction is applied more than once, including restarts, or writes a key in two versions
 past    a read of the past (at the leaseholder, or on a follower at or below the closed timestamp) has another result later
+dirty   below SERIALIZABLE: a read returned a value that no transaction has committed
+view    ... no one state between its start and its commit explains the plain reads of a statement, or under REPEATABLE READ of all
+update  ... another transaction wrote a key between that state and the commit that overwrote it
 own     a transaction did not read its own write
 stuck   an intent or a record cannot be cleaned up, or a task waits for ever
 """
 
 import itertools
 from collections import defaultdict
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from tests.model.anyone import NEVER
+from tests.model.anyone import NEVER, Snapshot
 from tests.model.gateway import Client
+from tests.model.levels import PRESENT, SERIALIZABLE
 from tests.model.state import AttemptId
 from tests.model.world import World
 
@@ -30,6 +36,7 @@ class Committed(NamedTuple):
     returned: int
     reads: list[tuple[str, Any]]
     writes: dict[str, Any]
+    snapshots: Sequence[Snapshot] = ()
 
 
 def verdict(world: World, clients: list[Client]) -> str | None:
@@ -56,6 +63,10 @@ def verdict(world: World, clients: list[Client]) -> str | None:
             committed.append(found)
     if not past_is_final(world, final):
         return "past"
+    for txn in committed:
+        for snapshot in txn.snapshots:
+            if kind := snapshot_violation(snapshot, txn, committed, final):
+                return kind
     return None if serializable(committed) else "order"
 
 
@@ -83,7 +94,30 @@ def effect(client: Client, applied: Applied) -> Committed | str | None:
         ts = attempt.commit_ts if attempt.commit_ts is not None else 0
     else:
         return None
-    return Committed(ts, client.invoked, client.returned if client.returned is not None else NEVER, attempt.reads, attempt.writes)
+    returned = client.returned if client.returned is not None else NEVER
+    if attempt.level == SERIALIZABLE:
+        return Committed(ts, client.invoked, returned, attempt.reads, attempt.writes)
+    return Committed(ts, client.invoked, returned, [read[1:] for read in attempt.checked], attempt.writes, attempt.snapshots)
+
+
+def snapshot_violation(
+    snapshot: Snapshot, txn: Committed, committed: list[Committed], final: dict[str, list[tuple[int, Any]]]
+) -> str | None:
+    """Look for a state of the database that explains a snapshot, and return the kind of violation if there is none."""
+    if any(value is not None and all(value != version for _, version in final[k]) for k, value in snapshot.reads):
+        return "dirty"
+    others = [other for other in committed if other is not txn and other.writes]
+    least = max([other.ts for other in others if other.returned < snapshot.invoked], default=0)
+    most = txn.ts if txn.writes else NEVER
+
+    def value_at(key: str, ts: int) -> Any:
+        return next((value for at, value in reversed(final[key]) if at <= ts and (at != txn.ts or key not in txn.writes)), None)
+
+    states = [ts for ts in {least, *[other.ts for other in others]} if least <= ts <= most]
+    states = [ts for ts in states if all(value_at(k, ts) == value for k, value in snapshot.reads)]
+    if not states:
+        return "view"
+    return "update" if any(max(states) < at < txn.ts for _, k in snapshot.written for at, _ in final[k]) else None
 
 
 def past_is_final(world: World, final: dict[str, list[tuple[int, Any]]]) -> bool:
@@ -117,7 +151,7 @@ def replays(order: tuple[Committed, ...] | list[Committed]) -> bool:
     state: dict[str, Any] = {}
     for txn in order:
         for k, value in txn.reads:
-            if state.get(k) != value:
+            if state.get(k) is None if value == PRESENT else state.get(k) != value:
                 return False
         state.update(txn.writes)
     return True

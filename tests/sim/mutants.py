@@ -20,6 +20,7 @@ from tests.sim import (
     elastic_mutants,
     fold_mutants,
     ingest_mutants,
+    level_mutants,
     merge_mutants,
     node_mutants,
     notify_mutants,
@@ -63,6 +64,7 @@ def planted(first: int = 1) -> Iterator[Planted]:
         *elastic_mutants.MUTANTS,
         *fold_mutants.MUTANTS,
         *ingest_mutants.MUTANTS,
+        *level_mutants.MUTANTS,
         *merge_mutants.MUTANTS,
     ):
         find = lambda limit_s, mutant=mutant: protocol_mutants.find(mutant, limit_s, first)  # noqa: E731

@@ -6,6 +6,8 @@
 | bank | move money between accounts in several ranges; read all accounts, now or as they were | `bank` |
 | registers | read, set, or compare and set a single key | `register`: linearizable, key by key |
 
+`level_clients` adds clients below SERIALIZABLE.
+
 Clients work in bursts around faults: an idle cluster costs no CPU time, and rare events need many transactions at the moment of a fault.
 If the process of a client dies, or does not answer for long, the outcome of its transaction is unknown.
 """
@@ -52,6 +54,8 @@ class TooOld(Exception):
 
 
 EXPECTED = (DataCorruptedError, RangeUnavailableError, RowLockedError, TransactionRetryError, TooOld)
+
+Act = Callable[[KvTransaction], Awaitable[None]]
 
 _row = codec_for(LAYOUT)
 
@@ -143,8 +147,12 @@ class Clients:
             for client in range(CLIENTS):
                 nursery.start_soon(self._loop, client)
 
+    def _acts(self) -> dict[str, Callable[[int], Awaitable[None]]]:
+        """Return, for each kind of client, the function that runs one transaction."""
+        return {"lists": self._append, "bank": self._transfer, "registers": self._use_register}
+
     async def _loop(self, client: int) -> None:
-        acts = {"lists": self._append, "bank": self._transfer, "registers": self._use_register}
+        acts = self._acts()
         while not self.is_over:
             if await self.wait_busy():
                 await trio.sleep(self._chance.random() * 0.05)
@@ -182,9 +190,9 @@ class Clients:
             for number in read:  # one by one, so that later reads reuse the timestamp of the first
                 key = LIST_KEYS[number]
                 if number in locked:
-                    lists[number] = _decode((await txn.get_locked([key]))[0][1])
+                    lists[number] = decode_list((await txn.get_locked([key]))[0][1])
                 else:
-                    lists[number] = _decode((await txn.get([key]))[0])
+                    lists[number] = decode_list((await txn.get([key]))[0])
                 record.ops.append(ReadList(number, lists[number]))
             await trio.sleep(pause_s)
             if is_undone:
@@ -222,7 +230,7 @@ class Clients:
             found = await scan_near(txn, node, span)
         else:
             found = dict(await txn.scan(span))
-        lists = {number: _decode(found.get(LIST_KEYS[number])) for number in numbers}
+        lists = {number: decode_list(found.get(LIST_KEYS[number])) for number in numbers}
         record.ops += [ReadList(number, values) for number, values in lists.items()]
         return lists
 
@@ -283,9 +291,7 @@ class Clients:
 
     # ---- How they do it ----
 
-    async def _transact(
-        self, kind: str, client: int, record: Pending, act: Callable[[KvTransaction], Awaitable[None]], pause_s: float, *, past_ms: int = 0
-    ) -> None:
+    async def _transact(self, kind: str, client: int, record: Pending, act: Act, pause_s: float, *, past_ms: int = 0) -> None:
         """Run a transaction on a random host, with retries, and record its outcome."""
         records = self.records[kind]
         node = self._chance.choice(self._hosts).node
@@ -330,9 +336,7 @@ class Clients:
             records.ok(record, answer)
             self._events[f"{kind}: done"] += 1
 
-    async def _run(
-        self, node: SimNode, asked: Asked, record: Pending, act: Callable[[KvTransaction], Awaitable[None]], attempts: int, past_ms: int
-    ) -> None:
+    async def _run(self, node: SimNode, asked: Asked, record: Pending, act: Act, attempts: int, past_ms: int) -> None:
         start_ts = read_ts = None
         answer: int | Exception = 0
         if past_ms and node.oracle.latest > self._filled_at + (past_ms << COUNTER_BITS):
@@ -385,7 +389,7 @@ class Clients:
         record = self.records["lists"].begin(CLIENTS)
         txn = node.transactions.begin()
         for number, value in enumerate(await txn.get(LIST_KEYS)):
-            record.ops.append(ReadList(number, _decode(value)))
+            record.ops.append(ReadList(number, decode_list(value)))
         self.records["lists"].ok(record)
         self.trace.append(record.ops[:])
         record = self.records["bank"].begin(CLIENTS)
@@ -421,7 +425,8 @@ def stored(value: bytes) -> bytes:
     return column
 
 
-def _decode(value: bytes | None) -> tuple[Any, ...]:
+def decode_list(value: bytes | None) -> tuple[Any, ...]:
+    """Return the list in a row; an empty one if there is no row."""
     return () if value is None else tuple(msgspec.msgpack.decode(stored(value)))
 
 

@@ -35,6 +35,7 @@ from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports import PortError
 from dsdb.storage.keys import SYSTEM_END
+from tests.sim.level_clients import LEVEL_KINDS
 from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, Aims
 from tests.sim.protocol_clients import KINDS, LIST_KEYS, RANGES, SPLIT_KEYS
 from tests.sim.protocol_coordinated import COORDINATED, Coordinated
@@ -58,6 +59,8 @@ FAULTS = (
 
 FOLDS = 0.3
 """Share of the seeds in which nodes fold rows into blocks."""
+LEVEL_SEEDS = (3, 5)
+"""Of every eight seeds, these also have clients at weaker isolation levels."""
 
 
 @dataclass(frozen=True)
@@ -114,6 +117,8 @@ def draw(
     chance = random.Random(seed)
     own_faults = tuple(chance.sample(FAULTS, chance.randint(3, len(FAULTS))))
     own_clients = chance.choice((KINDS, KINDS, ("lists",), ("lists", "bank"), ("lists", "registers")))
+    if faults is None and seed % 8 in LEVEL_SEEDS:
+        own_clients += LEVEL_KINDS
     delay_ms = chance.choice(((0, 3), (0, 3), (0, 10), (1, 30)))
     staged_keys = chance.choice((None, None, None, 1))
     flush_keys = chance.choice((None, None, None, 1, 2))

@@ -17,7 +17,7 @@ Invariants, during the run:
 
 Invariants, after the last fault:
 - Within BACK_S every host serves every range.
-- The histories of clients are strictly serializable (`tests.checkers`).
+- The histories of clients are strictly serializable, or keep the promises of their weaker levels (`tests.checkers`).
 - Replicas of a range have the same contents.
 - Transactions of dead gateways have left no records or intents.  Only some seeds check this.
 """
@@ -41,8 +41,9 @@ from dsdb.txn import one_range_commit
 from tests.checkers.history import Violation
 from tests.sim.ingest_aims import AimedIngests
 from tests.sim.ingest_events import IngestEvents
+from tests.sim.level_clients import LevelClients
 from tests.sim.protocol_aims import AIMED, HOT, split_soon, splitting
-from tests.sim.protocol_clients import BOUNDARIES, GARBAGE_S, OTHER_KEYS, ROW, SPLIT_KEYS, Clients
+from tests.sim.protocol_clients import BOUNDARIES, GARBAGE_S, OTHER_KEYS, ROW, SPLIT_KEYS
 from tests.sim.protocol_coordinated import NEWCOMER_S, VISITS, coordinate, wait_closed
 from tests.sim.protocol_faults import Faults, Mix, draw
 from tests.sim.protocol_ingest import IngestClients
@@ -109,7 +110,7 @@ class Simulation:
                 spare.founded = self.hosts[0].founded
                 self.hosts.append(spare)
         clients_chance = random.Random(self.chance.getrandbits(64))
-        self.clients = Clients(self.heap, self.hosts, clients_chance, events, mix.clients)
+        self.clients = LevelClients(self.heap, self.hosts, clients_chance, events, mix.clients)
         self.clients.flushes = mix.flush_keys is not None or "echo" in mix.faults
         self.watch = Watch(self.heap, hooks, self.hosts, events)
         self.ingest_chance = random.Random(f"ingests {seed}")

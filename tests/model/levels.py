@@ -1,0 +1,210 @@
+"""Transactions under READ COMMITTED and REPEATABLE READ beside serializable ones, and existence checks (rules 36 to 38).
+
+    statements ─▶ checks, each with its low ─▶ refresh up to one timestamp ─▶ the commit of `committing` or `flushing`, with these as reads
+
+Compare `dsdb/txn/isolation/`.  Further kinds of steps, beside those of `workload`: n next statement, l locking read, c checked read,
+e existence check.
+"""
+
+import random
+
+from tests.model.anyone import NEVER, Attempt, Snapshot, Steps
+from tests.model.gateway import Client, Gateway
+from tests.model.workload import Program
+
+SERIALIZABLE, REPEATABLE_READ, READ_COMMITTED = LEVELS = ("serializable", "repeatable read", "read committed")
+PRESENT = "present"
+"""What an existence check has read, if there was a row."""
+STATEMENT_TRIES_MAX = 2
+
+
+def mixed_programs(rng: random.Random, keys: str, p_flush: float) -> list[Program]:
+    """Create three or four client transactions.  In some histories they insert the child of one parent, or delete that parent."""
+    if rng.random() < 0.2:
+        parent, child = rng.sample(keys, 2)
+        insert, delete = [("e", parent), ("w", child)], [("c", child), ("d", parent)]
+        return [insert + [("w", parent)] * (rng.random() < 0.5), delete, rng.choice((insert, delete, [("r", child)]))]
+    return [_program(rng, keys, p_flush) for _ in range(rng.choice((3, 3, 4)))]
+
+
+def _program(rng: random.Random, keys: str, p_flush: float) -> Program:
+    """Create a transaction of up to three statements."""
+    made: Program = []
+    flushes = rng.random() < p_flush
+    savepoint = rng.randrange(6)
+    for number in range(rng.choice((1, 2, 2, 3))):
+        k, m = rng.sample(keys, 2)
+        made += [("n", "")] * bool(made) + [("p", "")] * (number == savepoint)
+        made += rng.choice(
+            (
+                [("r", k), ("w", k)],
+                [("r", k), ("w", k)],
+                [("r", k), ("w", m)],
+                [("r", k), ("r", m)],
+                [("r", k), ("u", m)],
+                [("l", k), ("w", m)],
+                [("c", k), ("w", m)],
+                [("e", k), ("w", m)],
+                [("e", k), ("w", m), *[("w", k)] * (rng.random() < 0.5)],
+                [("c", m), ("d", k)],
+                [("r", k), ("d", k)],
+                [("s", keys)],
+            )
+        )
+        made += [("f", "")] * (flushes and rng.random() < 0.6)
+        made += [("b", "")] * (number >= savepoint and rng.random() < 0.5)
+    return made
+
+
+class MixedGateway(Gateway):
+    """The gateways of a history whose clients have different levels."""
+
+    def attempt(self, client: Client, attempt: Attempt) -> Steps:
+        attempt.level = client.level or SERIALIZABLE
+        attempt.snapshots.append(Snapshot(self.world.clock, [], []))
+        return super().attempt(client, attempt)
+
+    def execute(self, attempt: Attempt, program: Program) -> Steps:
+        """Run the statements, and leave what the commit must refresh in `spans` and `present`.  Returns False for a restart."""
+        statements: list[Program] = [[]]
+        for step in program:
+            statements.append([]) if step[0] == "n" else statements[-1].append(step)
+        attempt.latest = attempt.read_ts
+        for number, statement in enumerate(statements):
+            for tries in range(STATEMENT_TRIES_MAX):
+                if attempt.level == READ_COMMITTED and (number or tries):
+                    yield from self.begin_statement(attempt)
+                mark = self.savepoint(attempt)
+                if (ok := (yield from self.statement(attempt, statement))) is not None:
+                    break
+                self.world.seen["statement run again"] += 1
+                self.roll_back(attempt, mark)
+                attempt.snapshots.pop()
+            if not ok:
+                return False
+        if attempt.level == SERIALIZABLE:
+            self.hold_written(attempt)
+            return True
+        if not attempt.writes:
+            attempt.checked.clear()  # nothing depends on them
+            return True
+        return (not attempt.laid or (yield from self.flush_checked(attempt))) and (yield from self.settle_checks(attempt))
+
+    def begin_statement(self, attempt: Attempt) -> Steps:
+        attempt.snapshots.append(Snapshot(self.world.clock, [], []))
+        attempt.spans = {}
+        if "level_statement" not in self.off:
+            attempt.read_ts = attempt.latest = yield "oracle"
+
+    def statement(self, attempt: Attempt, steps: Program) -> Steps:
+        """Run one statement.  Returns True, False for a restart, or None to run the statement again."""
+        is_weak = attempt.level != SERIALIZABLE
+        for op, keys in steps:
+            if op == "p":
+                attempt.savepoint = self.savepoint(attempt)
+            elif op == "b":
+                self.roll_back(attempt, attempt.savepoint)
+            elif op == "f":
+                self.hold_written(attempt)
+                if not (yield from (self.flush_checked(attempt) if is_weak else self.flush(attempt, attempt.read_ts))):
+                    return False
+            elif op not in "wd" and not (yield from self.read_step(attempt, op, keys)):
+                return None if attempt.level == READ_COMMITTED and op in "ul" and steps[0][0] != "p" else False
+            if op in "wdu":
+                attempt.write(keys, None if op == "d" else (attempt.id, keys))
+                attempt.snapshots[-1].written.append((attempt.seq, keys))
+                if is_weak and "level_written" not in self.off:
+                    self.check(attempt.checks, keys, attempt.read_ts, attempt.seq)
+        return True
+
+    def read_step(self, attempt: Attempt, op: str, keys: str) -> Steps:
+        """Read, and note what the commit must check and what the verdict expects.  Returns whether it has succeeded."""
+        is_weak, before, outer = attempt.level != SERIALIZABLE, len(attempt.reads), (attempt.read_ts, dict(attempt.spans))
+        if is_weak and op in "ce":
+            attempt.read_ts = yield "oracle"
+        ok = yield from self.query(attempt, "u" if op in "ul" else "s" if op == "s" else "r", keys)
+        ts = attempt.read_ts
+        attempt.latest = max(attempt.latest, ts)
+        found, attempt.reads = attempt.reads[before:], attempt.reads[:before]
+        if op == "e":
+            found = [(k, None if value is None else PRESENT) for k, value in found]
+        if (is_weak and op in "ce") or (found and found[0][1] == PRESENT):
+            attempt.read_ts, attempt.spans = outer
+        elif attempt.level == REPEATABLE_READ and ts != outer[0]:
+            return False  # concurrent update
+        for k, value in found:
+            if value == PRESENT:
+                self.check(attempt.present, k, ts, attempt.seq)
+            elif is_weak and op not in "rs" and ("level_locked" if op in "ul" else "level_checked") not in self.off:
+                self.check(attempt.checks, k, ts, attempt.seq)
+        if not is_weak:
+            attempt.reads += found
+            return ok
+        if op not in "rs":
+            attempt.checked += [(attempt.seq, k, value) for k, value in found]
+        if op not in "ce":
+            attempt.snapshots[-1].reads.extend(found)
+        return ok
+
+    # ---- Checks ----
+
+    def check(self, table: dict[str, tuple[int, int]], key: str, low: int, seq: int) -> None:
+        known = table.setdefault(key, (low, seq))
+        table[key] = (low if "level_lowest" in self.off else min(low, known[0]), seq if "level_rollback" in self.off else known[1])
+
+    def savepoint(self, attempt: Attempt) -> int:
+        attempt.seq += 1
+        return attempt.seq - 1
+
+    def roll_back(self, attempt: Attempt, savepoint: int) -> None:
+        attempt.rollback(savepoint)
+        if attempt.level != SERIALIZABLE:
+            for table in (attempt.checks, attempt.present):
+                for k in [k for k, (_, seq) in table.items() if seq > savepoint]:
+                    del table[k]
+            attempt.checked = [read for read in attempt.checked if read[0] <= savepoint]
+            for snapshot in attempt.snapshots:
+                snapshot.written[:] = [write for write in snapshot.written if write[0] <= savepoint]
+
+    def hold_written(self, attempt: Attempt) -> None:
+        """Turn the existence checks of a serializable attempt's written keys into reads, before intents hide the rows."""
+        if attempt.level == SERIALIZABLE and "exist_written" not in self.off:
+            for k in [k for k in attempt.present if k in attempt.writes]:
+                del attempt.present[k]
+                attempt.spans[k] = True
+
+    def refresh_checks(self, attempt: Attempt, keys: list[str], high: int) -> Steps:
+        """Refresh the checks of some keys from their lows, all at once.  Returns whether they hold."""
+        jobs = []
+        for k in keys:
+            if k in attempt.checks:
+                part = Attempt(attempt.id, attempt.client)
+                part.spans, part.read_ts = {k: True}, attempt.read_ts if "level_low" in self.off else attempt.checks[k][0]
+                jobs += [self.refresh(part, high)] if part.read_ts < high else []
+        jobs.append(self.refresh_present(attempt, [k for k in keys if attempt.present.get(k, (NEVER,))[0] < high], high))
+        return all((yield jobs))
+
+    def flush_checked(self, attempt: Attempt) -> Steps:
+        """Flush, and let the leaseholders check the keys from the statement's timestamp.  Then the intents protect them."""
+        keys = [k for k, seq in attempt.sequences().items() if seq > attempt.laid.get(k, (0, 0))[0]]
+        if "level_flush_refresh" not in self.off and not (yield from self.refresh_checks(attempt, keys, attempt.read_ts)):
+            return False
+        attempt.since = None if "level_flush_checked" in self.off else attempt.read_ts
+        if not (yield from self.flush(attempt, attempt.read_ts)):
+            return False
+        for k in keys:
+            attempt.checks.pop(k, None)
+            attempt.present.pop(k, None)
+        return True
+
+    def settle_checks(self, attempt: Attempt) -> Steps:
+        """Refresh all checks up to one timestamp.  From there the attempt commits as a serializable one."""
+        ts = (yield "oracle") if self.world.chance(0.3) else attempt.latest
+        if "level_commit_latest" in self.off:
+            ts = max([low for low, _ in (*attempt.checks.values(), *attempt.present.values())], default=ts)
+        if not (yield from self.refresh_checks(attempt, sorted({*attempt.checks, *attempt.present}), ts)):
+            return False
+        self.world.seen["checks settled"] += 1
+        attempt.read_ts, attempt.spans = ts, dict.fromkeys(attempt.checks, True)
+        attempt.present = {k: check for k, check in attempt.present.items() if k not in attempt.checks}
+        return True

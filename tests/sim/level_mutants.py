@@ -1,0 +1,87 @@
+"""Planted faults in the weaker isolation levels and in existence checks (rules 36 to 38), which the protocol simulator must find."""
+
+from typing import Any
+
+import pytest
+
+from dsdb.sql.ports import Isolation
+from dsdb.store.transactions import intents
+from dsdb.txn import commit_plan
+from dsdb.txn.isolation import checks
+from dsdb.txn.isolation.checks import Checks
+from dsdb.txn.isolation.read_snapshot import ReadSnapshot
+from dsdb.txn.isolation.weak_level import WeakLevel
+from tests.sim.protocol_mutants import Mutant
+
+
+async def _nothing(*_: Any) -> None:
+    pass
+
+
+def written_keys_are_not_checked(patch: pytest.MonkeyPatch) -> None:
+    """Below SERIALIZABLE, a commit checks only locked and checked reads (rule 36)."""
+    patch.setattr(WeakLevel, "note_writes", lambda self: None)
+
+
+def checks_begin_at_the_last_statement(patch: pytest.MonkeyPatch) -> None:
+    """All keys are checked from the latest read timestamp, not from their own (rule 36)."""
+    patch.setattr(Checks, "has_any_below", lambda self, ts: False)
+
+
+def checked_reads_are_forgotten(patch: pytest.MonkeyPatch) -> None:
+    """The commit does not check the reads of constraints (rule 36)."""
+    patch.setattr(Checks, "add_reads", lambda self, reads, check: None)
+
+
+def locked_reads_are_trusted(patch: pytest.MonkeyPatch) -> None:
+    """The commit does not check a locked read, although its lock may be lost (rule 36)."""
+    patch.setattr(WeakLevel, "note_locked", lambda self, *args: None)
+
+
+def rollbacks_forget_earlier_checks(patch: pytest.MonkeyPatch) -> None:
+    """A rollback to a savepoint also forgets the checks before it (rule 36)."""
+    rollback_to = Checks.rollback_to
+    patch.setattr(Checks, "rollback_to", lambda self, savepoint: rollback_to(self, 0))
+
+
+def repeatable_reads_take_new_snapshots(patch: pytest.MonkeyPatch) -> None:
+    """REPEATABLE READ takes a snapshot for each statement (rule 36)."""
+
+    def begin_statement(self: WeakLevel) -> ReadSnapshot:
+        level, self.isolation = self.isolation, Isolation.READ_COMMITTED
+        snapshot = original(self)
+        self.isolation = level
+        return snapshot
+
+    original = WeakLevel.begin_statement
+    patch.setattr(WeakLevel, "begin_statement", begin_statement)
+
+
+def flushes_do_not_check(patch: pytest.MonkeyPatch) -> None:
+    """A leaseholder lays a weaker transaction's flushed intent over a version that is newer than its statement (rule 37)."""
+    patch.setattr(intents, "_check_unchanged", lambda *_: None)
+
+
+def flushes_skip_earlier_statements(patch: pytest.MonkeyPatch) -> None:
+    """A flush checks the keys of earlier statements only from the timestamp of the last one (rule 37)."""
+    patch.setattr(Checks, "of_keys", lambda self, keys: Checks())
+
+
+def existence_is_not_refreshed(patch: pytest.MonkeyPatch) -> None:
+    """A key that was found to exist is not read again at the commit timestamp (rule 38)."""
+    for module in (commit_plan, checks):
+        patch.setattr(module, "refresh_present", _nothing)
+
+
+FAULTS = ("storm", "split", "crash")
+MUTANTS = (
+    Mutant(written_keys_are_not_checked, FAULTS, ("levels",)),
+    Mutant(checks_begin_at_the_last_statement, FAULTS, ("levels",)),
+    Mutant(rollbacks_forget_earlier_checks, FAULTS, ("levels",)),
+    Mutant(repeatable_reads_take_new_snapshots, FAULTS, ("levels",)),
+    Mutant(flushes_do_not_check, FAULTS, ("levels",)),
+    Mutant(flushes_skip_earlier_statements, FAULTS, ("levels",)),
+    Mutant(checked_reads_are_forgotten, FAULTS, ("references",)),
+    Mutant(locked_reads_are_trusted, FAULTS, ("references",)),
+    Mutant(existence_is_not_refreshed, FAULTS, ("references",)),
+)

@@ -1,0 +1,18 @@
+"""Short runs of the protocol simulator with transactions at all isolation levels, under lease moves, splits and crashes."""
+
+from collections import Counter
+
+import pytest
+
+from tests.sim.level_mutants import FAULTS
+from tests.sim.protocol_mutants import quiet  # noqa: F401 (a fixture)
+from tests.sim.protocol_sim import simulate
+
+
+@pytest.mark.long
+def test_each_level_keeps_its_promises_under_faults() -> None:
+    events: Counter[str] = Counter()
+    for seed in range(1, 9):
+        simulate(seed, 40.0, FAULTS, clients=("levels", "references", "bank", "levels", "lists"), events=events)
+    expected = ("lists: done", "references: child inserted", "references: parent deleted", "txn: flushed_commits", "split", "transferred")
+    assert min(events[name] for name in expected) >= 5, events
