@@ -271,6 +271,16 @@ def read_what_is_collected(off: Iterable[str]) -> str | None:
     return collected_under_a_reader(off, False) or collected_under_a_reader(off, True)
 
 
+def flush_over_a_collected_deletion(off: Iterable[str]) -> str | None:
+    """T reads b under READ COMMITTED.  U deletes it, and all versions are collected.  Then T flushes its update of b."""
+    stage = Stage(off, "ab")
+    stage.do("b", Range.commit_one, W, 10, {}, {"b": "wb"}, {}, 10, 10, True)
+    assert stage.do("b", Range.read, T, {}, ["b"], 11, None) == ("ok", {"b": "wb"})
+    assert stage.do("b", Range.commit_one, U, 13, {}, {"b": None}, {}, 13, 13, True) == ("committed", 13)
+    stage.do("b", Range.collect, 15)
+    return "update" if stage.do("b", Range.prewrite, T, "b", "tb", 11, "b", 11, 1, 0, 11)[0] == "ok" else None
+
+
 SCENARIOS: dict[Callable[[Iterable[str]], str | None], tuple[str, ...]] = {
     told_behind_its_back: ("remove_tombstone", "remove_tombstone_outcome", "gone_unknown", "push_before_lease"),
     told_after_a_split: ("split_stage_outcome", "split_stage_floor", "split_end_outcome", "split_end_floor"),
@@ -282,6 +292,7 @@ SCENARIOS: dict[Callable[[Iterable[str]], str | None], tuple[str, ...]] = {
     committed_under_the_janitor: ("pending_keys",),
     read_while_splitting: ("split_latch",),
     aborted_before_it_began: ("pending_tombstone",),
+    flush_over_a_collected_deletion: ("level_flush_gc",),
     read_what_is_collected: ("gc_reads", "gc_refresh", "gc_split"),
     collected_and_laid_again: ("gc_bumps",),
     late_copy_after_a_split: ("split_spans_checked",),
