@@ -216,7 +216,7 @@ class Transaction(Protocol):
     """The reads and writes of one transaction: a single statement, a transaction block, or a change of the catalogue."""
 
     isolation: Isolation
-    """SERIALIZABLE, unless it is set before the first read or write."""
+    """SERIALIZABLE, unless it is set before the first read or write.  REPEATABLE READ may become READ COMMITTED later."""
 
     def begin_statement(self) -> None:
         """Under READ COMMITTED, let the next read take a new timestamp.  No read may be in progress."""

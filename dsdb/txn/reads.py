@@ -97,7 +97,9 @@ class TxnReads(TxnWrites, eq=False):
 
     @isolation.setter
     def isolation(self, level: Isolation) -> None:
-        if level is not self.isolation and self._past is None:
+        if self._weak is not None and level is Isolation.READ_COMMITTED:
+            self._weak.isolation = level
+        elif level is not self.isolation and self._past is None:
             if self._snapshot.ts is not None or (self._weak is not None and self._weak.latest is not None):
                 raise InvalidTransactionStateError("the isolation level cannot change after the transaction has read")
             self._weak = None if level is Isolation.SERIALIZABLE else WeakLevel(level, self._snapshot, self._buffer)

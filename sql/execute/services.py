@@ -235,6 +235,8 @@ class Execution(msgspec.Struct, eq=False):
     """Text of the statement."""
     has_locked: bool = False
     """Whether the statement has locked rows."""
+    locked_ahead: tuple[frozenset[bytes], LockStrength] = (frozenset(), LockStrength.KEY_SHARE)
+    """The keys of the last `lock_ahead`, and the strength of their locks."""
     unique_keys_locked: int = 0
     """Number of keys that it has locked for constraints."""
     holds_catalog: bool = True
@@ -321,9 +323,15 @@ class Execution(msgspec.Struct, eq=False):
 
         A serializable transaction locks no rows that it has read before: if they have changed since, it fails anyway.
         """
-        if self.is_in_block and self.txn.has_read(keys) and not (deletes and self.is_weak):
+        if self.is_in_block and self._needs_no_lock(keys, deletes=deletes):
             return await self.txn.get(keys)
         return [value for _, value in await self.lock(keys, strength=self.write_strength(deletes=deletes))]
+
+    def _needs_no_lock(self, keys: Sequence[bytes], *, deletes: bool) -> bool:
+        if not self.is_weak:
+            return self.txn.has_read(keys)
+        ahead, strength = self.locked_ahead
+        return strength >= self.write_strength(deletes=deletes) and ahead.issuperset(keys)
 
     async def get_unique(self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE) -> list[bytes | None]:
         """Read keys of unique indexes for a constraint.  Below SERIALIZABLE, lock them first, and return the newest rows."""
@@ -341,13 +349,15 @@ class Execution(msgspec.Struct, eq=False):
         keys_of: returns the keys of a run for its parameters.
         """
         keys = list(keys_of(self.parameters))
-        if self.txn.has_read(keys):
+        if self._needs_no_lock(keys, deletes=deletes):
             return
         for parameters in self.next_parameters:
             # A run with a wrong value raises its error itself.
             with suppress(SqlError):
                 keys += keys_of(parameters)
-        await self.lock(keys, strength=self.write_strength(deletes=deletes))
+        strength = self.write_strength(deletes=deletes)
+        await self.lock(keys, strength=strength)
+        self.locked_ahead = frozenset(keys), strength
 
     def note_changed(self, table: TableDescriptor, rows: int) -> None:
         """Note that the statement has changed rows of a table, and count them for its statistics."""

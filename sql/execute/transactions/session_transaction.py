@@ -64,6 +64,7 @@ from dsdb.sql.ports import (
     AmbiguousCommitError,
     DeadlineExceededError,
     DeadlockError,
+    Isolation,
     PortError,
     TransactionLateError,
     TransactionRetryError,
@@ -465,7 +466,10 @@ class SessionTransactions:
             transaction.end_imports(ImportEnd.SUCCEEDED)
             session.note_commit()
 
-        txn.begin_statement()
+        if txn.isolation is not Isolation.SERIALIZABLE:
+            # The commit writes the newest version of the catalogue, which a snapshot may not have.
+            txn.isolation = Isolation.READ_COMMITTED
+            txn.begin_statement()
         await services.catalogs.commit_draft(txn, draft, check, is_alone=not transaction.has_rows, committed=committed)
 
 
