@@ -244,6 +244,9 @@ class Transaction(Protocol):
     async def read_timestamp(self) -> Timestamp:
         """Return the timestamp of all reads.  The first call fetches it from the oracle."""
 
+    async def advance(self) -> None:
+        """Under SERIALIZABLE, let later reads see all that is committed now.  Raises TransactionRetryError if a row read has changed."""
+
     async def get(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """Read row values by key; None for a key without a row."""
 

@@ -60,6 +60,7 @@ from dsdb.node.http.loop_lag import LoopLag
 from dsdb.node.http.readiness import Readiness
 from dsdb.node.layouts import CatalogLayouts
 from dsdb.node.node_config import NodeConfig, StartError
+from dsdb.node.node_locks import NodeLocks
 from dsdb.node.opening import OpenStore, new_spill_directory
 from dsdb.node.roles import NodeRoles
 from dsdb.node.sequences import NodeSequences
@@ -422,6 +423,7 @@ class NodeParts:
         await self.tasks.start(nursery, "connections to nodes", self.peers.run)
         await self._meet_before_start()
         await nursery.start(run_store)  # if one of its vital tasks fails, it raises and ends the node
+        locks = NodeLocks(self.services, self.peers, self.store, self.oracle, self.sessions.locks, self._clock, self.tasks)
         for name, run in (
             ("timestamps issued", self.issuer.run),
             ("sequences", self.sequences.run),
@@ -446,6 +448,7 @@ class NodeParts:
             ("statistics", self.statistics.run),
             ("notifications", NotificationDelivery(self.services.listeners, self.transactions).run),
             ("old notifications", NotificationRemoval(self.router, self.transactions, self.store, self.tasks).run),
+            ("advisory and table locks", locks.run),
             ("sessions", self.sessions.run),
         ):
             await self.tasks.start(nursery, name, run)

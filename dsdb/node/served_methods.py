@@ -23,6 +23,7 @@ from dsdb.node.cluster.range_checks import CHECK_RANGE, COPIES
 from dsdb.node.cluster.range_descriptions import LED_RANGES
 from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE
 from dsdb.node.cluster.steering import SCATTER, UNDERWAY
+from dsdb.node.node_locks import LOCKS_GRANTED
 from dsdb.node.parts import NodeParts
 from dsdb.node.sequences import SEQUENCE
 from dsdb.node.transport import FRAME, SNAPSHOT, SnapshotInstalled
@@ -44,6 +45,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(WAITS, parts.deadlocks.serve, parts.deadlocks.try_serve)
     registry.serve_oneway(HURRY, parts.cleaner.serve_hurry)
     registry.serve_oneway(ANNOUNCE, lambda _, commit: parts.services.listeners.expect(commit.ts, commit.channels))
+    registry.serve_oneway(LOCKS_GRANTED, lambda _, targets: parts.services.locks.look_at(targets))
     serve_timestamps(registry, parts.issuer)
     registry.serve_calls(SEQUENCE, parts.sequences.serve, parts.sequences.serve_nowait)
     registry.serve_downloads(FRAGMENT, parts.fragments.serve)

@@ -34,6 +34,7 @@ from dsdb.session.web_client import APPLICATION
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.cluster_ports import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
 from dsdb.sql.errors import ShutdownError, SqlError, TooManyConnectionsError
+from dsdb.sql.execute.locks.session_locks import SessionLocks
 from dsdb.sql.execute.services import AuditSink
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.setting_changes import begin_settings
@@ -179,6 +180,10 @@ class SessionServer:
             self._idle[session] = None
             self._wake_sweep()
 
+    def locks(self) -> list[SessionLocks]:
+        """Return the advisory locks and table locks of each session."""
+        return [session.state.locks for session in self._sessions]
+
     def count_of(self, user: str) -> int:
         """Count the sessions of a user."""
         return sum(session.state.login_user == user for session in self._sessions)
@@ -283,6 +288,7 @@ class SessionServer:
         session = Session(self.slots, self, self.limits, session_id=self._next_session_id, state=state)
         state.product = self.server_version
         state.node_id, state.pid = self.node_id, process_id(self.node_id, session.session_id)
+        state.locks.pid = state.pid
         begin_settings(state, role, catalog, of_cluster=self.default_settings, of_client=settings)
         self._next_session_id += 1
         self._sessions[session], self._by_pid[state.pid] = None, session

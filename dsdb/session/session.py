@@ -14,6 +14,7 @@ Not here: reading and answering a client's messages (`connection`), and the swee
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Protocol
 
 import msgspec
@@ -149,6 +150,7 @@ class Session:
         """Somebody has asked to cancel since the current pipeline began, so its remaining statements must not run."""
         self.watch: Callable[[], None] = _watch_nothing
         """Starts to read the connection while a statement runs."""
+        state.locks.end_session = partial(self.end_with, at_once=True)
 
     # Called by the server.
 
@@ -203,8 +205,7 @@ class Session:
     def cancel_by_request(self, *, is_ended: bool) -> None:
         """Cancel the running statement, if any, or end the session, at another session's request."""
         if is_ended:
-            self.ending = AdminShutdownError("terminating connection due to administrator command")
-            self.interrupt(self.ending)
+            self.end_with(AdminShutdownError("terminating connection due to administrator command"), at_once=True)
             return
         self.is_pipeline_cancelled = True
         if self.running_id:
@@ -328,8 +329,8 @@ class Session:
         return reason, running_id
 
     async def end(self) -> None:
-        """Roll back the open transaction, and drop temporary tables."""
-        if self.state.transaction is not None or self.state.temporary.schema_id is not None:
+        """Roll back the open transaction, drop temporary tables, and release locks."""
+        if self.state.transaction is not None or self.state.temporary.schema_id is not None or self.state.locks.claims:
             await self.executor.end(self.state)
 
 

@@ -8,7 +8,7 @@ again when it does not.
 
 Invariants:
 - Without overload nothing waits: the limit begins at, and returns to, the number of sessions.
-- Statements of open transactions never wait, because others may wait for their locks.
+- Statements of open transactions, and of sessions with advisory locks, never wait, because others may wait for their locks.
 - A refused statement has had no effect.
 """
 
@@ -47,6 +47,10 @@ class OverloadedError(SqlError):
     sqlstate = "53000"
 
 
+def _may_wait(session: SessionState, statement: ParsedStatement) -> bool:
+    return session.transaction is None and not session.locks.claims and not statement.text[:8].upper().startswith(_CHEAP)
+
+
 class StatementSlots:
     """Runs the statements of all sessions through an executor.  Implements `StatementPort`."""
 
@@ -75,7 +79,7 @@ class StatementSlots:
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], *, begin: Begin = Begin.NO
     ) -> Result:
         """Run a statement, perhaps after a wait.  Raises OverloadedError."""
-        if self._running >= self.limit and session.transaction is None and not statement.text[:8].upper().startswith(_CHEAP):
+        if self._running >= self.limit and _may_wait(session, statement):
             await self._wait()
         self._running += 1
         try:

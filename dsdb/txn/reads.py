@@ -274,6 +274,14 @@ class TxnReads(TxnWrites, eq=False):
             self._set_read_ts(current, statement.ts)
         return found
 
+    async def advance(self) -> None:
+        """Move the reads of a serializable transaction to a fresh timestamp.  Raises PortError."""
+        assert self._weak is None, "weaker levels keep their snapshots, or take new ones"
+        try:
+            await self._move_read_ts(self._snapshot, self._sender.oracle.latest, b"")
+        except KvError as error:
+            raise self.port_error(error) from error
+
     async def _move_read_ts(self, snapshot: ReadSnapshot, above: Timestamp, key: bytes) -> None:
         """Move a snapshot above the newer version of a locked key, after a refresh of its reads (rules 5 and 7).  Raises KvError."""
         weak = self._weak

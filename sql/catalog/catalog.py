@@ -48,8 +48,20 @@ class Fence(msgspec.Struct, frozen=True, array_like=True):
     until: Timestamp
 
 
+class TableWatch(msgspec.Struct, frozen=True, array_like=True):
+    """Makes statements store their locks on a table, because LOCK TABLE uses it (`dsdb.sql.execute.locks.watches`).
+
+    modes: the bits of the `LockMode`s concerned; version: of the catalogue, since which the watch is as it is.
+    """
+
+    database_id: int
+    table_id: int
+    modes: int
+    version: int
+
+
 class VersionChange(msgspec.Struct, frozen=True, array_like=True):
-    """The stored rows that a version of the catalogue changed, by kind (as of `Changes`, and `fence`) and id."""
+    """The stored rows that a version of the catalogue changed, by kind (as of `Changes`, `fence` and `watch`) and id."""
 
     version: int
     changed: tuple[tuple[str, int], ...]
@@ -62,8 +74,8 @@ _NOTHING: Mapping[str, Any] = {}
 class Catalog:
     """The catalogue at one version.  Immutable except for its lease.
 
-    fences: by table id; recent: the latest changes, newest last; format: see `catalog_format`.  A negative version is a draft, which only
-    one transaction sees.
+    fences, watches: by table id; recent: the latest changes, newest last; format: see `catalog_format`.  A negative version is a draft,
+    which only one transaction sees.
     """
 
     def __init__(
@@ -76,6 +88,7 @@ class Catalog:
         schemas: Iterable[SchemaDescriptor] = (),
         roles: Iterable[RoleDescriptor] = (),
         fences: Iterable[Fence] = (),
+        watches: Iterable[TableWatch] = (),
         recent: tuple[VersionChange, ...] = (),
         format: int = formats.CLUSTER,
         lease_expiration: Timestamp = MAX_TIMESTAMP,
@@ -83,6 +96,7 @@ class Catalog:
         self.version = version
         self.format = format
         self.fences = {fence.table_id: fence for fence in fences}
+        self.watches = {watch.table_id: watch for watch in watches}
         self.recent = recent
         self.lease_expiration = lease_expiration
         self.temporary_schema_id: int | None = None
@@ -251,16 +265,16 @@ class Catalog:
     def later(
         self, version: int, recent: tuple[VersionChange, ...], news: Mapping[tuple[str, int], Any], format: int = formats.CLUSTER
     ) -> "Catalog":
-        """Return a later version.  news: the descriptors and fences that have changed since this one, None if removed."""
-        copied = self._with({key: new for key, new in news.items() if key[0] != "fence"})
+        """Return a later version.  news: the descriptors, fences and watches that have changed since this one, None if removed."""
+        copied = self._with({key: new for key, new in news.items() if key[0] in self._by_id})
         copied.version, copied.format, copied.recent = version, format, recent
-        copied.fences = dict(self.fences)
-        for (kind, number), new in news.items():
-            if kind == "fence":
-                copied.fences.pop(number, None)
-                if new is not None:
-                    copied.fences[number] = new
+        copied.fences, copied.watches = _with_news(self.fences, news, "fence"), _with_news(self.watches, news, "watch")
         return copied
+
+
+def _with_news(known: Mapping[int, Any], news: Mapping[tuple[str, int], Any], kind: str) -> dict[int, Any]:
+    merged = {**known, **{number: new for (each, number), new in news.items() if each == kind}}
+    return {number: found for number, found in merged.items() if found is not None}
 
 
 def _parent_of(descriptor: AnyDescriptor) -> int:

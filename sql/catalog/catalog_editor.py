@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage
+from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch
 from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_types
@@ -13,6 +13,7 @@ from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
+from dsdb.storage.timestamp import Timestamp
 
 
 class CatalogEditor:
@@ -29,15 +30,18 @@ class CatalogEditor:
         self.discarded: list[IndexGarbage] = []
         self.restarted: dict[SequenceDescriptor, int] = {}
         self.fences: dict[int, Fence | None] = {}
+        self.watches: dict[int, TableWatch | None] = {}
         self.excused: set[tuple[str, int]] = set()
         """Changes, by kind and id, that a user may make without owning the object."""
         self.rows: dict[bytes, bytes | None] = {}
         """Other rows of the system range that the same transaction writes, or deletes where None."""
+        self.before_commit: Callable[[Transaction], Awaitable[Timestamp | None]] | None = None
+        """Is called last, with the transaction of a change that commits by itself, and gives the deadline of the commit."""
 
     @property
     def is_changed(self) -> bool:
         """Whether there is a new version; if not, nothing is written."""
-        return bool(self.changes or self.fences)
+        return bool(self.changes or self.fences or self.watches)
 
     def clear(self) -> None:
         """Forget the changes of descriptors and sequences so far."""
@@ -182,12 +186,14 @@ class CatalogEditor:
                 txn.put(key, value)
         for sequence, first in self.restarted.items():
             write_mark(txn, sequence.sequence_id, sequence.increment, Mark(Position(first, False)))
-        for table_id, fence in self.fences.items():
-            if fence is None:
-                txn.delete(system_key("fence", table_id))
+        marks: dict[tuple[str, int], object] = {("fence", table_id): fence for table_id, fence in self.fences.items()}
+        marks |= {("watch", table_id): watch for table_id, watch in self.watches.items()}
+        for key, mark in marks.items():
+            if mark is None:
+                txn.delete(system_key(*key))
             else:
-                txn.put(system_key("fence", table_id), msgspec.msgpack.encode(fence))
-        return write_changes(txn, self.catalog, self.changes, self.discarded, fences=self.fences)
+                txn.put(system_key(*key), msgspec.msgpack.encode(mark))
+        return write_changes(txn, self.catalog, self.changes, self.discarded, marks=marks)
 
     def _discard_indexes(self, old: TableDescriptor, new: TableDescriptor | None) -> None:
         """Record the indexes of a table that its next version lacks as garbage."""

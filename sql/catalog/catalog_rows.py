@@ -10,6 +10,7 @@
     system_key("garbage", database id, table id, index id)   an index that no descriptor names any more: a job deletes its keys
     system_key("ranges", table id)              settings of ALTER TABLE … CONFIGURE; this module only deletes them, with the table
     system_key("fence", table id)               a table that only one transaction may use, because it is about to empty it
+    system_key("watch", table id)               a table on which statements store their locks, because LOCK TABLE uses it
 
 Invariants:
 - Every change reads and writes the version, so two changes never commit the same version, and a loaded catalogue is consistent.
@@ -22,7 +23,7 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, VersionChange, schema_of
+from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, VersionChange, schema_of
 from dsdb.sql.catalog.catalog_format import FIRST_FORMAT, check_format, needed_format
 from dsdb.sql.catalog.descriptors import (
     DEFAULT_DATABASE,
@@ -61,6 +62,7 @@ _DECODERS: dict[str, Callable[[bytes], Any]] = {
     "table": lambda stored: with_present_columns(_decode_table(stored)),
     "sequence": msgspec.msgpack.Decoder(SequenceDescriptor).decode,
     "fence": msgspec.msgpack.Decoder(Fence).decode,
+    "watch": msgspec.msgpack.Decoder(TableWatch).decode,
 }
 _decode_changes = msgspec.msgpack.Decoder(tuple[VersionChange, ...]).decode
 
@@ -109,9 +111,21 @@ async def load_catalog(txn: Transaction, known: Catalog | None = None) -> Catalo
         schemas=await _load(txn, "schema"),
         roles=await _load(txn, "role"),
         fences=await _load(txn, "fence"),
+        watches=await read_watches(txn),
         recent=recent,
         format=format,
     )
+
+
+async def read_watches(txn: Transaction) -> list[TableWatch]:
+    """Read all watches."""
+    return await _load(txn, "watch")
+
+
+async def read_watch(txn: Transaction, table_id: int) -> TableWatch | None:
+    """Read the watch of a table; None if it has none."""
+    [stored] = await txn.get([system_key("watch", table_id)])
+    return None if stored is None else _decoded(_DECODERS["watch"], stored, "watch")
 
 
 async def read_table(txn: Transaction, table_id: int) -> TableDescriptor | None:
@@ -167,14 +181,14 @@ async def take_id(txn: Transaction) -> int:
 
 
 def write_changes(
-    txn: Transaction, catalog: Catalog, changes: Changes, discarded: Iterable[IndexGarbage], *, fences: Iterable[int] = ()
+    txn: Transaction, catalog: Catalog, changes: Changes, discarded: Iterable[IndexGarbage], *, marks: Iterable[tuple[str, int]] = ()
 ) -> int:
     """Write changes, and the next version, to the transaction that has read the catalogue.  Return that version.
 
-    fences: ids of tables whose fences this transaction has written.
+    marks: kind and table id of the fences and watches that this transaction has written.
     """
     changes = _with_implicit_database(changes, catalog)
-    changed = [*changes, *(("fence", table_id) for table_id in fences)]
+    changed = [*changes, *marks]
     for (kind, number), (old, new) in changes.items():
         if old is not None and (new is None or _key_of_name(new) != _key_of_name(old)):
             txn.delete(_key_of_name(old))

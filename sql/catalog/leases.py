@@ -41,7 +41,7 @@ from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, Ser
 from dsdb.sql.ports import AmbiguousCommitError, DeadlineExceededError, PortError, RangeUnavailableError, Transaction, TransactionRetryError
 from dsdb.storage import formats
 from dsdb.storage.keys import prefix_span, system_key
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 LEASE_DURATION_MS = 10_000
 """Duration of a lease, and so the time for which a dead node can delay a schema change."""
@@ -107,6 +107,8 @@ class CatalogLeases:
         self._notify = notify
         self._outdated_nodes = outdated_nodes
         self._on_catalog = on_catalog
+        self.before_lease: Callable[[Catalog], Awaitable[None]] | None = None
+        """Is awaited with the newest version before each renewal is stored.  It begins before any statement uses that version."""
         self._duration = from_milliseconds(duration_ms)
         self._duration_s = duration_ms / 1000
         self._current: Catalog | None = None
@@ -222,6 +224,8 @@ class CatalogLeases:
             # Switch before the lease row is written: no statement may take the old version after its users were counted.  Until the row is
             # written, new statements run under the old lease, which covers later versions, too.
             self._current = catalog
+        if self.before_lease is not None:
+            await self.before_lease(catalog)
         expiration = Timestamp(now + self._duration)
         row = LeaseRow(min(self._users, default=catalog.version), expiration)
         txn.put(self._key(), _encode(row))
@@ -306,7 +310,7 @@ class CatalogLeases:
         await self._check_format(catalog, editor.changes)
         listings = editor.missing_listings()
         next_version = write_changes(txn, catalog, listings, ()) if listings else editor.write(txn)
-        await txn.commit()
+        await txn.commit(deadline=None if editor.before_commit is None else await editor.before_commit(txn))
         if listings:
             taken[:] = ids
         return result, next_version, not listings
@@ -347,17 +351,25 @@ class CatalogLeases:
                 continue  # if the id was taken, it stays unused
 
     async def commit_draft(
-        self, txn: Transaction, draft: CatalogDraft, check: Callable[[Catalog], None], *, is_alone: bool, committed: Callable[[], None]
+        self,
+        txn: Transaction,
+        draft: CatalogDraft,
+        check: Callable[[Catalog], None],
+        *,
+        is_alone: bool,
+        committed: Callable[[], None],
+        deadline: Callable[[Catalog], Awaitable[Timestamp]],
     ) -> None:
         """Commit a transaction with its draft, and return when every node uses the new version or has lost its lease.
 
         check: is called with the current catalogue, and raises SerializationError if the transaction cannot commit there; is_alone: the
-        transaction has read and written no rows.  Raises PortError, CannotConnectNowError, SerializationError, UnknownOutcomeError.
+        transaction has read and written no rows; deadline: is called last, and gives the latest timestamp of the commit.
+        Raises PortError, CannotConnectNowError, SerializationError, UnknownOutcomeError.
         *Durability*: the transaction is durable when `committed` is called.  A failure before that leaves only fences, which it removes.
         """
         owner = txn.describe().attempt
         fenced = draft.fenced(is_alone=is_alone)
-        until: Timestamp | None = None
+        until = MAX_TIMESTAMP
         is_committing = False
         try:
             if fenced:
@@ -369,6 +381,7 @@ class CatalogLeases:
             draft.onto(catalog)
             await self._check_format(catalog, draft.changes)
             version = draft.write(txn, catalog)
+            until = min(until, await deadline(catalog))
             is_committing = True
             await txn.commit(deadline=until)
         except BaseException:
@@ -439,6 +452,11 @@ class CatalogLeases:
             if fence is not None and await self._fresh_timestamp() > fence.until:
                 await self.lift_fences(fence.owner)
             await self.renew()
+
+    async def wait_in_use(self, version: int) -> None:
+        """Wait until every node uses a committed version or a later one, or has lost its lease.  Raises PortError, SqlError."""
+        if self._drained < version:
+            await self._wait_older_gone(version)
 
     async def _publish(self, version: int) -> None:
         """Wait until every node uses a committed version.  Raises UnknownOutcomeError if the cluster cannot be reached."""

@@ -7,6 +7,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.audited import note_failure, note_statement
 from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
+from dsdb.sql.execute.locks.tables import take_implicit
 from dsdb.sql.execute.next_runs import NextRuns, may_run_together
 from dsdb.sql.execute.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.plan_cache import CachedPlan
@@ -44,10 +45,10 @@ async def run_attempt(
     try:
         cached = planner.known_plan(session, statement, parameters, catalog)
         cached = cached or await planner.plan_in_thread(session, statement, parameters, catalog)
-        if catalog.fences:
-            check_unfenced(cached.tables, catalog, execution.txn)
-        if cached.tables and session.reads_past:
-            await check_rows_stayed(cached.tables, execution, cached.dependencies.read_columns)
+        if not session.reads_past:
+            session.locks.of_transaction.update(cached.locks)
+        if catalog.fences or session.reads_past or execution.services.watches.by_table:
+            await _enter_tables(cached, execution)
         is_heavy, number = cached.is_long or are_heavy(list(map(value_of_parameter, parameters))), session.caller.number
         mark_statement(is_heavy)
         session.caller.reader = StatementReader(execution)
@@ -69,8 +70,8 @@ async def run_attempt(
             leave_formats(formats)
         if execution.is_in_block and execution.txn.is_full:
             await execution.flush()
-        if catalog.fences:
-            check_unfenced(cached.tables, catalog, execution.txn)
+        if catalog.fences or session.locks.claims or execution.services.watches.by_table:
+            await _check_tables_again(cached, execution, catalog)
         if finish is not None and (finishing := finish(execution, cached.plan)) is not None:
             await finishing
         if audit is not None and audit.is_on:
@@ -94,6 +95,23 @@ async def run_attempt(
         session.caller.reader = None
     is_plain = result.batches is None and not result.notices and not execution.notices
     return cached, result if is_plain else _for_client(result, execution, catalog)
+
+
+async def _enter_tables(cached: CachedPlan, execution: Execution) -> None:
+    """Wait for the table locks of a statement, and check that it may use its tables."""
+    check_unfenced(cached.tables, execution.catalog, execution.txn)
+    if not execution.session.reads_past:
+        await take_implicit(execution.session, execution.services, execution)
+    elif cached.tables:
+        await check_rows_stayed(cached.tables, execution, cached.dependencies.read_columns)
+
+
+async def _check_tables_again(cached: CachedPlan, execution: Execution, catalog: Catalog) -> None:
+    """Check after a statement that it has all its locks.  Actions of foreign keys may have changed further tables."""
+    check_unfenced(cached.tables, catalog, execution.txn)
+    if cached.plan.is_writing:
+        await take_implicit(execution.session, execution.services, execution)
+    execution.session.locks.check()
 
 
 async def _fail(error: SqlError, execution: Execution, statement: ParsedStatement) -> None:

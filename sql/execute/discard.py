@@ -53,6 +53,7 @@ class DiscardPlan:
             session.reset_settings(with_identity=True)
             session.prepared.clear()
             execution.services.listeners.remove(session.listener)
+            session.locks.unlock_all()
         if what in (Discarded.ALL, Discarded.SEQUENCES):
             session.sequence_values.clear()
             session.last_sequence = None

@@ -103,7 +103,19 @@ class StatementExecutor:
             return await self._attempts(session, statement, parameters)
         except _OF_DISKS as error:
             self._name_full_disks(error)
+            if isinstance(error, UnknownOutcomeError):
+                session.locks.note_unknown_outcome()
             raise
+        except SerializationError:
+            # The client will repeat the statement, and must not get its session locks twice.
+            session.locks.undo_attempt()
+            raise
+        finally:
+            locks = session.locks
+            if locks.of_transaction and session.transaction is None:
+                locks.keep_first(0)
+            if locks.is_unsettled:
+                await locks.settle()
 
     def _name_full_disks(self, error: SqlError) -> None:
         if error.detail is None:
@@ -166,6 +178,7 @@ class StatementExecutor:
                 else:
                     await trio.sleep(min(_PAUSE_SECONDS * 2**attempt, _PAUSE_SECONDS_MAX))
                 attempt += not isinstance(error, FencedTableError)
+            session.locks.undo_attempt()
             if needs_block:
                 return await self._transactions.run_alone(session, statement, parameters)
             start_ts = txn.start_ts
@@ -239,11 +252,12 @@ class StatementExecutor:
         return self._services.temporary_schemas
 
     async def end(self, session: SessionState) -> None:
-        """Roll back the open transaction of a closing session, and drop its temporary objects.  Never raises, also when cancelled."""
+        """Roll back the open transaction of a closing session, and remove its temporary objects and locks.  Never raises."""
         await self._transactions.end(session)
         with trio.CancelScope(shield=True):
             await session.cursors.close_all()
         await drop_temporary(session, self._services)
+        await session.locks.end()
 
     async def _past(self, session: SessionState, text: str) -> Timestamp:
         try:
@@ -276,7 +290,9 @@ async def _commit_writes(execution: Execution) -> None:
     if execution.txn.has_flushed:
         # It has run for long, so the lease may have expired, or expire soon.
         await execution.services.catalogs.renew()
-    await execution.txn.commit(deadline=execution.catalog.lease_expiration)
+    locks, catalog = execution.session.locks, execution.catalog
+    deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
+    await execution.txn.commit(deadline=deadline)
     execution.session.note_commit()
 
 

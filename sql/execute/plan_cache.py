@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence, Set
 from typing import Any
 
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
+from dsdb.sql.execute.locks.lock_rows import Lock
 from dsdb.sql.execute.result import Parameter, value_of_parameter
 from dsdb.sql.execute.services import Plan
 from dsdb.storage.datum import Datum
@@ -24,6 +25,8 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
     version: int
     plan: Plan
     tables: Set[int]
+    locks: dict[Lock, None]
+    """The implicit locks on its tables."""
     converters: tuple[Callable[[Any], Datum] | None, ...]
     converts: bool
     size: int

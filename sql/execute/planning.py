@@ -21,7 +21,9 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.session_formats import Formats, formats_of, in_formats, text_parser
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain, Prepare, PreparedStatement, bind_statement
+from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.bind.statements.shared_plans import make_shared_plan, shared_plan
+from dsdb.sql.bind.statements.table_modes import table_modes
 from dsdb.sql.bind.statements.text_cache import TREE_BYTES_PER_CHAR, TextCache, exact, is_cached, parse_text
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
@@ -45,6 +47,8 @@ from dsdb.sql.execute.ddl.schedules import SchedulePlan
 from dsdb.sql.execute.discard import DiscardPlan
 from dsdb.sql.execute.dml.deferred_constraints import SetConstraintsPlan
 from dsdb.sql.execute.dml.write_plan import WritePlan
+from dsdb.sql.execute.locks.lock_rows import table_lock
+from dsdb.sql.execute.locks.tables import LockPlan
 from dsdb.sql.execute.notifications.statements import ChannelPlan
 from dsdb.sql.execute.objects.comments import COMMENTED_OBJECTS, plan_object_comment
 from dsdb.sql.execute.objects.new_tables import plan_create_table
@@ -89,6 +93,7 @@ from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.tables.lock_statement import LockStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupCommand
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ScheduleStatement
@@ -224,10 +229,12 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
     session = copy(session) if is_shared else session
     binder = StatementBinder(recording, session, types, statement.parameters)
     with binder.formats():
-        plan = _plan_statement(bind_statement(statement, binder), binder, session)
+        bound = bind_statement(statement, binder)
+        plan = _plan_statement(bound, binder, session)
     if statement.literals is not None and not isinstance(plan, QueryPlan):
         raise FeatureNotSupportedError("a plan that binds while it runs needs its literals")
     converters = parameter_converters(types, binder)
+    modes = table_modes(bound, recording.named_tables, names_of(catalog, session))
     # Schema changes are not cached, and look up most of their names only when they run.
     if is_shared:
         session.forget_statement()
@@ -238,6 +245,7 @@ def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Se
         plan=plan,
         dependencies=recording,
         tables={table.table_id for table in tables},
+        locks={table_lock(table, mode, is_implicit=True): None for table, mode in modes},
         converters=converters,
         converts=any(convert is not None for convert in converters),
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
@@ -303,6 +311,8 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
             return SchedulePlan(command, binder)
         case _ if isinstance(command, BackupCommand):
             return BackupPlan(command)
+        case LockStatement():
+            return LockPlan(command, binder)
         case CopyStatement():
             return CopyPlan(command, binder, session.inputs.stream)
         case AlterStatement():

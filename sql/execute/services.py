@@ -27,6 +27,8 @@ from dsdb.sql.cluster_ports import ClusterSteering, ClusterView
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.engine.query_engine import QueryEngine
+from dsdb.sql.execute.locks.keeper import LockKeeper
+from dsdb.sql.execute.locks.watches import Watches
 from dsdb.sql.execute.notifications.listeners import Listeners
 from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.sequences.client import IssuerRoute, Sequences
@@ -54,6 +56,8 @@ class CatalogSource(Protocol):
     """The catalogue and its changes (implemented by `catalog.leases`)."""
 
     node_id: int
+    before_lease: Callable[[Catalog], Awaitable[None]] | None
+    """Is awaited with the newest version before the node's lease on it is stored."""
 
     @property
     def newest(self) -> Catalog | None:
@@ -94,7 +98,14 @@ class CatalogSource(Protocol):
         """Return a new id for a database, table or sequence.  It is never reused."""
 
     async def commit_draft(
-        self, txn: Transaction, draft: CatalogDraft, check: Callable[[Catalog], None], *, is_alone: bool, committed: Callable[[], None]
+        self,
+        txn: Transaction,
+        draft: CatalogDraft,
+        check: Callable[[Catalog], None],
+        *,
+        is_alone: bool,
+        committed: Callable[[], None],
+        deadline: Callable[[Catalog], Awaitable[Timestamp]],
     ) -> None:
         """Commit a transaction together with its schema changes.  `committed` is called after the commit."""
 
@@ -103,6 +114,9 @@ class CatalogSource(Protocol):
 
     async def lift_fences(self, owner: bytes) -> None:
         """Open the tables that a transaction has fenced."""
+
+    async def wait_in_use(self, version: int) -> None:
+        """Wait until no node uses an earlier version."""
 
     async def wait_unfenced(self, table_id: int) -> None:
         """Wait until no transaction fences the table."""
@@ -194,6 +208,10 @@ class Services:
         self.listeners = Listeners()
         self.sent_notifications_share = sent_notifications_share
         """How much this node has used of its limit for sending notifications, from 0 to 1."""
+        self.locks = LockKeeper(catalogs.node_id, begin, clock)
+        """Advisory locks and table locks."""
+        self.watches = Watches(self.locks)
+        catalogs.before_lease = self.watches.adopt
         self.run_alone: Callable[[SessionState, ParsedStatement, Sequence[Parameter], TransactionJob], Awaitable[Result]] | None = None
         """Runs the statement of a job.  The executor sets it."""
         self.is_stopping = False
@@ -290,13 +308,13 @@ class Execution(msgspec.Struct, eq=False):
         if wait is RowWait.WAIT and not self.may_wait:
             wait = RowWait.NOWAIT
         timeout_s = self.session.lock_timeout_ms / 1000 or None
-        return await self._wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength))
+        return await self.wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength))
 
     async def flush(self) -> None:
         """Store the buffered writes as intents, which may wait for other transactions."""
-        await self._wait_without_catalog(self.txn.flush())
+        await self.wait_without_catalog(self.txn.flush())
 
-    async def _wait_without_catalog(self, waiting: Awaitable[T]) -> T:
+    async def wait_without_catalog(self, waiting: Awaitable[T]) -> T:
         """Release the catalogue while waiting for other transactions, because one of them may be changing it.
 
         Raises DeadlineExceededError if the catalogue has changed meanwhile.

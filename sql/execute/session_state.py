@@ -13,6 +13,7 @@ from dsdb.sql.catalog.temporary import NO_OBJECTS
 from dsdb.sql.errors import UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.execute.cursors.open_cursors import OpenCursors
+from dsdb.sql.execute.locks.session_locks import SessionLocks
 from dsdb.sql.execute.notifications.listeners import Listener
 from dsdb.sql.execute.roles.memory_limits import check_within
 from dsdb.sql.execute.setting_kinds import DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
@@ -35,6 +36,18 @@ IDENTITY_SETTINGS = ("session_authorization", "role", "is_superuser")
 class SessionState:
     """State that a session's statements share."""
 
+    # The gateway sets these for a session that has a client.
+    is_postgres_client = False
+    """Whether the client speaks PostgreSQL's protocol.  SHOW gives other clients timeouts as numbers of milliseconds."""
+    node_id = 0
+    """Id of its gateway."""
+    pid = 0
+    """Process id, by which other sessions cancel this one."""
+    host = ""
+    """The client's address, without its port; empty if unknown."""
+    product = "dsdb"
+    """For `version()`."""
+
     def __init__(self, *, database: str = DEFAULT_DATABASE, user: str = "root", budget: MemoryBudget | None = None) -> None:
         """budget: for the memory of the node's sessions."""
         self.memory = Account(budget or ACCOUNT.get().budget)
@@ -49,22 +62,12 @@ class SessionState:
         """Id of that user's role; None if there is none, or it is not known yet."""
         self.memory_limits: Mapping[str, int] = {}
         """The most that the memory settings may be, in kB."""
-        self.is_postgres_client = False
-        """Whether the client speaks PostgreSQL's protocol.  SHOW gives other clients timeouts as numbers of milliseconds."""
-        self.node_id = 0
-        """Id of its gateway."""
-        self.host = ""
-        """The client's address, without its port; empty if unknown."""
-        self.product = "dsdb"
-        """For `version()`."""
         self.caller = Caller()
         """Lets the engine's functions read the catalogue for this session."""
         self.now = 0
         """The value of now() in the running statement, for literals such as 'today' in what it stores."""
         self.reads_past = False
         """Whether the running statement reads AS OF SYSTEM TIME."""
-        self.pid = 0
-        """Process id, by which other sessions cancel this one."""
         self.defaults = {**DEFAULT_SETTINGS, "session_authorization": user, "is_superuser": "on" if user == "root" else "off"}
         """The settings with which the session began, to which RESET returns."""
         self._default_ids = RoleIds()
@@ -96,6 +99,8 @@ class SessionState:
         """Its cursors, and the results that its client still reads."""
         self.listener = Listener()
         """Its channels, and the notifications that wait for its client."""
+        self.locks = SessionLocks()
+        """Its advisory locks and table locks."""
         self.temporary = NO_OBJECTS
         """Its temporary tables, views and sequences."""
         self.has_committed = False
@@ -152,6 +157,8 @@ class SessionState:
         """Mark the open transaction, if there is one, as failed."""
         if self.transaction is not None:
             self.transaction.fail()
+            self.locks.keep_first(self.transaction.savepoints[-1].locks if self.transaction.savepoints else 0)
+            self.locks.release_unneeded()
 
     @property
     def status(self) -> TransactionStatus:

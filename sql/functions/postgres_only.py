@@ -8,9 +8,6 @@ _NAMES = """
     inet_client_addr txid_current
     range_agg int4range numrange tsrange daterange lower_inc upper_inc isempty crypt digest gen_salt get_byte
     set_byte ts_rank to_tsvector to_tsquery plainto_tsquery width_bucket_array setseed
-    pg_advisory_lock pg_advisory_lock_shared pg_advisory_unlock pg_advisory_unlock_shared pg_advisory_xact_lock
-    pg_advisory_xact_lock_shared pg_try_advisory_lock pg_try_advisory_lock_shared pg_try_advisory_xact_lock
-    pg_try_advisory_xact_lock_shared
     normalize is_normalized unistr netmask masklen network scale min_scale trim_scale
 """
 POSTGRES_FUNCTIONS = frozenset(_NAMES.split())

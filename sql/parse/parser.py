@@ -75,6 +75,7 @@ from dsdb.sql.parse.statement_tokens import split_statements, tokenize_statement
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.syntax_errors import check_lists, parse_failure
 from dsdb.sql.parse.table_statements import TableStatement, parse_table_statement
+from dsdb.sql.parse.tables.lock_statement import LockStatement, parse_lock
 from dsdb.sql.parse.tables.storage_clauses import StorageClauses
 from dsdb.sql.parse.temporary_words import as_create_table, mark_temporary, take_temporary
 from dsdb.sql.parse.text_limits import check_parsed_text, check_text, check_tokens
@@ -147,6 +148,7 @@ Command: TypeAlias = (
     | AnalyzeStatement
     | AlterStatement
     | TableStatement
+    | LockStatement
 )
 """Statements that are typed values once they are parsed.  Their names are looked up when they run."""
 OwnStatement: TypeAlias = Command | TransactionStatement | ExplainStatement | PrepareStatement | ExecuteStatement | DeclareStatement
@@ -480,6 +482,8 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return parse_copy(words)
     if verb == "ANALYZE":
         return parse_analyze(words)
+    if verb == "LOCK":
+        return parse_lock(words)
     if verb == "VACUUM":
         return parse_vacuum(words)
     if verb == "IMPORT":

@@ -21,6 +21,7 @@ from tests.sim import (
     fold_mutants,
     ingest_mutants,
     level_mutants,
+    lock_mutants,
     merge_mutants,
     node_mutants,
     notify_mutants,
@@ -69,7 +70,8 @@ def planted(first: int = 1) -> Iterator[Planted]:
     ):
         find = lambda limit_s, mutant=mutant: protocol_mutants.find(mutant, limit_s, first)  # noqa: E731
         yield Planted(f"protocol: {_name(mutant.plant)}", mutant.plant.__doc__ or "", find, mutant.run)
-    for whole in (*node_mutants.MUTANTS, *notify_mutants.MUTANTS, *schema_mutants.MUTANTS, *sequence_mutants.MUTANTS):
+    modules = (node_mutants, lock_mutants, notify_mutants, schema_mutants, sequence_mutants)
+    for whole in [mutant for module in modules for mutant in module.MUTANTS]:
         search = lambda limit_s, whole=whole: node_mutants.find(whole, limit_s, first)  # noqa: E731
         yield Planted(f"nodes: {_name(whole.plant)}", whole.plant.__doc__ or "", search, whole.run)
 

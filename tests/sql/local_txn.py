@@ -177,14 +177,17 @@ class LocalTransaction:
         if any(version is not None and version.ts > ts for version in (mvcc.newest(self.store.engine, key) for key in keys)):
             if self.isolation is Isolation.REPEATABLE_READ and not self._is_checked:
                 raise ConcurrentUpdateError("a row has changed since the transaction began", keys[0])
-            self._read_ts = self.store.timestamp()
-            error = StatementRetryError if self.isolation is Isolation.READ_COMMITTED else TransactionRetryError
-            for span in self._read_spans:
-                changed = None if span.is_empty else mvcc.changed(self.store.engine, span, ts, View(self._read_ts))
-                if changed is not None:
-                    raise error("a row that was read has changed", changed[0])
+            await self.advance()
         self._check(point_span(key) for key, is_locked in zip(keys, locked) if is_locked)
         return [(is_locked, value if is_locked else None) for is_locked, value in zip(locked, await self.get(keys))]
+
+    async def advance(self) -> None:
+        ts, self._read_ts = await self.read_timestamp(), self.store.timestamp()
+        error = StatementRetryError if self.isolation is Isolation.READ_COMMITTED else TransactionRetryError
+        for span in self._read_spans:
+            changed = None if span.is_empty else mvcc.changed(self.store.engine, span, ts, View(self._read_ts))
+            if changed is not None:
+                raise error("a row that was read has changed", changed[0])
 
     is_full = False
     has_flushed = False

@@ -25,7 +25,7 @@ from dsdb.sql.parse.object_statements import (
     RenameSchemaStatement,
     TruncateStatement,
 )
-from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, SplitAtStatement, table_parts
+from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, SessionCommand, SplitAtStatement, table_parts
 from dsdb.sql.parse.range_statements import ConfigureStatement
 from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement
 from dsdb.sql.parse.roles.policy_statements import (
@@ -37,6 +37,7 @@ from dsdb.sql.parse.roles.rights_of_everyone import EveryoneRightsStatement
 from dsdb.sql.parse.roles.role_statements import AlterRoleStatement, CreateRoleStatement, DropRoleStatement, GrantRoleStatement
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.tables.lock_statement import LockStatement
 from dsdb.sql.parse.temporary_words import temporary_of
 from dsdb.sql.parse.transfer.backup_statements import BackupStatement, RestoreStatement, RestoreStep
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
@@ -188,6 +189,12 @@ def check_reads_only(statement: ParsedStatement, session: Session) -> None:
         name = f"{calls[0]}()" if calls else None
     if name is not None:
         raise ReadOnlyTransactionError(f"cannot execute {name} in a read-only transaction")
+
+
+def may_use_rows(statement: ParsedStatement) -> bool:
+    """Tell whether a statement may read or write rows at its transaction's timestamp."""
+    tree = statement.tree
+    return tree.find(exp.Table) is not None if isinstance(tree, exp.Expr) else not isinstance(tree, SessionCommand | LockStatement)
 
 
 def only_writes(statement: ParsedStatement) -> bool:

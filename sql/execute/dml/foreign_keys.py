@@ -30,8 +30,10 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, Tab
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.execute.dml.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.dml.whole_rows import assignment
+from dsdb.sql.execute.locks.lock_rows import table_lock
 from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
+from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import DeadlineExceededError, LeafStage, LockStrength, StatementRetryError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.slices import pause, slices
@@ -239,6 +241,7 @@ class _Action:
         deletes = self._action is ForeignKeyAction.CASCADE and any(removed.new is None for removed in keys.values())
         rows = await _referencing(reference, _values(reference, keys), execution, strength=execution.write_strength(deletes=deletes))
         execution.note_changed(reference.child, len(rows))
+        execution.session.locks.of_transaction[table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
         if self._action is ForeignKeyAction.CASCADE:
             await self._writer.delete([row for row in rows if self._parent_of(row, keys).new is None], execution)
             rows = [row for row in rows if self._parent_of(row, keys).new is not None]

@@ -7,6 +7,7 @@ from typing import Any
 import trio
 
 from dsdb.sql.errors import NullNotAllowedError
+from dsdb.sql.execute.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.notifications.statements import notify
 from dsdb.sql.execute.roles.administration import cancel_session
 from dsdb.sql.execute.sequences.functions import next_value, set_value
@@ -26,11 +27,6 @@ async def _sleep(execution: Execution, seconds: float) -> str:
     return ""
 
 
-async def _unlock_all(execution: Execution) -> str:
-    """Do nothing, because a session cannot take advisory locks."""
-    return ""
-
-
 EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "nextval": next_value,
     "setval": set_value,
@@ -39,6 +35,6 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "pg_notify": notify,
     "pg_cancel_backend": partial(cancel_session, is_ended=False),
     "pg_terminate_backend": partial(cancel_session, is_ended=True),
-    "pg_advisory_unlock_all": _unlock_all,
+    **ADVISORY_FUNCTIONS,
 }
 """By name.  Each takes the execution and the values of its arguments."""

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.cluster_ports import SessionInfo, process_id
+from dsdb.sql.execute.locks.lock_rows import TargetKind, read_queues
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, Wanted
 from dsdb.sql.execute.result import Notice
@@ -120,4 +121,17 @@ async def lock_rows(shown: Shown, _: Wanted) -> list[Fields]:
         place: Fields = {"locktype": "tuple", "database": object_oid(database_id), "relation": object_oid(table_id)}
         place |= {"mode": "ExclusiveLock", "fastpath": False}
         rows += [place | {"pid": pid, "granted": not at} for at, pid in enumerate([lock.holder, *lock.waiting])]
+    return rows + await _claim_rows(shown)
+
+
+async def _claim_rows(shown: Shown) -> list[Fields]:
+    """Return the rows of pg_locks for advisory locks and table locks."""
+    rows: list[Fields] = []
+    for (database_id, kind, number), queue in (await read_queues(shown.execution.services.begin())).items():
+        place: Fields = {"locktype": "relation", "database": object_oid(database_id), "fastpath": False}
+        if kind is TargetKind.TABLE:
+            place["relation"] = object_oid(number)
+        else:
+            place |= {"locktype": "advisory", "classid": number >> 32, "objid": number % 2**32, "objsubid": kind.value}
+        rows += [place | {"pid": claim.pid, "mode": claim.mode.shown, "granted": claim.is_granted} for claim in queue]
     return rows

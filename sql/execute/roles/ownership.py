@@ -27,11 +27,12 @@ T = TypeVar("T")
 
 
 def checked(edit: Callable[[CatalogEditor], Awaitable[T]], session: SessionState) -> Callable[[CatalogEditor], Awaitable[T]]:
-    """Return an edit that also checks its changes."""
+    """Return an edit that also checks its changes, and commits only while the session has its locks."""
 
     async def run(editor: CatalogEditor) -> T:
         result = await edit(editor)
         check_changes(editor, session)
+        editor.before_commit = lambda _: session.locks.deadline_under(editor.catalog)
         return result
 
     return run

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 from functools import partial
 
-from dsdb.sql.bind.statements.effects import is_always_serializable
+from dsdb.sql.bind.statements.effects import is_always_serializable, may_use_rows
 from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -51,6 +51,10 @@ class BlockAttempts:
     ) -> Result:
         """Run a statement in the transaction.  For the first one, the caller holds the catalogue, and this releases it."""
         is_first = transaction.catalog is None
+        if is_first:
+            session.locks.is_newer_than_reads &= transaction.txn.read_ts is not None
+        elif session.locks.is_newer_than_reads and may_use_rows(statement):
+            catalog = await self._read_after_locks(session, transaction)
         # FETCH reads on at the snapshot of its cursor.
         if transaction.txn.isolation is not Isolation.READ_COMMITTED or isinstance(statement.tree, FetchStatement | CloseStatement):
             return await self._run_once(session, transaction, statement, parameters, catalog, is_held=is_first)
@@ -107,6 +111,15 @@ class BlockAttempts:
         transaction.has_rows |= cached.plan.is_reading or cached.plan.is_writing
         transaction.has_written |= cached.plan.is_writing
         return result
+
+    async def _read_after_locks(self, session: SessionState, transaction: OpenTransaction) -> Catalog:
+        """Move the reads above the commits of the last holders of the session's locks.  Return the catalogue to use from now on."""
+        assert transaction.catalog is not None, "it has read"
+        if transaction.txn.isolation is Isolation.SERIALIZABLE and not transaction.is_historical:
+            await transaction.txn.advance()
+            await self._check_catalog_after_locks(session, transaction, transaction.catalog)
+        session.locks.is_newer_than_reads = False
+        return transaction.shown_catalog or transaction.catalog
 
     async def _check_catalog_after_locks(self, session: SessionState, transaction: OpenTransaction, catalog: Catalog) -> None:
         """Check the catalogue again after locks have moved the read timestamp forward.  Raises SerializationError."""

@@ -61,6 +61,8 @@ class Savepoint(msgspec.Struct, frozen=True, kw_only=True):
     constraint_modes: Mapping[str, bool]
     cursors: int
     """Number of cursors that the session had opened before the savepoint."""
+    locks: int
+    """Number of the transaction's advisory locks and table locks before the savepoint."""
 
 
 class OpenTransaction(msgspec.Struct, eq=False):
@@ -175,8 +177,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
         if len(self.statements) < STATEMENTS_KEPT_MAX:
             self.statements.append(statement)
 
-    def set_savepoint(self, name: str, settings: Settings, *, cursors: int) -> None:
-        """Set a savepoint.  It hides an earlier one of the same name until it is released.  cursors: opened before."""
+    def set_savepoint(self, name: str, settings: Settings, *, cursors: int, locks: int) -> None:
+        """Set a savepoint.  It hides an earlier one of the same name until it is released.  cursors, locks: so far."""
         savepoint = Savepoint(
             name=name,
             mark=self.txn.savepoint(),
@@ -186,6 +188,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
             imports=len(self.imports),
             constraint_modes=self.constraint_modes,
             cursors=cursors,
+            locks=locks,
         )
         self.savepoints.append(savepoint)
 

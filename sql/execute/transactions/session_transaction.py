@@ -38,6 +38,7 @@ from dsdb.sql.errors import (
     SqlError,
     UnknownOutcomeError,
 )
+from dsdb.sql.execute.locks.tables import take_implicit
 from dsdb.sql.execute.notifications.commit import changing_channels, notify_alone
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import (
@@ -139,6 +140,7 @@ class SessionTransactions:
                     raise
             finally:
                 await self.end(session)
+            session.locks.undo_attempt()
             closed = closed if transaction.draft is None else transaction.draft.fenced(is_alone=False)
             await trio.sleep(_PAUSE_SECONDS * attempt)
         raise AssertionError("the last attempt raises or returns")
@@ -249,6 +251,7 @@ class SessionTransactions:
             isolation = transaction.txn.isolation
             transaction.txn = self._services.begin(start_ts=transaction.txn.start_ts, spent_s=spent_s)
             transaction.txn.isolation = isolation
+            session.locks.undo_attempt()
             transaction.catalog = None
             transaction.used.clear()
             transaction.written.clear()
@@ -307,13 +310,15 @@ class SessionTransactions:
             transaction = self.begin(session, is_implicit=begin is Begin.IMPLICIT)
         match statement.verb:
             case Verb.SAVEPOINT:
-                transaction.set_savepoint(statement.name, session.settings, cursors=session.cursors.opened)
+                locks = len(session.locks.of_transaction)
+                transaction.set_savepoint(statement.name, session.settings, cursors=session.cursors.opened, locks=locks)
             case Verb.RELEASE:
                 transaction.release(statement.name)
             case Verb.ROLLBACK_TO:
                 await session.cursors.hold(with_cursors=True)
                 savepoint = transaction.rollback_to(statement.name)
                 session.restore_settings(savepoint.settings)
+                session.locks.keep_first(savepoint.locks)
                 await session.cursors.close_after(savepoint.cursors)
         return Result(statement.tag)
 
@@ -404,7 +409,7 @@ class SessionTransactions:
             if draft is not None:
                 await self._commit_draft(session, transaction, draft, own)
                 return
-            await self._commit_writes(transaction)
+            await self._commit_writes(session, transaction)
         except (SqlError, PortError) as error:
             if session.transaction is None:
                 raise  # it was committed
@@ -424,7 +429,7 @@ class SessionTransactions:
         transaction.end_imports(ImportEnd.SUCCEEDED)
         session.note_commit()
 
-    async def _commit_writes(self, transaction: OpenTransaction) -> None:
+    async def _commit_writes(self, session: SessionState, transaction: OpenTransaction) -> None:
         catalogs = self._services.catalogs
         await transaction.txn.wait_for_large()
         if transaction.txn.has_flushed:
@@ -438,13 +443,15 @@ class SessionTransactions:
         while True:
             if fenced is not None:
                 await catalogs.wait_unfenced(fenced)
+            if self._services.watches.by_table:
+                await take_implicit(session, self._services)
             catalog = await self._acquire_catalog()
             try:
                 fenced = fenced_table(transaction.used, catalog, transaction.txn)
                 if fenced is None:
                     if catalog.version != base.version:
                         check_used(transaction.used, transaction.written, base, catalog)
-                    await transaction.txn.commit(deadline=catalog.lease_expiration)
+                    await transaction.txn.commit(deadline=await session.locks.deadline_under(catalog, catalog.lease_expiration))
                     return
             finally:
                 catalogs.release(catalog)
@@ -470,7 +477,8 @@ class SessionTransactions:
             # The commit writes the newest version of the catalogue, which a snapshot may not have.
             txn.isolation = Isolation.READ_COMMITTED
             txn.begin_statement()
-        await services.catalogs.commit_draft(txn, draft, check, is_alone=not transaction.has_rows, committed=committed)
+        is_alone, deadline = not transaction.has_rows, session.locks.deadline_under
+        await services.catalogs.commit_draft(txn, draft, check, is_alone=is_alone, committed=committed, deadline=deadline)
 
 
 def _note_failure(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:

@@ -55,6 +55,7 @@ async def run_at_own_snapshot(
                     raise
                 txn.rollback_to(mark)
                 session.restore_settings(settings)
+                session.locks.undo_attempt()
                 if isinstance(error, FencedTableError):
                     await catalogs.wait_unfenced(error.table_id)
                 elif isinstance(error, DeadlineExceededError):

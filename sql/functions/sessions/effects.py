@@ -23,6 +23,12 @@ _SIGNATURES = """
     pg_terminate_backend(int8) -> bool
     pg_advisory_unlock_all() -> text
 """
+_ADVISORY_LOCKS = [
+    f"{name}{shared}({keys}) -> {'bool' if 'try' in name or 'unlock' in name else 'text'}"
+    for name in ("pg_advisory_lock", "pg_advisory_xact_lock", "pg_try_advisory_lock", "pg_try_advisory_xact_lock", "pg_advisory_unlock")
+    for shared in ("", "_shared")
+    for keys in ("int8", "int4, int4")
+]
 
-for _signature in map(str.strip, _SIGNATURES.strip().splitlines()):
+for _signature in (*map(str.strip, _SIGNATURES.strip().splitlines()), *_ADVISORY_LOCKS):
     define(_signature, has_effect=True, volatility=Volatility.VOLATILE, strict=not _signature.startswith(("set_config", "pg_notify")))

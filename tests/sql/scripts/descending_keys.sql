@@ -65,17 +65,3 @@ CREATE TABLE e (a INT, b INT, PRIMARY KEY (a, b DESC NULLS LAST));
 42601 syntax error at or near "NULLS"
 detail: Expecting )
 hint: did you mean NULL?
-
-# Advisory locks are not supported.
-
-SELECT pg_advisory_lock(1);
----
-0A000 the function pg_advisory_lock is not supported
-
-SELECT pg_try_advisory_xact_lock(1, 2);
----
-0A000 the function pg_try_advisory_xact_lock is not supported
-
-SELECT pg_advisory_unlock(1);
----
-0A000 the function pg_advisory_unlock is not supported

@@ -1,32 +1,4 @@
-# Functions whose effect is missing here, such as advisory locks, must fail instead of doing nothing.
-
-SELECT pg_advisory_lock(1);
----
-0A000 the function pg_advisory_lock is not supported
-
-SELECT pg_try_advisory_lock(1);
----
-0A000 the function pg_try_advisory_lock is not supported
-
-SELECT pg_advisory_xact_lock(1, 2);
----
-0A000 the function pg_advisory_xact_lock is not supported
-
-SELECT pg_try_advisory_xact_lock(1);
----
-0A000 the function pg_try_advisory_xact_lock is not supported
-
-SELECT pg_advisory_unlock(1);
----
-0A000 the function pg_advisory_unlock is not supported
-
-SELECT pg_advisory_unlock(1);
----
-0A000 the function pg_advisory_unlock is not supported
-
-SELECT pg_advisory_lock_shared(1);
----
-0A000 the function pg_advisory_lock_shared is not supported
+# Functions whose effect is missing here must fail instead of doing nothing.
 
 SELECT get_lock('a', 1);
 ---
@@ -36,18 +8,10 @@ CREATE TABLE t (id INT PRIMARY KEY);
 ---
 CREATE TABLE
 
-LOCK TABLE t IN ACCESS EXCLUSIVE MODE;
----
-0A000 LOCK is not supported
-
 BEGIN; INSERT INTO t VALUES (1);
 ---
 BEGIN
 INSERT 0 1
-
-LOCK TABLE t;
----
-0A000 LOCK is not supported
 
 PREPARE TRANSACTION 'x';
 ---

@@ -1,0 +1,107 @@
+"""The modes in which a statement uses tables, as PostgreSQL would lock them.  They matter only beside LOCK TABLE."""
+
+from collections.abc import Iterable, Iterator
+from typing import TypeAlias
+
+from sqlglot import exp
+
+from dsdb.sql.bind.definitions.create_table import CreateTable
+from dsdb.sql.bind.definitions.indexes import CreateIndex
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain
+from dsdb.sql.bind.writes.bound_write import write_of
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.policies import DELETE
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.lock_modes import LockMode
+from dsdb.sql.parse.alter_statements import AlterStatement
+from dsdb.sql.parse.analyze_statement import AnalyzeStatement
+from dsdb.sql.parse.copy_statement import CopyStatement
+from dsdb.sql.parse.object_statements import DropSchemaStatement, DropStatement, TruncateStatement
+from dsdb.sql.parse.roles.policy_statements import PolicyStatement
+from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.tables.lock_statement import LockStatement
+from dsdb.sql.parse.transfer.import_statement import ImportStatement
+from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
+from dsdb.sql.parse.word_reader import TableName
+
+TableMode: TypeAlias = tuple[TableDescriptor, LockMode]
+
+
+def table_modes(bound: BoundStatement, named: Iterable[TableDescriptor], names: Names) -> list[TableMode]:
+    """Return the tables of a statement with their modes.  named: all that its plan has looked up, which it reads at least."""
+    if isinstance(bound, LockStatement):
+        return []
+    stronger = list(_stronger(bound, names))
+    ids = {table.table_id for table, _ in stronger}
+    return [*stronger, *[(table, LockMode.ACCESS_SHARE) for table in named if table.table_id not in ids]]
+
+
+def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]:
+    match bound:
+        case WholeQuery():
+            yield from _of_query(bound, names)
+        case Explain():
+            yield from _stronger(bound.statement, names)
+        case Declare() | CreateTable():
+            yield from _stronger(bound.query, names)
+        case DropSchemaStatement(cascade=True):
+            ids = [names.schema_id(name) for name in bound.names]
+            for table in (*names.catalog.tables(names.database_id), *names.catalog.views(names.database_id)):
+                if (table.schema_id or table.database_id) in ids:
+                    yield table, LockMode.ACCESS_EXCLUSIVE
+        case TruncateStatement(cascade=True):
+            rest, seen = [table for name in bound.tables if (table := _table_of(name, names)) is not None], set[int]()
+            while rest:
+                seen.add((table := rest.pop()).table_id)
+                yield table, LockMode.ACCESS_EXCLUSIVE
+                children = map(names.catalog.table_by_id, table.referenced_by)
+                rest += [child for child in children if child is not None and child.table_id not in seen]
+        case _:
+            mode, named = _of_command(bound)
+            yield from [(table, mode) for name in named if (table := _table_of(name, names)) is not None]
+
+
+def _of_query(query: WholeQuery, names: Names) -> Iterator[TableMode]:
+    for node in query.tree.find_all(exp.Merge, exp.Lock) if query.effects.writes or query.effects.locks else ():
+        if isinstance(node, exp.Lock):
+            yield from [(key.meta["table"], LockMode.ROW_SHARE) for key in node.expressions]
+            continue
+        write = write_of(node)
+        yield write.table, LockMode.ROW_EXCLUSIVE
+        for key in write.table.foreign_keys if write.command != DELETE else ():
+            if (parent := names.catalog.table_by_id(key.parent_id)) is not None:
+                yield parent, LockMode.ROW_SHARE
+
+
+def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableName]]:
+    match bound:
+        case CopyStatement() | ImportStatement():
+            return LockMode.ROW_EXCLUSIVE, [bound.table]
+        case AnalyzeStatement():
+            return LockMode.SHARE_UPDATE_EXCLUSIVE, [name for name, _ in bound.tables]
+        case CommentStatement(kind="TABLE" | "COLUMN" | "VIEW"):
+            return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.name]
+        case CreateIndex():
+            return LockMode.SHARE, [bound.table]
+        case ReindexStatement():
+            return LockMode.SHARE, [bound.name]
+        case AlterStatement() | RefreshStatement() | CreateViewStatement(or_replace=True):
+            return LockMode.ACCESS_EXCLUSIVE, [bound.name]
+        case DropStatement() | DropIndexStatement():
+            return LockMode.ACCESS_EXCLUSIVE, bound.names
+        case TruncateStatement():
+            return LockMode.ACCESS_EXCLUSIVE, bound.tables
+        case _ if isinstance(bound, PolicyStatement):
+            return LockMode.ACCESS_EXCLUSIVE, [bound.table]
+    return LockMode.ACCESS_SHARE, ()
+
+
+def _table_of(name: TableName, names: Names) -> TableDescriptor | None:
+    """Find a table by its name or by that of an index.  The statement itself reports a wrong name."""
+    try:
+        index = names.index(name) if name else None
+        return index[0] if index is not None else names.find_table(name) if name else None
+    except FeatureNotSupportedError:
+        return None

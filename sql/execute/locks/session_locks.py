@@ -1,0 +1,213 @@
+"""The advisory locks and table locks of one session: which it needs, and the claims that it has for them.
+
+    counts (session locks) ─┬─▶ needed ─▶ claims, at the node's keeper
+    of_transaction ─────────┘
+
+Invariants:
+- A claim is released only when a statement has ended, and so after its commit, or before the session waits for another lock.
+- A statement that runs again counts its calls once.
+- After a commit whose outcome is unknown, claims stay until the commit's deadline has passed.
+- A session that may have lost a lock runs no further statement, and commits nothing.
+"""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+
+import trio
+
+from dsdb.sql.catalog.catalog import Catalog, TableWatch
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.locks.keeper import LockKeeper
+from dsdb.sql.execute.locks.lock_rows import Lock
+from dsdb.sql.execute.locks.own_claims import OwnClaim
+from dsdb.sql.lock_modes import LockMode
+from dsdb.sql.ports import PortError, TransactionRetryError
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+
+RELEASE_S = 2.0
+"""How long the end of a statement waits until its releases are stored.  After that they are stored in the background."""
+
+
+class LockLostError(SqlError):
+    """The session ends, because another one may soon get its locks."""
+
+    sqlstate = "57P01"
+
+
+def _end_nothing(reason: SqlError) -> None:
+    """Stand in for a session without a client."""
+
+
+class SessionLocks:
+    """The locks of one session."""
+
+    def __init__(self) -> None:
+        self.number = 0
+        """Identifies the session in its claims; 0 before the first."""
+        self.pid = 0
+        self.end_session: Callable[[SqlError], None] = _end_nothing
+        """Stops the running statement, and disconnects the client."""
+        self.of_transaction: dict[Lock, None] = {}
+        """Locks until the end of the transaction, in the order in which it took them.  Implicit ones have claims only if watched."""
+        self.claims: dict[Lock, OwnClaim] = {}
+        self.is_unsettled = False
+        """Whether the running statement must `settle`."""
+        self.is_newer_than_reads = False
+        """Whether a lock was granted since the open transaction's read timestamp was last moved for one."""
+        self._counts: dict[Lock, int] = {}
+        """How often each session lock was taken and not released."""
+        self._counts_before: dict[Lock, int] = {}
+        """The counts that the running statement has changed, as they were before."""
+        self._doubtful: dict[Lock, None] = {}
+        """Locks whose claims may no longer be needed."""
+        self._keeper: LockKeeper | None = None
+        self._deadline = MIN_TIMESTAMP
+        """Deadline of the last commit with locks."""
+        self._unknown_until = MIN_TIMESTAMP
+        """Deadline of the last such commit whose outcome is unknown."""
+        self._is_lost = False
+
+    # Taking and releasing.
+
+    def claim(self, lock: Lock, keeper: LockKeeper, *, may_wait: bool = True) -> OwnClaim:
+        """Return the claim for a lock, a new one if there is none.  Unless `hold` follows, it ends with the statement.
+
+        Raises OutOfMemoryError.
+        """
+        claim = self.claims.get(lock)
+        if claim is None or (claim.decided.is_set() and not claim.is_granted):
+            claim = self.claims[lock] = keeper.claim(lock, self, may_wait=may_wait)
+            self._keeper = keeper
+            self._doubt(lock)
+        return claim
+
+    def missing(self, watches: Mapping[int, TableWatch]) -> list[Lock]:
+        """Return the transaction's implicit locks that watches ask for, and that it has not been granted.
+
+        Sessions without a client take none: they work for a statement or a job that has its own.
+        """
+        if not watches or not self.pid:
+            return []
+        found = [(lock, watches.get(lock.target.number)) for lock in self.of_transaction if lock.is_implicit]
+        return [lock for lock, watch in found if watch is not None and lock.mode.is_among(watch.modes) and not self._has(lock)]
+
+    def _has(self, lock: Lock) -> bool:
+        """Tell whether an implicit lock is granted, or an explicit one that keeps out all that it would."""
+        stronger = [Lock(lock.target, mode) for mode in LockMode if not lock.mode.conflicts & ~mode.conflicts]
+        return any(each in self.claims and self.claims[each].is_granted for each in (lock, *stronger))
+
+    def withdraw(self, lock: Lock) -> None:
+        """Give up a claim for which the session no longer waits."""
+        if (claim := self.claims.pop(lock, None)) is not None and self._keeper is not None:
+            self._keeper.release(claim)
+
+    def hold(self, lock: Lock, *, is_of_session: bool) -> None:
+        """Keep a granted lock: until it is unlocked as often as it was taken, or else until the transaction ends."""
+        if is_of_session:
+            self._count(lock, self._counts.get(lock, 0) + 1)
+        else:
+            self.of_transaction[lock] = None
+
+    def unlock(self, lock: Lock) -> bool:
+        """Release a session lock once.  Return whether the session had it."""
+        if lock not in self._counts:
+            return False
+        self._count(lock, self._counts[lock] - 1)
+        return True
+
+    def unlock_all(self) -> None:
+        """Release all session locks."""
+        for lock in list(self._counts):
+            self._count(lock, 0)
+
+    def _count(self, lock: Lock, count: int) -> None:
+        self._counts_before.setdefault(lock, self._counts.pop(lock, 0))
+        if count:
+            self._counts[lock] = count
+        self._doubt(lock)
+
+    def keep_first(self, count: int) -> None:
+        """Release the transaction's locks except the first ones, at its end or at a rollback to a savepoint."""
+        if not count and not self.claims:
+            self.of_transaction.clear()
+        while len(self.of_transaction) > count:
+            lock, _ = self.of_transaction.popitem()
+            if lock in self.claims:
+                self._doubt(lock)
+
+    def _doubt(self, lock: Lock) -> None:
+        self._doubtful[lock], self.is_unsettled = None, True
+
+    def release_unneeded(self, *, besides: Lock | None = None) -> None:
+        """Release the claims that the session no longer needs, in the background."""
+        for lock in [lock for lock in self._doubtful if lock != besides]:
+            del self._doubtful[lock]
+            if lock in self.claims and lock not in self._counts and lock not in self.of_transaction:
+                assert self._keeper is not None, "it has made the claim"
+                self._keeper.release(self.claims.pop(lock), after=self._unknown_until)
+                self._keeper.store_soon()
+                self._counts_before.pop(lock, None)
+
+    # Statements.
+
+    def undo_attempt(self) -> None:
+        """Undo the counting of a failed attempt at a statement.  Its claims stay for the next one, which need not wait again."""
+        for lock, count in list(self._counts_before.items()):
+            self._count(lock, count)
+        self._counts_before.clear()
+
+    async def settle(self) -> None:
+        """End a statement: release what is no longer needed, and wait until other sessions can take it.  Never raises."""
+        self._counts_before.clear()
+        self.release_unneeded()
+        self.is_unsettled = False
+        if self._keeper is not None:
+            with trio.move_on_after(RELEASE_S, shield=True), suppress(PortError, SqlError):
+                await self._keeper.store()
+
+    async def end(self) -> None:
+        """Release all locks.  Never raises."""
+        self.unlock_all()
+        self.keep_first(0)
+        await self.settle()
+
+    # Losing them.
+
+    def check(self) -> None:
+        """Raise LockLostError if the session may have lost a lock."""
+        if self._keeper is not None:
+            self._keeper.check()
+        if self._is_lost:
+            raise _lost()
+
+    def lose(self) -> None:
+        """End the session if it still counts on a lock that has ended with the node's lease."""
+        if not self._is_lost and any(claim.is_granted for claim in self.claims.values()):
+            self._is_lost = True
+            self.end_session(_lost())
+
+    async def deadline_under(self, catalog: Catalog, wanted: Timestamp = MAX_TIMESTAMP) -> Timestamp:
+        """Return a deadline for a commit, at most `wanted`, before which no other session gets these locks.
+
+        catalog: that of the commit.  Raises LockLostError, RangeUnavailableError; TransactionRetryError if it has a watch that this node
+        had not heard of.
+        """
+        if catalog.watches and self.missing(catalog.watches):
+            raise TransactionRetryError("another transaction has begun to lock a table")
+        if self._keeper is None or not any(claim.is_granted for claim in self.claims.values()):
+            return wanted
+        self._deadline = await self._keeper.deadline(wanted)
+        self.check()
+        return self._deadline
+
+    def note_unknown_outcome(self) -> None:
+        """Record that the last commit may still take effect."""
+        self._unknown_until = self._deadline
+
+
+def _lost() -> LockLostError:
+    return LockLostError(
+        "terminating connection because it may have lost its locks",
+        detail="Its node could not renew the lease on them in time. The open transaction was rolled back.",
+        hint="Connect again, and take the locks again.",
+    )

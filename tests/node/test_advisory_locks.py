@@ -1,0 +1,164 @@
+"""Advisory locks across nodes: waits, their order, deadlocks, and the end of a node.  `tests/sim/test_lock_sim.py` adds random faults."""
+
+from collections.abc import Awaitable
+
+import pytest
+import trio
+
+from dsdb.env import Address
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.locks.keeper import HOLD_S
+from dsdb.sql.execute.locks.lock_rows import read_leases
+from tests.node.hosts import Host, Hosts, simulate
+from tests.sim.lock_clients import LockSession, open_session
+
+SOON_S = 0.1
+"""Long enough for a wake-up, and too short for a poll."""
+
+
+async def two_nodes(hosts: Hosts) -> tuple[Host, Host]:
+    """Start a node with all replicas and one without, and create a table."""
+    one = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+    two = await hosts.start(Host("b", Address("10.0.0.2", 7432)), one)
+    await (await open_session(two.node)).all("CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 0), (2, 0)")
+    return one, two
+
+
+async def state_of(work: Awaitable[object]) -> str:
+    """Return the SQLSTATE with which something fails, or "ok"."""
+    try:
+        await work
+    except SqlError as error:
+        return error.sqlstate
+    return "ok"
+
+
+class Background:
+    """Runs statements in other tasks, and lists their outcomes in the order in which they end."""
+
+    def __init__(self, nursery: trio.Nursery) -> None:
+        self._nursery = nursery
+        self.ended: list[tuple[str, str]] = []
+
+    async def start(self, name: str, session: LockSession, text: str, *, pause_s: float = SOON_S) -> None:
+        async def run() -> None:
+            state = await state_of(session.all(text))
+            self.ended.append((name, state))
+
+        self._nursery.start_soon(run)
+        await trio.sleep(pause_s)
+
+    async def after(self, session: LockSession, text: str) -> list[tuple[str, str]]:
+        """Run statements, and return what has ended since the last call."""
+        await session.all(text)
+        await trio.sleep(SOON_S)
+        ended, self.ended = self.ended, []
+        return sorted(ended)
+
+
+def test_waiters_go_in_order_and_shared_ones_together() -> None:
+    async def body(hosts: Hosts) -> None:
+        nodes = await two_nodes(hosts)
+        a, b, c, d, e = [await open_session(nodes[at % 2].node) for at in range(5)]
+        await a.run("SELECT pg_advisory_lock_shared(1)")
+        async with trio.open_nursery() as nursery:
+            work = Background(nursery)
+            await work.start("b", b, "SELECT pg_advisory_lock(1)")
+            await work.start("c", c, "SELECT pg_advisory_lock_shared(1)")
+            await work.start("d", d, "SELECT pg_advisory_lock_shared(1)")
+            assert await e.value("SELECT pg_try_advisory_lock_shared(1)") is False
+            with trio.move_on_after(SOON_S):
+                await e.run("SELECT pg_advisory_lock(1)")
+            queue = await e.run("SELECT pid, granted FROM pg_locks WHERE locktype = 'advisory'")
+            assert queue == [(each.state.pid, each is a) for each in (a, b, c, d)]
+            # The holder passes those that wait for it.
+            assert await work.after(a, "SELECT pg_advisory_lock(1); SELECT pg_advisory_unlock_shared(1)") == []
+            assert await work.after(a, "SELECT pg_advisory_unlock(1)") == [("b", "ok")]
+            await b.end()
+            assert await work.after(a, "SELECT 1") == [("c", "ok"), ("d", "ok")]
+        await a.run("CREATE DATABASE other")
+        assert await (await open_session(nodes[1].node, "other")).value("SELECT pg_try_advisory_xact_lock(1)") is True
+
+    simulate(body)
+
+
+def test_workers_under_a_lock_never_conflict() -> None:
+    async def work(session: LockSession) -> None:
+        for _ in range(4):
+            await session.all("BEGIN; SELECT n FROM t WHERE id = 2; SELECT pg_advisory_xact_lock(7, 7)")
+            await session.run("UPDATE t SET n = $1 WHERE id = 1", await session.value("SELECT n FROM t WHERE id = 1") + 1)
+            await session.run("COMMIT")
+
+    async def body(hosts: Hosts) -> None:
+        nodes = await two_nodes(hosts)
+        sessions = [await open_session(nodes[at % 2].node) for at in range(4)]
+        async with trio.open_nursery() as nursery:
+            for session in sessions:
+                nursery.start_soon(work, session)
+        assert await sessions[0].value("SELECT n FROM t WHERE id = 1") == 16
+        await trio.sleep(3)
+        assert await read_leases(nodes[0].parts.transactions.begin()) == []
+
+    simulate(body)
+
+
+def test_a_statement_that_runs_again_after_its_wait_counts_once_and_sees_new_tables() -> None:
+    async def body(hosts: Hosts) -> None:
+        a, b = [await open_session(host.node) for host in await two_nodes(hosts)]
+        await a.run("SELECT pg_advisory_lock(1)")
+        async with trio.open_nursery() as nursery:
+            work = Background(nursery)
+            await work.start("b", b, "SELECT pg_advisory_lock(2), pg_advisory_lock(1); SELECT * FROM u")
+            assert await work.after(a, "CREATE TABLE u (); SELECT pg_advisory_unlock(1)") == [("b", "ok")]
+        assert await b.run("SELECT pg_advisory_unlock(1), pg_advisory_unlock(2), pg_advisory_unlock(2)") == [(True, True, False)]
+
+    simulate(body)
+
+
+def test_deadlocks_also_with_row_locks() -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        a, b, c = [await open_session(host.node) for host in (one, two, two)]
+        for first in ("SELECT pg_advisory_xact_lock(1)",):
+            await a.all(f"BEGIN; {first}")
+            await b.all("BEGIN; SELECT pg_advisory_xact_lock(2)")
+            async with trio.open_nursery() as nursery:
+                work = Background(nursery)
+                await work.start("b", b, first)
+                await work.start("a", a, "SELECT pg_advisory_xact_lock(2)", pause_s=1)
+            assert sorted(work.ended) == [("a", "40P01"), ("b", "ok")]
+            await a.run("ROLLBACK")
+            await b.run("ROLLBACK")
+        # This cycle ends if `a` passes `b` in the queue.
+        await a.run("SELECT pg_advisory_lock(1)")
+        await c.run("SELECT pg_advisory_lock_shared(2)")
+        async with trio.open_nursery() as nursery:
+            work = Background(nursery)
+            await work.start("b", b, "SELECT pg_advisory_xact_lock(2)")
+            await work.start("a", a, "SELECT pg_advisory_xact_lock_shared(2); SELECT pg_advisory_unlock_all()")
+            await work.start("c", c, "SELECT pg_advisory_lock(1); SELECT pg_advisory_unlock_all()")
+        assert sorted(work.ended) == [("a", "ok"), ("b", "ok"), ("c", "ok")]
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("is_clock_stopped", [False, True])
+def test_a_holder_that_is_cut_off_loses_its_session_and_cannot_commit(is_clock_stopped: bool) -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        holder, other = await open_session(two.node), await open_session(one.node)
+        await holder.all("BEGIN; SELECT pg_advisory_xact_lock(1); INSERT INTO t VALUES (3, 0)")
+        keeper, now = two.parts.services.locks, two.parts.services.clock()
+        if is_clock_stopped:
+            keeper._clock = lambda: now
+        hosts.network.block("b", "a")
+        with trio.fail_after(HOLD_S + 5):
+            await other.run("SELECT pg_advisory_lock(1)")
+        assert (holder.served.ending is None) == is_clock_stopped
+        hosts.network.heal()
+        await trio.sleep(3)
+        assert await state_of(holder.run("COMMIT")) == "57P01"
+        assert await other.value("SELECT count(*) FROM t") == 2
+        assert await (await open_session(two.node)).value("SELECT pg_try_advisory_lock(2)") is True
+
+    simulate(body)
