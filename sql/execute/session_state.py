@@ -263,5 +263,10 @@ def changeable_setting(name: str) -> Setting:
     return kind
 
 
+def is_plain_setting(name: str) -> bool:
+    """Tell whether SHOW of a name gives a setting that the session knows without the catalogue."""
+    return (name in SETTINGS or "." in name) and name not in IDENTITY_SETTINGS
+
+
 def _unknown(name: str) -> UndefinedObjectError:
     return UndefinedObjectError(f'unrecognized configuration parameter "{name}"')

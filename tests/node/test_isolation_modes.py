@@ -106,6 +106,14 @@ def test_a_transaction_takes_the_mode_of_its_first_query(pair: tuple[Connection,
     assert row(one, SHOWN) == ("postgres", "read committed")
 
 
+@pytest.mark.parametrize("first", ["SHOW transaction_isolation; SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "SHOW TABLES"])
+def test_show_may_come_first(pair: tuple[Connection, Connection], first: str) -> None:
+    one, two = pair
+    one.execute(f"BEGIN; {first}; SELECT n FROM t")
+    two.execute("UPDATE t SET n = 1")
+    assert row(one, "SELECT sum(n) FROM t") == (3,)
+
+
 def test_executemany_runs_each_of_its_rows_once(pair: tuple[Connection, Connection]) -> None:
     one, two = pair
     one.execute("BEGIN; UPDATE t SET n = 10 WHERE id = 3")

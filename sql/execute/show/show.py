@@ -19,6 +19,7 @@ from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.sequences.show_sequences import SEQUENCE_COLUMNS, sequence_rows
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.session_state import is_plain_setting
 from dsdb.sql.execute.setting_kinds import OWN_SETTING, SETTINGS, SPELLINGS
 from dsdb.sql.execute.show.cluster_rows import job_rows
 from dsdb.sql.execute.show.create_database import STATEMENT_COLUMNS, statement_rows
@@ -47,6 +48,7 @@ class ShowPlan:
         # Answers from the catalogue need its lease, and so the oracle.  SHOW for the cluster must work without it, in an outage.
         is_virtual = statement.subject == "columns" and _is_virtual(statement.table or ())
         self.is_reading = (statement.subject not in _CLUSTER_SUBJECTS or statement.subject in _OF_CATALOG) and not is_virtual
+        self.is_reading &= not is_plain_setting(statement.subject)
         if statement.table is not None and not is_virtual:
             find = find_table_or_view if statement.subject in _OF_VIEWS else find_table
             find(statement.table, binder.catalog, binder.session)

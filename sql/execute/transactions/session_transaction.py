@@ -50,7 +50,7 @@ from dsdb.sql.execute.port_failures import (
 )
 from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.services import Services
-from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.session_state import SessionState, is_plain_setting
 from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.block_attempts import BlockAttempts
 from dsdb.sql.execute.transactions.closed_tables import closed_tables
@@ -200,7 +200,7 @@ class SessionTransactions:
         if session.cursors:
             await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
         transaction.note_statement(statement)
-        if transaction.is_postgres_mode is None and not isinstance(statement.tree, (SetStatement, ShowStatement)):
+        if transaction.is_postgres_mode is None and not _is_about_settings(statement):
             transaction.fix_isolation(session.settings, is_serializable=transaction.is_alone and is_always_serializable(statement))
         result = await self._attempts(session, transaction, statement, parameters)
         transaction.has_run = True
@@ -491,6 +491,11 @@ def _being_changed(table_id: int, catalog: Catalog) -> SerializationError:
     table = catalog.table_by_id(table_id)
     assert table is not None, "its plan uses it"
     return SerializationError(f'could not serialize access: table "{table.name}" is being changed by another transaction', hint=RETRY_HINT)
+
+
+def _is_about_settings(statement: ParsedStatement) -> bool:
+    tree = statement.tree
+    return isinstance(tree, SetStatement) or (isinstance(tree, ShowStatement) and is_plain_setting(tree.subject))
 
 
 def _is_alone(statement: ParsedStatement) -> bool:
