@@ -15,7 +15,7 @@ import msgspec
 import trio
 
 from dsdb.sql.catalog.placement_constraints import Constraints
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports import LockStrength, PortError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 
@@ -75,6 +75,9 @@ class ClusterView(Protocol):
 
     async def locks(self) -> tuple[list["LockInfo"], list[str]]:
         """Return the row locks of all ranges, ordered by key, and a sentence for each range or node that did not answer."""
+
+    async def waits(self) -> tuple[list["WaitInfo"], list[str]]:
+        """Return the waits of all nodes, and a sentence for each node that did not answer."""
 
 
 class RangeInfo(msgspec.Struct, frozen=True, kw_only=True):
@@ -258,7 +261,7 @@ class AuditEvent(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LockInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """A row lock.  since_us: wall clock of the leaseholder's node; waiters: number of statements that wait for it."""
+    """A row lock of one holder.  since_us: wall clock of the leaseholder's node; waiters: number of statements that wait for it."""
 
     range_id: int
     key: bytes
@@ -269,6 +272,17 @@ class LockInfo(msgspec.Struct, frozen=True, kw_only=True):
     waiters: int
     waiting: tuple[bytes, ...] = ()
     """Attempt ids of the transactions that wait for it, in the order of its queue."""
+    strength: LockStrength = LockStrength.UPDATE
+    waiting_strengths: tuple[LockStrength, ...] = ()
+    """One for each of `waiting`; empty from older nodes."""
+
+
+class WaitInfo(msgspec.Struct, frozen=True, kw_only=True):
+    """A wait for a lock or a transaction.  waiter, blockers: attempt ids, or process ids; event: as in pg_stat_activity."""
+
+    waiter: bytes | int
+    blockers: tuple[bytes | int, ...]
+    event: str
 
 
 class StoreInfo(msgspec.Struct, frozen=True, kw_only=True):

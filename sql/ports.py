@@ -323,12 +323,15 @@ class Transaction(Protocol):
         deadline.
         """
 
-    async def flush(self) -> None:
+    async def flush(self, timeout_s: float | None = None) -> None:
         """Store the buffered writes as intents, which no other transaction sees before the commit.
 
-        Meanwhile, only a `reader` may read.  Raises KeyExistsError, TransactionRetryError, RangeUnavailableError, ProgramLimitError.
-        The transaction must then be rolled back.
+        Meanwhile, only a `reader` may read.  timeout_s: limits a wait for the locks of others.  Raises KeyExistsError, RowLockedError,
+        TransactionRetryError, RangeUnavailableError, ProgramLimitError.  The transaction must then be rolled back.
         """
+
+    async def lock_writes(self, timeout_s: float | None = None) -> None:
+        """Lock the keys of the buffered writes.  Raises RowLockedError, DeadlockError, RangeUnavailableError."""
 
     def block_writer(self, layout: RowLayout) -> "BlockWriter | None":
         """Return a writer of columnar blocks for rows of a layout; None if there is none, and rows must be inserted."""
@@ -345,6 +348,9 @@ class Transaction(Protocol):
     def rollback_to(self, savepoint: int) -> None:
         """Drop the writes and savepoints after a savepoint.  Under SERIALIZABLE the reads stay recorded."""
 
+    def unlock_after(self, savepoint: int) -> None:
+        """Release the locks taken after a savepoint that is kept, without waiting.  Under SERIALIZABLE their reads still count."""
+
     def describe(self) -> "TransactionState":
         """Return the transaction's state and sizes."""
 
@@ -354,9 +360,10 @@ class Transaction(Protocol):
     def give_up(self) -> None:
         """Drop the writes and release the locks, without waiting.  Only `rollback` may follow.  Never raises."""
 
-    async def commit(self, *, deadline: Timestamp | None = None) -> Timestamp:
+    async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
         """Commit all writes atomically at one timestamp, at most `deadline`.  Without writes it does nothing.
 
+        If a write meets the lock of another transaction, the commit waits for it; without `may_wait` it raises WriteBlockedError.
         Raises KeyExistsError, TransactionRetryError, DeadlineExceededError: nothing was written.  AmbiguousCommitError: the outcome is
         unknown.
         """
@@ -549,6 +556,15 @@ class TransactionLateError(TransactionRetryError):
 
 class DeadlockError(TransactionRetryError):
     """The wait for a lock was part of a deadlock, and was ended so that the others can go on.  The transaction keeps its other locks."""
+
+
+class WriteBlockedError(TransactionRetryError):
+    """A write without a lock met the lock of another transaction.  The transaction may go on with `lock_writes`, and commit again."""
+
+    def __init__(self, key: bytes, *, is_aborted: bool = False) -> None:
+        super().__init__("another transaction has locked a row that this transaction writes", key)
+        self.is_aborted = is_aborted
+        """The attempt has ended, so the transaction goes on under a new id."""
 
 
 class RowLockedError(PortError):

@@ -107,6 +107,8 @@ class LockNotAvailable(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Another transaction holds the lock of a key, and the request does not wait, or has waited long enough."""
 
     key: bytes
+    is_deadlock: bool = False
+    """The wait was ended as the victim of a deadlock (rule 30)."""
 
 
 KvErrorDetail: TypeAlias = (

@@ -58,7 +58,7 @@ class Pusher(msgspec.Struct, frozen=True, array_like=True):
     start_ts: Timestamp
     attempt: AttemptId = AttemptId(b"")
     wounds: bool = False
-    """It holds locks or intents, so it may abort a younger transaction instead of waiting for it."""
+    """It may abort a younger transaction instead of waiting for it: it holds locks or intents, and there are older nodes (rule 30)."""
 
     @property
     def rank(self) -> Rank:

@@ -6,12 +6,12 @@
             ── UnlockRequest, or the applied outcome of the attempt ──▶ the next in the queue gets the lock
 
 Invariants:
-- Correctness never depends on a lock.  Locks are not replicated; a lease change, a split, a wound or a silent gateway loses them, and the
-  refresh at commit detects what changed meanwhile.
+- Correctness never depends on a lock.  Locks are not replicated; a lease change, a split, a full table or a silent gateway loses them,
+  and the refresh at commit detects what changed meanwhile.
 - All of these requests may arrive twice.  A transaction that asks again for a lock that it holds gets it at once.
 """
 
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 from typing import TypeAlias
 
 import msgspec
@@ -33,10 +33,25 @@ class LockWait(StrEnum):
     """Leave the key out."""
 
 
+class LockMode(IntEnum):
+    """The modes of PostgreSQL's row locks (rule 41).  Two conflict if their values add up to UPDATE or more."""
+
+    KEY_SHARE = 0
+    SHARE = 1
+    NO_KEY_UPDATE = 2
+    UPDATE = 3
+
+
+def mode_of_write(value: bytes | None) -> LockMode:
+    """Return the mode of lock that a write conflicts as.  None is a deletion."""
+    return LockMode.UPDATE if value is None else LockMode.NO_KEY_UPDATE
+
+
 class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Lock keys, then read them.
 
-    The reply is a LockedReadReply or a NewerReply.  The error is LockNotAvailable if a key stays locked.
+    The reply is a LockedReadReply or a NewerReply.  The error is LockNotAvailable if a key stays locked, or the wait is the
+    victim of a deadlock.  Released nodes ignore the fields from `mode` on.
     """
 
     range_id: RangeId
@@ -49,11 +64,16 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The start of the transaction's first attempt.  The oldest transaction in the queue gets the lock first."""
     wait: LockWait = LockWait.WAIT
     holds_locks: bool = False
-    """The attempt holds other locks, so it could deadlock if it waited for a younger transaction."""
+    """The attempt holds other locks, so beside older nodes it wounds younger transactions instead of waiting for them."""
     wait_s: float = 1.0
     """Longest wait for all locks."""
     may_cut: bool = False
     """If the values are large, the reply may have only the first ones.  Nodes of the first release ignore this."""
+    mode: LockMode = LockMode.UPDATE
+    savepoint: int = 0
+    """The attempt's latest savepoint, for `UnlockRequest.after`."""
+    write_modes: tuple[LockMode, ...] = ()
+    """One mode for each key, if the attempt only needs the locks for its writes.  Nothing is read then, and all values are None."""
 
 
 class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -76,6 +96,8 @@ class UnlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
     range_id: RangeId
     attempts: tuple[AttemptId, ...]
+    after: int | None = None
+    """Only undo what was locked after this savepoint.  Released nodes would release all."""
 
 
 class UnlockReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

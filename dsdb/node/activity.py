@@ -32,12 +32,13 @@ from dsdb.sql.cluster_ports import (
     SessionInfo,
     SlowStatementInfo,
     StatementInfo,
+    WaitInfo,
     process_id,
 )
-from dsdb.sql.ports import RangeUnavailableError
+from dsdb.sql.ports import LockStrength, RangeUnavailableError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store import Store
-from dsdb.store.concurrency.wait_graph import Party, session_party
+from dsdb.store.concurrency.wait_graph import Party, pid_of, session_party
 
 ANSWER_S = 1.0
 """Time limit for a node's answer."""
@@ -58,6 +59,7 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     statements: bool = False
     count_of: str | None = None
     audit: bool = False
+    waits: bool = False
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +75,7 @@ class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
     statements: tuple[StatementInfo, ...] = ()
     count: int = 0
     audit: tuple[AuditEvent, ...] = ()
+    waits: tuple[WaitInfo, ...] = ()
 
 
 class CancelRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -162,6 +165,7 @@ class Activity:
             slow_statements=tuple(self._sessions().describe_slow(now_us)) if request.slow_statements else (),
             statements=tuple(self._sessions().describe_statements(now_us)) if request.statements else (),
             audit=self._audit.recent() if request.audit else (),
+            waits=tuple(self._waits()[:ROWS_MAX]) if request.waits else (),
             count=0 if request.count_of is None else self._sessions().count_of(request.count_of),
         )
 
@@ -185,9 +189,22 @@ class Activity:
                 holder_node=node_of_attempt(entry.attempt),
                 since_us=now_us - int((now - entry.since) * 1_000_000),
                 waiters=entry.waiters,
-                waiting=entry.waiting,
+                waiting=tuple([attempt for attempt, _ in entry.waiting]),
+                strength=LockStrength(entry.mode),
+                waiting_strengths=tuple([LockStrength(mode) for _, mode in entry.waiting]),
             )
-            for range_id, entry in self._store.locks()
+            # If the answer is cut, it keeps the locks that others wait for.
+            for range_id, entry in sorted(self._store.locks(), key=lambda found: not found[1].waiting)
+        ]
+
+    def _waits(self) -> list[WaitInfo]:
+        return [
+            WaitInfo(
+                waiter=pid_of(wait.waiter) or wait.waiter,
+                blockers=tuple([pid_of(party) or party for party in wait.blockers]),
+                event=wait.event,
+            )
+            for wait in self._store.waits.states()
         ]
 
     async def transactions(self) -> tuple[list[OpenTransactionInfo], list[str]]:
@@ -261,6 +278,11 @@ class Activity:
         """Return the row locks of all ranges, by key, and a sentence for each gap."""
         replies, missing = await self._gather(ActivityRequest(locks=True))
         return sorted((row for reply in replies.values() for row in reply.locks), key=lambda row: row.key), missing
+
+    async def waits(self) -> tuple[list[WaitInfo], list[str]]:
+        """Return the waits of all nodes, and a sentence for each gap."""
+        replies, missing = await self._gather(ActivityRequest(waits=True))
+        return [row for reply in replies.values() for row in reply.waits], missing
 
     async def failed_tasks(self) -> list[tuple[NodeId, TaskReport]]:
         """Return the background tasks that have failed since their node started.  Skips nodes that do not answer."""

@@ -74,10 +74,11 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Attempts whose intents a replica remembers as safe to read past.  It asks again about those it has forgotten."""
     lock_silence_s: float = 5.0
     """Others may take a lock after its holder has been silent for this long: the holder's gateway is probably dead."""
-    lock_give_way_s: float = 1.0
-    """How long a commit without locks waits for an older transaction that holds one.  Prewrites wait for half of `staging_wait_s`."""
+    write_lock_wait_s: float = 0.05
+    """How long a write waits for the locks of others before its gateway must take them.  Less than `staging_wait_s`, because others wait
+    for the intents that it has laid elsewhere."""
     locks_max: int = 100_000
-    """Locks per range, about 20 MB of memory.  More drop the oldest, which costs their holders at most a restart."""
+    """Locks per range, about 30 MB of memory.  More drop some of the largest holder's, which costs it at most a restart."""
     lock_waiters_max: int = 10_000
     """Requests that may wait for locks in one range; more are answered Unavailable."""
     proposals_max: int = 10_000

@@ -10,7 +10,7 @@ import trio
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.requests import CommitReply
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports import PortError, WriteBlockedError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.after_commit import TxnCleaner
 from dsdb.txn.commit_plan import CommitPlan
@@ -64,6 +64,8 @@ class BufferedCommit(FirstTries):
             return ts
         try:
             return self._committed(await finish_commit(self._run(), self._counters))
+        except WriteBlockedError:
+            raise  # the transaction keeps its locks for another commit
         except BaseException:
             if self._ended is not None:
                 self._ended(False)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import ClassVar
 
-from dsdb.sql.ports import AmbiguousCommitError, TransactionRetryError
+from dsdb.sql.ports import AmbiguousCommitError, TransactionRetryError, WriteBlockedError
 
 
 class TxnCounters:
@@ -17,6 +17,7 @@ class TxnCounters:
         "bumps": "Commits that were bumped to a later timestamp",
         "refreshes": "Times that reads were refreshed up to a later timestamp",
         "restarts": "Attempts that conflicts ended, and that must run again",
+        "blocked_commits": "Commits that met the lock of another transaction, and had to wait for it",
         "recovered_commits": "Own commits that another node finished first",
         "unknown_outcomes": "Commits with unknown outcomes",
         "pushes": "Pushes of transactions whose intents were in the way",
@@ -44,6 +45,7 @@ class TxnCounters:
         self.bumps = 0
         self.refreshes = 0
         self.restarts = 0
+        self.blocked_commits = 0
         self.recovered_commits = 0
         self.unknown_outcomes = 0
         self.pushes = 0
@@ -63,7 +65,7 @@ class TxnCounters:
 
     def note_end(self, error: Exception) -> None:
         """Count a failed commit by its error."""
-        self.restarts += isinstance(error, TransactionRetryError)
+        self.restarts += isinstance(error, TransactionRetryError) and not isinstance(error, WriteBlockedError)
         self.unknown_outcomes += isinstance(error, AmbiguousCommitError)
 
     def entries(self) -> Iterator[tuple[str, str, int]]:

@@ -66,6 +66,7 @@ class TransactionFactory:
             worker=worker,
             has_older_nodes=has_older_nodes,
             notifier=self.notifier,
+            new_attempt=attempts.make,
         )
 
     @property

@@ -13,13 +13,13 @@ Invariants:
 Not here: the buffer (`buffer`), the commit (`flushed_commit`).
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 import msgspec
 import trio
 
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.errors import KvError
+from dsdb.kv.errors import KvError, LockNotAvailable
 from dsdb.kv.intent_requests import (
     RECORD_SPANS_MAX,
     BeginTxnRequest,
@@ -57,6 +57,8 @@ MARKS_MAX = 1_000
 """Open savepoints of a transaction that has flushed."""
 BEGINS_MAX = 10
 """Times that a record is requested with a fresh timestamp because the lease has moved."""
+BLOCKED_MAX = 10
+"""Times that a flush or commit may meet a lock.  After the first it has the locks itself, unless it loses them."""
 SORTED_AT_ONCE = 8_192
 """Keys sorted without a pause: some milliseconds."""
 
@@ -109,12 +111,21 @@ class FlushedWrites:
         """Return a sender with full patience for one operation."""
         return Sender(self._router, self._oracle)
 
-    async def flush(self, layers: Sequence[Layer], marks: Sequence[int], ts: Timestamp, *, is_checked: bool = False) -> None:
+    async def flush(
+        self,
+        layers: Sequence[Layer],
+        marks: Sequence[int],
+        ts: Timestamp,
+        lock_writes: Callable[[], Awaitable[None]],
+        *,
+        is_checked: bool = False,
+    ) -> None:
         """Lay intents for the layers of a buffer, at `ts` or above.
 
         marks: open savepoints, ascending.  is_checked: a key with a version above `ts` is a conflict (rule 37).
+        lock_writes: locks the keys of the layers; it is called if a write meets the lock of another transaction (rule 41).
 
-        After a KvError, ProgramLimitError or TransactionRetryError, the transaction can only be rolled back.
+        After a KvError, PortError or ProgramLimitError, the transaction can only be rolled back.
         """
         self.check_alive()
         self._check_limits(layers, marks)
@@ -128,10 +139,17 @@ class FlushedWrites:
                 self.spans = condense([*self.spans, *spans_of_keys(each, RECORD_SPANS_MAX)], RECORD_SPANS_MAX)
                 await trio.lowlevel.checkpoint()
             await self._begin()
-        laid: set[bytes] = set()
-        for layer, each in zip(layers, keys):
-            if each:
-                await self._lay(layer, each, tuple([mark for mark in marks if mark < layer.sequence]), ts, laid, is_checked)
+        for tries in range(1, BLOCKED_MAX + 1):
+            laid: set[bytes] = set()
+            try:
+                for layer, each in zip(layers, keys):
+                    if each:
+                        await self._lay(layer, each, tuple([mark for mark in marks if mark < layer.sequence]), ts, laid, is_checked)
+                break
+            except KvError as error:
+                if not isinstance(error.detail, LockNotAvailable) or tries == BLOCKED_MAX:
+                    raise
+            await lock_writes()
         self._counters.flushes += 1
         self.is_lost = False
 

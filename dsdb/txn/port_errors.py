@@ -12,6 +12,7 @@ from dsdb.kv.errors import (
     IntentInTheWay,
     KeyExists,
     KvError,
+    LockNotAvailable,
     Refused,
     Unavailable,
     sentence,
@@ -28,6 +29,7 @@ from dsdb.sql.ports import (
     RangeUnavailableError,
     TransactionLateError,
     TransactionRetryError,
+    WriteBlockedError,
 )
 from dsdb.storage.timestamp import Timestamp, to_milliseconds
 
@@ -41,6 +43,8 @@ def port_error(error: KvError) -> PortError | SqlError:
             return TransactionRetryError("another transaction changed a row that this transaction had read", key)
         case IntentInTheWay(key):
             return TransactionLateError("another transaction that writes the key did not end in time", key)
+        case LockNotAvailable(key):
+            return WriteBlockedError(key)
         case Refused():
             return TransactionRetryError("another transaction, or a node that had not heard of this one for long, has ended it")
         case DeadlinePassed():
@@ -77,6 +81,8 @@ def error_without_effect(error: KvError) -> PortError | SqlError:
     """Translate the error of a request whose effect another request has ruled out, so that its outcome is no longer ambiguous."""
     if isinstance(error.detail, AmbiguousResult):
         return port_error(KvError(Unavailable(error.detail.reason)))
+    if isinstance(error.detail, LockNotAvailable):
+        return WriteBlockedError(error.detail.key, is_aborted=True)
     return port_error(error)
 
 

@@ -25,7 +25,7 @@ import msgspec
 
 from dsdb.kv.errors import BelowThreshold, Conflict, KvError
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.lock_requests import LockWait, NewerReply
+from dsdb.kv.lock_requests import LockMode, LockWait, NewerReply
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports import (
     ConcurrentUpdateError,
@@ -216,7 +216,7 @@ class TxnReads(TxnWrites, eq=False):
         timeout_s: float | None = None,
         strength: LockStrength = LockStrength.UPDATE,
     ) -> list[tuple[bool, bytes | None]]:
-        """Lock keys, then read them.  Keys that this transaction has written need no lock."""
+        """Lock keys, then read them.  A key that this transaction has written is only locked to strengthen a lock that it may have."""
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
         if self._flushed is not None:
@@ -226,9 +226,12 @@ class TxnReads(TxnWrites, eq=False):
         ask = _LockAsked(LockWait(wait.value), None if timeout_s is None else self._sender.now() + timeout_s, strength)
         try:
             found = await (self._lock(rest, ask, self._snapshot) if self._weak is None else self._lock_weakly(rest, ask, self._weak))
+            if strength is LockStrength.UPDATE and len(rest) < len(keys) and self._locks is not None and self._locks.has_weaker:
+                written = {key: LockMode.UPDATE for key in keys if self._buffer.get(key) is not None}
+                found |= dict.fromkeys(await self._locks.lock(written, ask.wait, ask.until, self._latest_savepoint), (False, None))
         except KvError as error:
             raise self.port_error(error) from error
-        return [found[key] if (own := self._buffer.get(key)) is None else (True, own.value) for key in keys]
+        return [found[key] if (own := self._buffer.get(key)) is None or key in found else (True, own.value) for key in keys]
 
     async def _lock(self, rest: list[bytes], ask: _LockAsked, snapshot: ReadSnapshot | None) -> _Locked:
         """Lock keys (ascending), and read them in a snapshot; without one, at fresh timestamps as existence checks.  Raises KvError."""
@@ -236,7 +239,9 @@ class TxnReads(TxnWrites, eq=False):
         moves = 0
         while rest:
             current = snapshot or ReadSnapshot()
-            count, reply = await self._own_locks().read(rest, current.ts, ask.wait, ask.until)
+            count, reply = await self._own_locks().read(
+                rest, current.ts, ask.wait, ask.until, LockMode(ask.strength), self._latest_savepoint
+            )
             if isinstance(reply, NewerReply):
                 moves += 1
                 if moves > MOVES_MAX:

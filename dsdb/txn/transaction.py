@@ -7,19 +7,25 @@
           └──▶ intents were flushed    ──▶ `flushed_commit`: flush the rest, then commit the record
 
 Invariants:
-- Attempt ids are never reused.  A transaction that runs again takes a new one.
+- Attempt ids are never reused.  A transaction that runs again takes a new one, and so does one whose commit was aborted by a lock.
 - The oracle issued every commit timestamp after the transaction began.
 - Before `commit`, only flushed intents leave the gateway.  Nobody reads them unless the record becomes COMMITTED.
 
 Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
 """
 
+from collections.abc import Awaitable
+from functools import partial
+from typing import TypeVar
+
 from dsdb.kv.errors import KvError
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError
 from dsdb.sql.ports import (
     PortError,
+    TransactionRetryError,
     TransactionState,
+    WriteBlockedError,
 )
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span, key_after
@@ -27,7 +33,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
 from dsdb.txn.buffered_commit import BufferedCommit, finish_commit
 from dsdb.txn.flushed_commit import FlushedCommit
-from dsdb.txn.flushing import FlushedWrites
+from dsdb.txn.flushing import BLOCKED_MAX, FlushedWrites
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.marked_reader import MarkedReader
@@ -35,6 +41,8 @@ from dsdb.txn.port_errors import (
     deadline_exceeded,
 )
 from dsdb.txn.reads import TxnReads
+
+T = TypeVar("T")
 
 FIRST_TS_AGE_MAX_S = 1.0
 """If the last read is older, the record gets a fresh first_ts.  An old one restarts the transaction if the lease has moved since."""
@@ -46,6 +54,8 @@ class KvTransaction(TxnReads, eq=False):
     """One attempt of one transaction; implements `dsdb.sql.ports.Transaction`."""
 
     _is_committing: bool = False
+    _blocked: int = 0
+    """Commits that have met a lock."""
 
     def describe(self) -> TransactionState:
         """Return the state of the transaction, for system tables and logs."""
@@ -60,10 +70,10 @@ class KvTransaction(TxnReads, eq=False):
 
     # ---- Flushing ----
 
-    async def flush(self) -> None:
+    async def flush(self, timeout_s: float | None = None) -> None:
         """Flush the buffer as intents (rule 27).  After a PortError or SqlError the transaction can only be rolled back."""
         await self.wait_for_large()
-        await self._flush()
+        await self._flush(timeout_s)
 
     async def wait_for_large(self) -> None:
         """If the buffer has many writes, first wait for the clean-up of this node's large transactions that wrote in the same spans.
@@ -73,7 +83,7 @@ class KvTransaction(TxnReads, eq=False):
         if len(self._buffer.by_key) >= MANY_WRITES:
             await self._services.cleaner.wait_for_large(write.key for write in self._buffer.writes())
 
-    async def _flush(self) -> None:
+    async def _flush(self, timeout_s: float | None = None) -> None:
         await self._undo_flushed()
         if not self._buffer.by_key:
             return
@@ -95,7 +105,7 @@ class KvTransaction(TxnReads, eq=False):
             if self._flushed is None:
                 self._flushed = await self._new_flushed_writes(next(iter(layers[0].writes)), snapshot)
                 self._own_locks().has_laid = True
-            await self._flushed.flush(layers, marks, ts, is_checked=weak is not None)
+            await self._flushed.flush(layers, marks, ts, partial(self.lock_writes, timeout_s), is_checked=weak is not None)
         except KvError as error:
             raise self.port_error(error) from error
         if weak is not None:
@@ -133,11 +143,11 @@ class KvTransaction(TxnReads, eq=False):
 
     # ---- Committing ----
 
-    async def commit(self, *, deadline: Timestamp | None = None) -> Timestamp:
+    async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
         """Commit; see `dsdb.sql.ports.Transaction.commit`.
 
         Cancellation: waits for the outcome, within the transaction's patience, because a commit that may have taken effect must not be
-        reported as cancelled.
+        reported as cancelled.  A wait for the lock of another transaction ends at once.
         """
         if self.channel_commands is not None and (notifications := self.channel_commands.take_notifications()):
             await self._raise_commit_ts()
@@ -151,20 +161,22 @@ class KvTransaction(TxnReads, eq=False):
             return ts
         if len(self._buffer.by_key) >= MANY_WRITES:
             await self.wait_for_large()
-        if self._flushed is None:
-            snapshot = self._snapshot
-            if self._weak is not None:
-                try:
-                    snapshot = await self._settle(self._weak)
-                except BaseException as error:
-                    self._end_commit(False)
-                    if isinstance(error, PortError):
-                        self._services.counters.note_end(error)
+        while self._flushed is None:
+            try:
+                snapshot = self._snapshot if self._weak is None else await self._before_commit(self._settle(self._weak))
+                return await self._begin_commit(snapshot, deadline).finish()
+            except WriteBlockedError as error:
+                self._note_blocked(error)
+                if not may_wait:
                     raise
-            return await self._begin_commit(snapshot, deadline).finish()
+            await self._before_commit(self.lock_writes())
         self._is_committing = True
+        # The last flush may wait for other transactions, so it must not delay a cancellation as the commit does.
+        await self._before_commit(self._flush())
+        snapshot = self._snapshot if self._weak is None else await self._before_commit(self._settle(self._weak))
+        commit = FlushedCommit(self._flushed, self._services.counters, self._plan(snapshot, deadline, has_writes=False))
         try:
-            committed_at = await finish_commit(self._commit_flushed(deadline), self._services.counters)
+            committed_at = await finish_commit(commit.run(), self._services.counters)
         except BaseException:
             self._end_commit(False)
             raise
@@ -184,6 +196,33 @@ class KvTransaction(TxnReads, eq=False):
             self._services.counters.note_end(found)
             raise found from error
 
+    async def _before_commit(self, step: Awaitable[T]) -> T:
+        """Take a step after whose failure nothing is committed, and others need not wait any longer."""
+        try:
+            return await step
+        except BaseException as error:
+            self._end_commit(False)
+            if self._flushed is not None:
+                self._flushed.abort_later()
+            if isinstance(error, PortError):
+                self._services.counters.note_end(error)
+            raise
+
+    def _note_blocked(self, error: WriteBlockedError) -> None:
+        """Prepare another commit after one that has met a lock (rule 41).  Raises TransactionRetryError."""
+        self._is_committing = False
+        self._services.counters.blocked_commits += 1
+        self._blocked += 1
+        if self._blocked == BLOCKED_MAX:
+            self._end_commit(False)
+            raise TransactionRetryError("other transactions locked its rows again and again", error.key) from error
+        self._start_ts = self.start_ts
+        if error.is_aborted:
+            # The reads stay valid.  To the timestamp caches they are now another attempt's, which only causes a bump and a refresh.
+            if self._locks is not None:
+                self._locks.end()
+            self.attempt, self._locks = self._services.new_attempt(), None
+
     async def _settle(self, weak: WeakLevel) -> ReadSnapshot:
         """Return the reads that the commit must refresh, all at one timestamp.  Raises PortError, SqlError."""
         try:
@@ -202,17 +241,6 @@ class KvTransaction(TxnReads, eq=False):
         if self._locks is not None and self._locks.keys:
             # The outcome itself releases the locks in the ranges that were written.
             self._locks.end([write.key for write in self._buffer.writes()] if is_committed else ())
-
-    async def _commit_flushed(self, deadline: Timestamp | None) -> Timestamp:
-        flushed = self._flushed
-        assert flushed is not None
-        try:
-            await self._flush()
-            snapshot = self._snapshot if self._weak is None else await self._settle(self._weak)
-        except BaseException:
-            flushed.abort_later()
-            raise
-        return await FlushedCommit(flushed, self._services.counters, self._plan(snapshot, deadline, has_writes=False)).run()
 
 
 StageTransaction = KvTransaction | MarkedReader

@@ -14,6 +14,7 @@ import msgspec
 from dsdb.env.disk import Offload
 from dsdb.kv.errors import BelowThreshold, KvError
 from dsdb.kv.ids import AttemptId
+from dsdb.kv.lock_requests import LockWait, mode_of_write
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.memory_budget import FREE_BYTES, Holding
 from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
@@ -47,6 +48,7 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     worker: Offload | None
     has_older_nodes: Callable[[], bool]
     notifier: NotificationSender
+    new_attempt: Callable[[], AttemptId]
 
 
 class TxnWrites(msgspec.Struct, eq=False):
@@ -136,6 +138,24 @@ class TxnWrites(msgspec.Struct, eq=False):
         if self._flushed is not None and self._flushed.sequence > savepoint and (self._undo_to is None or savepoint < self._undo_to):
             self._undo_to, self._is_undo_lossy = savepoint, savepoint not in self._marks
             self._undo_sequence = self._buffer.savepoint()
+
+    @property
+    def _latest_savepoint(self) -> int:
+        return self._marks[-1] if self._marks else 0
+
+    def unlock_after(self, savepoint: int) -> None:
+        """Release the locks taken after a savepoint that is kept (rule 41).  Older nodes would release all, so they are not asked."""
+        if self._locks is not None and not self._services.has_older_nodes():
+            self._locks.unlock_after(savepoint)
+
+    async def lock_writes(self, timeout_s: float | None = None) -> None:
+        """Lock the keys of the buffered writes.  Raises PortError."""
+        modes = {key: mode_of_write(write.value) for key, write in self._buffer.by_key.items()}
+        until = None if timeout_s is None else self._sender.now() + timeout_s
+        try:
+            await self._own_locks().lock(modes, LockWait.WAIT, until, self._latest_savepoint)
+        except KvError as error:
+            raise self.port_error(error) from error
 
     async def rollback(self) -> None:
         """Do as `give_up`."""

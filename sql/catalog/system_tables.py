@@ -86,6 +86,7 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("holder_node", BIGINT),
         ("held_since", TIMESTAMPTZ),
         ("waiters", BIGINT),
+        ("strength", TEXT),
     ),
     "nodes": (
         ("node_id", BIGINT),

@@ -56,6 +56,7 @@ from dsdb.sql.ports import (
     StatementRetryError,
     TransactionLateError,
     TransactionRetryError,
+    WriteBlockedError,
 )
 from dsdb.sql.scanner import masked
 from dsdb.sql.transaction_status import Begin
@@ -291,8 +292,14 @@ async def _commit_writes(execution: Execution) -> None:
         # It has run for long, so the lease may have expired, or expire soon.
         await execution.services.catalogs.renew()
     locks, catalog = execution.session.locks, execution.catalog
-    deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
-    await execution.txn.commit(deadline=deadline)
+    while True:
+        deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
+        try:
+            await execution.txn.commit(deadline=deadline, may_wait=False)
+            break
+        except WriteBlockedError:
+            execution.has_locked = True
+        await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.lock_timeout_ms / 1000 or None))
     execution.session.note_commit()
 
 

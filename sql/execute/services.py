@@ -312,7 +312,7 @@ class Execution(msgspec.Struct, eq=False):
 
     async def flush(self) -> None:
         """Store the buffered writes as intents, which may wait for other transactions."""
-        await self.wait_without_catalog(self.txn.flush())
+        await self.wait_without_catalog(self.txn.flush(self.session.lock_timeout_ms / 1000 or None))
 
     async def wait_without_catalog(self, waiting: Awaitable[T]) -> T:
         """Release the catalogue while waiting for other transactions, because one of them may be changing it.

@@ -65,7 +65,7 @@ class Setting(msgspec.Struct, frozen=True):
         """Return a value in its stored spelling.  Raises InvalidParameterError; FeatureNotSupportedError if only PostgreSQL takes it."""
         hint = None
         if self.type in ("integer", "real"):
-            value, hint = self._number(name, text), self.unit and f'Valid units for this parameter are {", ".join(_UNITS[self.unit])}.'
+            value, hint = self._number(name, text), self.unit and f"Valid units for this parameter are {', '.join(_UNITS[self.unit])}."
         elif self.type == "bool":
             if (value := _switch(text)) is None:
                 raise InvalidParameterError(f'parameter "{name}" requires a Boolean value')

@@ -8,7 +8,6 @@ SELECT '{1}'::oid[]
 SELECT * FROM (VALUES (1) UNION VALUES (2)) t                     the same as ((VALUES (1)) UNION VALUES (2))
 """
 
-
 from sqlglot.dialects.dialect import Dialect
 from sqlglot.tokenizer_core import Token, TokenType
 

@@ -1,23 +1,34 @@
-"""All transactions end with all rules of waiting.  Without one of these rules, some never end."""
+"""All transactions end with all rules of waiting, and none restarts without need.  Without one of these rules, some do not."""
 
 import pytest
 
-from tests.model.lock_waits import RULES, starved
+from tests.model.lock_waits import RULES, faults
 
-STARVES_WITHIN_HISTORIES = {"wound": 1, "wound_intents_count": 2, "wound_silent": 10, "wound_queue_by_rank": 10, "wound_writes_wait": 80}
-"""Removed rule → number of histories from seed 0 that suffice to find a transaction that does not end."""
+FAULTS = {
+    "search": ("starved", 0),
+    "search_twice": ("false", 3),
+    "search_youngest": ("second", 2),
+    "search_intents": ("starved", 2),
+    "rank_kept": ("starved", 9),
+    "silent": ("starved", 5),
+    "queue_by_rank": ("starved", 3),
+    "writes_wait": ("overtaken", 0),
+    "writes_lock": ("starved", 63),
+    "recover_younger": ("starved", 5),
+    "wound": ("starved", 6),
+}
+"""Removed rule → the fault, and a seed that shows it."""
 
 
-def test_every_transaction_ends() -> None:
-    bad, first, seen = starved(frozenset(), range(40))
+def test_every_transaction_ends_and_only_deadlocks_have_victims() -> None:
+    bad, first, seen = faults(frozenset(), range(40))
     assert not bad, f"first with seed {first}"
-    too_few = {
-        what: seen[what] for what in ("aborted", "crash", "lease moved", "recovered", "restart", "wounded a lock") if seen[what] < 30
-    }
+    too_few = {what: seen[what] for what in ("blocked", "crash", "lease moved", "recovered", "timeout", "victim") if seen[what] < 30}
     assert not too_few, too_few
     assert seen["ended"] > 5000
 
 
-@pytest.mark.parametrize(("rule", "histories"), STARVES_WITHIN_HISTORIES.items())
-def test_some_never_end_without(rule: str, histories: int) -> None:
-    assert starved(frozenset({rule}), range(histories), stop=1)[0] == 1, RULES[rule]
+@pytest.mark.parametrize("rule", FAULTS)
+def test_a_fault_appears_without(rule: str) -> None:
+    fault, seed = FAULTS[rule]
+    assert faults(frozenset({rule}), range(seed, seed + 1))[0] == {fault: 1}, RULES[rule]

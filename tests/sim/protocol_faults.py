@@ -36,6 +36,7 @@ from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports import PortError
 from dsdb.storage.keys import SYSTEM_END
 from tests.sim.level_clients import LEVEL_KINDS
+from tests.sim.lock_clients import CALM
 from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, Aims
 from tests.sim.protocol_clients import KINDS, LIST_KEYS, RANGES, SPLIT_KEYS
 from tests.sim.protocol_coordinated import COORDINATED, Coordinated
@@ -153,6 +154,7 @@ class Faults:
         self._gateway: Host | None = None
         simulation.hooks.on_commit = self._on_commit
         self._strike: dict[str, Callable[[Host], Awaitable[None]]] = {
+            CALM: self._let_work,
             "crash": self._crash,
             "power": self._power,
             "blackout": self._blackout,
@@ -213,6 +215,10 @@ class Faults:
         others = [other for other in self._hosts if other is not host]
         self._chance.shuffle(others)
         return others
+
+    async def _let_work(self, _: "Host") -> None:
+        self._simulation.clients.burst(1.0)
+        await trio.sleep(0.5)
 
     # ---- Processes ----
 

@@ -40,6 +40,7 @@ from dsdb.store.founding import BOOTSTRAP_TS
 from dsdb.store.identity import write_identity
 from dsdb.store.replica.stored_state import INITIAL_INDEX, INITIAL_TERM, Applied, ReplicatedState, encode_descriptor, put_new_replica
 from dsdb.txn import AttemptIds, ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters
+from dsdb.txn.locking.deadlocks import WAITS, DeadlockDetector
 from tests.checkers.history import Violation
 from tests.sim.protocol_network import HostDied, Network, Wire
 from tests.sim.simulated_time import EventHeap, freezer
@@ -180,6 +181,7 @@ class SimNode:
         self.counters = TxnCounters()
         self.cleaner = TxnCleaner(router, self.oracle, self.counters)
         self.heartbeats = LockHeartbeats(router, self.oracle)
+        self.deadlocks = DeadlockDetector(store.waits, node_id, peers, nodes=lambda: map(NodeId, sorted(network.processes)))
         resolver = ConflictResolver(router, self.oracle, self.counters, self.cleaner.hurry)
         store.use_pusher(resolver)
         self.janitor = Janitor(store.abandoned_txns, router, self.oracle, resolver, self.cleaner, self.counters)
@@ -200,6 +202,7 @@ class SimNode:
         self.handlers = {
             KV_CALL.number: (store.try_start, store.serve),
             CHANGES_CALL.number: (store.try_serve, store.serve),
+            WAITS.number: (self.deadlocks.try_serve, self.deadlocks.serve),
             ISSUE.number: (self._issue_fast, self._issue),
         }
 
@@ -217,6 +220,7 @@ class SimNode:
                 await self.nursery.start(self.issuer.run)
                 await self.nursery.start(self.cleaner.run)
                 await self.nursery.start(self.heartbeats.run)
+                await self.nursery.start(self.deadlocks.run)
                 await self.nursery.start(self.meta.run)
                 await self.nursery.start(self.merges.run)
                 self.nursery.start_soon(self.janitor.run)

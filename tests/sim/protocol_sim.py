@@ -13,7 +13,7 @@ Invariants, during the run:
 - The oracle issues increasing timestamps, each once.
 - A range has at most one leaseholder.
 - No Raft core finds a broken promise of a peer.
-- Every transaction ends in time.
+- Every transaction ends in time, and only deadlocks have victims (`lock_clients`).
 
 Invariants, after the last fault:
 - Within BACK_S every host serves every range.
@@ -41,7 +41,7 @@ from dsdb.txn import one_range_commit
 from tests.checkers.history import Violation
 from tests.sim.ingest_aims import AimedIngests
 from tests.sim.ingest_events import IngestEvents
-from tests.sim.level_clients import LevelClients
+from tests.sim.lock_clients import CALM, LockClients
 from tests.sim.protocol_aims import AIMED, HOT, split_soon, splitting
 from tests.sim.protocol_clients import BOUNDARIES, GARBAGE_S, OTHER_KEYS, ROW, SPLIT_KEYS
 from tests.sim.protocol_coordinated import NEWCOMER_S, VISITS, coordinate, wait_closed
@@ -110,7 +110,9 @@ class Simulation:
                 spare.founded = self.hosts[0].founded
                 self.hosts.append(spare)
         clients_chance = random.Random(self.chance.getrandbits(64))
-        self.clients = LevelClients(self.heap, self.hosts, clients_chance, events, mix.clients)
+        self.clients = LockClients(self.heap, self.hosts, clients_chance, events, mix.clients)
+        self.clients.is_calm = mix.faults == (CALM,) and self.config.locks_max >= len(SPLIT_KEYS)
+        self.clients.watch_victims(hooks)
         self.clients.flushes = mix.flush_keys is not None or "echo" in mix.faults
         self.watch = Watch(self.heap, hooks, self.hosts, events)
         self.ingest_chance = random.Random(f"ingests {seed}")

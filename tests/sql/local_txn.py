@@ -27,6 +27,7 @@ from dsdb.sql.cluster_ports import (
     SessionInfo,
     SlowStatementInfo,
     StatementInfo,
+    WaitInfo,
 )
 from dsdb.sql.execute.engine.engine_errors import sql_error
 from dsdb.sql.execute.engine.python_functions import EngineFunctions
@@ -195,11 +196,14 @@ class LocalTransaction:
     async def wait_for_large(self) -> None:
         """Return at once: there are no large transactions here."""
 
-    async def flush(self) -> None:
+    async def flush(self, timeout_s: float | None = None) -> None:
         """Do nothing: all writes stay in memory until the commit."""
 
     def release(self, savepoint: int) -> None:
         """Do nothing: savepoints hold no resources here."""
+
+    def unlock_after(self, savepoint: int) -> None:
+        """Keep the locks: tests with several sessions and savepoints run on real nodes."""
 
     def has_read(self, keys: Sequence[bytes]) -> bool:
         return False
@@ -301,7 +305,7 @@ class LocalTransaction:
         self.give_up()
         self.store.rolled_back += 1
 
-    async def commit(self, *, deadline: Timestamp | None = None) -> Timestamp:
+    async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
         self._unlock()
         if not self.writes:
             return await self.read_timestamp()
@@ -493,6 +497,9 @@ class LocalCluster:
             last_us=3,
         )
         return [counted], self.missing
+
+    async def waits(self) -> tuple[list[WaitInfo], list[str]]:
+        return [], []
 
     async def locks(self) -> tuple[list[LockInfo], list[str]]:
         return self.held_locks, self.missing

@@ -6,7 +6,7 @@ import pytest
 import trio
 from store_cluster import Cluster, simulate
 
-from dsdb.kv.errors import InvalidRequest, KvError, KvErrorDetail, LockNotAvailable, NotLeaseholder, RangeKeyMismatch, Unavailable
+from dsdb.kv.errors import Conflict, InvalidRequest, KvError, KvErrorDetail, LockNotAvailable, NotLeaseholder, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.lock_requests import KeepLocksRequest, LockedReadReply, LockedReadRequest, LockWait, NewerReply, UnlockReply, UnlockRequest
 from dsdb.kv.requests import CommitReply, CommitRequest, RefuseRequest, Reply, Request, SplitRequest, TransferLeaseRequest, Write
@@ -159,8 +159,9 @@ def test_a_read_under_a_lock_is_recorded_like_any() -> None:
         assert isinstance(reply, LockedReadReply)
         blind = client()
         first_ts = Timestamp(reply.ts - 1)
+        await one.store.serve(UnlockRequest(TABLES, (one.attempt,)))
         bumped = await blind.store.serve(CommitRequest(TABLES, blind.attempt, first_ts, first_ts, (Write(A, b"x"),)))
-        assert isinstance(bumped, CommitReply), "a lock stops a write for a moment only"
+        assert isinstance(bumped, CommitReply)
         assert bumped.ts > reply.ts
 
     on_one_store(body)
@@ -185,8 +186,8 @@ def test_locks_end_with_a_refusal_a_conflict_and_an_unlock() -> None:
         two = client()
         reply = await two.lock(A)
         assert isinstance(reply, LockedReadReply)
-        await two.cluster.put(A, b"in between")
-        await refusal(two.commit(A, b"late", reply.ts))
+        await two.cluster.put(B, b"in between")
+        assert isinstance(await refusal(two.commit(B, b"late", reply.ts)), Conflict)
         assert await is_free()
         three = client()
         await three.lock(A)
@@ -196,23 +197,38 @@ def test_locks_end_with_a_refusal_a_conflict_and_an_unlock() -> None:
     on_one_store(body)
 
 
-def test_two_that_want_each_others_locks_both_end() -> None:
+@pytest.mark.parametrize("has_older_nodes", [False, True])
+def test_of_two_that_want_each_others_locks_the_younger_is_a_victim_or_is_wounded(has_older_nodes: bool) -> None:
+    async def body(client: Callable[[], Client]) -> None:
+        older, younger = client(), client()
+        older.store.waits.has_older_nodes = lambda: has_older_nodes
+        await older.lock(A)
+        await younger.lock(B)
+        ended: list[object] = []
+
+        async def finish(one: Client, key: bytes) -> None:
+            try:
+                await one.lock(key)
+                ended.append(one.attempt)
+            except KvError as error:
+                ended.append(error.detail)
+            await one.store.serve(UnlockRequest(TABLES, (one.attempt,)))
+
+        with trio.fail_after(0.01):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(finish, younger, A)
+                nursery.start_soon(finish, older, B)
+        assert ended == ([older.attempt, younger.attempt] if has_older_nodes else [LockNotAvailable(A, is_deadlock=True), older.attempt])
+
+    on_one_store(body)
+
+
+def test_an_older_transaction_with_locks_waits_for_a_younger_one_that_is_in_no_deadlock() -> None:
     async def body(client: Callable[[], Client]) -> None:
         older, younger = client(), client()
         await older.lock(A)
         await younger.lock(B)
-        ended: list[AttemptId] = []
-
-        async def finish(one: Client, key: bytes) -> None:
-            await one.lock(key)
-            ended.append(one.attempt)
-            await one.store.serve(UnlockRequest(TABLES, (one.attempt,)))
-
-        with trio.fail_after(1):
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(finish, younger, A)
-                nursery.start_soon(finish, older, B)
-        assert ended == [older.attempt, younger.attempt]
+        assert await refusal(older.lock(B, wait_s=1.0)) == LockNotAvailable(B)
 
     on_one_store(body)
 
@@ -242,40 +258,22 @@ def test_the_locks_of_one_that_is_never_heard_of_again_pass_on() -> None:
     on_one_store(body)
 
 
-def test_a_write_without_a_lock_gives_way_to_older_transactions_for_a_moment() -> None:
+def test_a_write_without_a_lock_overtakes_no_holder_except_beside_older_nodes() -> None:
     async def body(client: Callable[[], Client]) -> None:
-        older, holder, younger, scanner = client(), client(), client(), client()
+        older, holder = client(), client()
         await holder.lock(A)
-        began = trio.current_time()
-        read_ts = Timestamp(older.start_ts)
-        assert isinstance(await older.commit(B, b"elsewhere"), CommitReply)
-        older.attempt = older.cluster.new_attempt()
-        first_ts = older.cluster.oracle.issue()
-        write = CommitRequest(TABLES, older.attempt, first_ts, None, (Write(A, b"older"),), read_ts, ())
-        assert isinstance(await older.store.serve(write), CommitReply)
-        assert trio.current_time() - began < 0.1, "neither another key nor an older transaction waits"
-        done: list[bytes] = []
-
-        async def write_without_lock(one: Client) -> None:
-            await one.commit(A, b"younger")
-            done.append(one.attempt)
-
+        write = CommitRequest(TABLES, older.attempt, older.start_ts, None, (Write(A, b"older"),))
+        assert older.store.try_start(write) is None
+        assert await refusal(older.store.serve(write)) == LockNotAvailable(A)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(write_without_lock, younger)
-            nursery.start_soon(write_without_lock, scanner)
-            await trio.sleep(0.3)
-            assert not done
-            reply = await holder.lock(A)
-            assert isinstance(reply, LockedReadReply)
-            assert isinstance(await holder.commit(A, b"holder", reply.ts), CommitReply)
-        assert trio.current_time() - began < 0.5
-        assert sorted(done) == sorted([younger.attempt, scanner.attempt])
+            nursery.start_soon(older.store.serve, write)
+            await trio.sleep(0.01)
+            await holder.store.serve(UnlockRequest(TABLES, (holder.attempt,)))
         last = client()
-        await last.lock(A)
-        began = trio.current_time()
-        await write_without_lock(client())
-        assert 0.9 < trio.current_time() - began < 1.2
-        assert [entry.attempt for _, entry in last.store.locks()] == [last.attempt]
+        assert await last.value(A) == b"older", "it waits for a moment"
+        last.store.waits.has_older_nodes = lambda: True
+        assert isinstance(await client().commit(A, b"younger"), CommitReply)
+        assert last.store.locks() == []
 
     on_one_store(body)
 

@@ -1,15 +1,17 @@
 """Compares the lock table with a simple model, and checks that random transactions always end."""
 
 import random
+from itertools import permutations
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.lock_requests import LockWait
+from dsdb.kv.lock_requests import LockMode, LockWait
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.lock_table import ClaimState, LockClaim, LockTable
+from dsdb.store.concurrency.wait_graph import Blockers, WaitState, victims
 
 KEYS = [b"%d" % number for number in range(6)]
 SILENCE_S = 5.0
@@ -29,11 +31,13 @@ def ask(
     *keys: bytes,
     wait: LockWait = LockWait.WAIT,
     start: int | None = None,
-    holds: bool = False,
+    wounds: bool = False,
+    mode: LockMode = LockMode.UPDATE,
+    savepoint: int = 0,
     now: float = 0,
 ) -> LockClaim:
     began = Timestamp(number if start is None else start)
-    return locks.claim(attempt(number), began, keys, wait, holds_locks=holds, now=now)
+    return locks.claim(LockClaim(attempt(number), began, keys, [mode] * len(keys), wait, savepoint=savepoint, wounds=wounds), now)
 
 
 def holders(locks: LockTable) -> dict[bytes, int]:
@@ -46,7 +50,7 @@ def test_a_key_goes_from_one_to_the_next_in_the_order_in_which_transactions_bega
     assert first.state is ClaimState.GRANTED
     assert (second.state, third.state, locks.waiting) == (ClaimState.WAITING, ClaimState.WAITING, 2)
     heard: list[int] = []
-    second.on_settled, third.on_settled = (lambda: heard.append(2)), (lambda: heard.append(3))
+    second.on_change, third.on_change = (lambda: heard.append(2)), (lambda: heard.append(3))
     assert locks.entries()[0].waiters == 2
     locks.release(attempt(1), 0)
     assert heard == [2]
@@ -61,7 +65,7 @@ def test_nowait_is_refused_with_the_key_and_keeps_nothing() -> None:
     locks = table()
     ask(locks, 1, b"b")
     refused = ask(locks, 2, b"a", b"b", wait=LockWait.NOWAIT)
-    assert (refused.state, refused.refused) == (ClaimState.REFUSED, b"b")
+    assert (refused.state, refused.key) == (ClaimState.REFUSED, b"b")
     assert holders(locks) == {b"b": 1}
 
 
@@ -73,41 +77,72 @@ def test_skip_leaves_out_what_others_hold() -> None:
     assert holders(locks) == {b"a": 2, b"b": 1, b"c": 2}
 
 
-def test_only_a_waiter_that_holds_locks_wounds_and_only_the_younger() -> None:
+def test_a_claim_that_wounds_takes_only_from_the_younger() -> None:
     locks = table()
     ask(locks, 5, b"a")
-    assert ask(locks, 3, b"a").state is ClaimState.WAITING, "it holds nothing, so nobody can be waiting for it"
-    assert ask(locks, 7, b"a", holds=True).state is ClaimState.WAITING, "it is the younger"
+    assert ask(locks, 3, b"a").state is ClaimState.WAITING, "other claims wait, whatever their age"
+    assert ask(locks, 7, b"a", wounds=True).state is ClaimState.WAITING, "it is the younger"
     assert locks.wounds == 0
-    older = ask(locks, 4, b"a", holds=True)
+    older = ask(locks, 4, b"a", wounds=True)
     assert (locks.wounds, holders(locks)) == (1, {b"a": 3}), "the first in the queue is older still"
     locks.release(attempt(3), 0)
     assert older.state is ClaimState.GRANTED
 
 
-def test_two_transactions_that_want_each_others_keys_do_not_stop_each_other() -> None:
+CONFLICTS = {"KEY_SHARE": "...#", "SHARE": "..##", "NO_KEY_UPDATE": ".###", "UPDATE": "####"}
+"""PostgreSQL's table of conflicting row locks."""
+
+
+@pytest.mark.parametrize("held", list(LockMode))
+def test_modes_conflict_as_in_postgresql_and_writes_as_their_modes(held: LockMode) -> None:
     locks = table()
-    ask(locks, 1, b"a")
-    ask(locks, 2, b"b")
-    younger = ask(locks, 2, b"a")
-    assert younger.state is ClaimState.WAITING
-    assert ask(locks, 1, b"b").state is ClaimState.GRANTED
+    ask(locks, 1, b"a", mode=held)
+    found = ""
+    for mode in LockMode:
+        found += "#" if ask(locks, 2, b"a", mode=mode, wait=LockWait.NOWAIT).state is ClaimState.REFUSED else "."
+        locks.release(attempt(2), 0)
+    assert found == CONFLICTS[held.name]
+    assert "".join("#" if locks.first_locked(attempt(2), [b"a"], [value]) else "." for value in (b"put", None)) == found[2:]
+    assert locks.first_locked(attempt(1), [b"a"], [None]) is None
+
+
+def test_later_sharers_wait_behind_a_writer_and_then_go_together() -> None:
+    locks = table()
+    ask(locks, 1, b"a", mode=LockMode.SHARE)
+    writer = ask(locks, 2, b"a", mode=LockMode.NO_KEY_UPDATE)
+    sharers = [ask(locks, number, b"a", mode=LockMode.SHARE) for number in (3, 4)]
+    assert locks.blockers(sharers[1]) == Blockers((attempt(2),), is_soft=True)
+    assert ask(locks, 5, b"a", mode=LockMode.KEY_SHARE).state is ClaimState.GRANTED, "it conflicts with no one"
     locks.release(attempt(1), 0)
-    assert younger.state is ClaimState.GRANTED
+    assert (writer.state, locks.blockers(sharers[0])) == (ClaimState.GRANTED, Blockers((attempt(2),)))
+    locks.release(attempt(2), 0)
+    assert [each.state for each in sharers] == [ClaimState.GRANTED] * 2
+
+
+def test_a_holder_strengthens_its_lock_ahead_of_the_queue_and_a_savepoint_takes_that_back() -> None:
+    locks = table()
+    ask(locks, 2, b"a", mode=LockMode.SHARE)
+    older = ask(locks, 1, b"a")
+    assert ask(locks, 2, b"a", b"b", savepoint=7).state is ClaimState.GRANTED
+    ask(locks, 2, b"c", savepoint=9)
+    locks.release_after(attempt(2), 9, 0)
+    assert [(entry.key, entry.mode) for entry in locks.entries()] == [(b"a", LockMode.UPDATE), (b"b", LockMode.UPDATE)]
+    locks.release_after(attempt(2), 7, 0)
+    assert [(entry.key, entry.mode) for entry in locks.entries()] == [(b"a", LockMode.SHARE)]
+    assert older.state is ClaimState.WAITING
 
 
 def test_a_silent_holder_loses_its_locks_to_the_first_in_the_queue() -> None:
     locks = table()
     ask(locks, 1, b"a", b"b")
     waiting, later = ask(locks, 2, b"a", now=1), ask(locks, 3, b"a", now=1)
-    locks.expire(SILENCE_S - 0.1)
+    locks.expire(b"a", SILENCE_S - 0.1)
     assert waiting.state is ClaimState.WAITING
     locks.heartbeat(attempt(1), SILENCE_S - 0.1)
-    locks.expire(SILENCE_S)
+    locks.expire(b"a", SILENCE_S)
     assert waiting.state is ClaimState.WAITING, "it was heard of meanwhile"
-    locks.expire(2 * SILENCE_S)
-    assert (waiting.state, later.state, locks.abandoned) == (ClaimState.GRANTED, ClaimState.WAITING, 1)
-    # The next request for the other key finds out that its holder is silent.
+    locks.expire(b"a", 2 * SILENCE_S)
+    assert (waiting.state, later.state, locks.abandoned) == (ClaimState.GRANTED, ClaimState.WAITING, 2)
     assert ask(locks, 4, b"b", wait=LockWait.NOWAIT, now=2 * SILENCE_S).state is ClaimState.GRANTED
 
 
@@ -127,13 +162,14 @@ def test_what_a_silent_holder_has_is_forgotten_when_others_lock_other_keys() -> 
     assert holders(locks) == {b"c": 2, b"d": 3}
 
 
-def test_too_many_locks_drop_the_oldest_ones() -> None:
-    locks = table(locks_max=2)
-    ask(locks, 1, b"a", b"b")
-    waiting = ask(locks, 2, b"a")
-    ask(locks, 3, b"c")
-    assert len(locks) == 2
-    assert waiting.state is ClaimState.GRANTED
+def test_a_full_table_drops_the_first_locks_of_the_largest_holder_that_nobody_waits_for() -> None:
+    locks = table(locks_max=4)
+    ask(locks, 1, b"a")
+    ask(locks, 2, b"b", b"c", b"d")
+    waiting = ask(locks, 3, b"b")
+    ask(locks, 4, b"e")
+    assert (holders(locks), locks.dropped) == ({b"a": 1, b"b": 2, b"d": 2, b"e": 4}, 1)
+    assert waiting.state is ClaimState.WAITING
 
 
 def test_nothing_is_left_when_the_lease_ends() -> None:
@@ -159,76 +195,41 @@ def test_a_withdrawn_ask_gives_back_what_it_took_on_the_way() -> None:
     locks = table()
     ask(locks, 1, b"b")
     ask(locks, 2, b"a0")
-    waiting = ask(locks, 2, b"a", b"b", holds=True)
+    waiting = ask(locks, 2, b"a", b"b")
     locks.withdraw(waiting, 0)
     assert holders(locks) == {b"a0": 2, b"b": 1}
     assert locks.waiting == 0
 
 
-class Txn:
-    """A transaction that sends some lock requests, one after another, and then ends."""
-
-    def __init__(self, number: int, asks: list[list[bytes]]) -> None:
-        self.number = number
-        self.asks = asks
-        self.done = 0
-        self.waiting: LockClaim | None = None
-
-    def step(self, locks: LockTable) -> bool:
-        """Take the next step.  Returns False if the transaction waits."""
-        if self.waiting is not None:
-            if self.waiting.state is ClaimState.WAITING:
-                return False
-            assert self.waiting.state is ClaimState.GRANTED
-            self.waiting = None
-        if self.done == len(self.asks):
-            locks.release(attempt(self.number), 0)
-            return True
-        self.waiting = ask(locks, self.number, *self.asks[self.done])
-        self.done += 1
-        return True
-
-
-programs = st.lists(
-    st.lists(st.lists(st.sampled_from(KEYS), min_size=1, max_size=3, unique=True).map(sorted), min_size=1, max_size=4), max_size=9
-)
+requests = st.tuples(st.lists(st.sampled_from(KEYS[:4]), min_size=1, max_size=3, unique=True).map(sorted), st.sampled_from(LockMode))
 
 
 @settings(max_examples=80, deadline=None)
-@given(programs, st.integers(0, 2**32))
-def test_random_transactions_all_end_whatever_their_order(asks: list[list[list[bytes]]], seed: int) -> None:
+@given(st.lists(st.lists(requests, min_size=1, max_size=4), max_size=9), st.integers(0, 2**32))
+def test_random_transactions_all_end_if_victims_do(programs: list[list[tuple[list[bytes], LockMode]]], seed: int) -> None:
     locks, chance = table(), random.Random(seed)
-    running = [Txn(number, one) for number, one in enumerate(asks, 1)]
-    ended: set[int] = set()
-    while running:
-        chance.shuffle(running)
-        moved = False
-        for txn in running:
-            is_last = txn.done == len(txn.asks)
-            if txn.step(locks):
-                moved = True
-                if is_last and txn.waiting is None:
-                    ended.add(txn.number)
-                break
-        assert moved, f"deadlock of {[txn.number for txn in running]}"
-        running = [txn for txn in running if txn.number not in ended]
-        check(locks, running)
+    left = {number: list(program) for number, program in enumerate(programs, 1)}
+    claims: dict[int, LockClaim] = {}
+    while left:
+        waiting = {number: claim for number, claim in claims.items() if claim.state is ClaimState.WAITING}
+        waits = [WaitState(number, claim.attempt, claim.rank[0], *locks.blockers(claim), "") for number, claim in waiting.items()]
+        assert locks.waiting == len(waits)
+        assert all(wait.blockers for wait in waits), "a claim waits for no one"
+        for one, other in permutations(locks.entries(), 2):
+            assert one.key != other.key or CONFLICTS[one.mode.name][other.mode] == "."
+        chosen = victims(waits)
+        if chosen and chosen[0].is_soft:
+            locks.let_pass(waiting[chosen[0].number], 0)
+            continue
+        number = chosen[0].number if chosen else chance.choice([number for number in left if number not in waiting])
+        if chosen or not left[number]:
+            assert not chosen or number != min(left), "the oldest is never a victim"
+            locks.release(attempt(number), 0)
+            del left[number]
+        else:
+            keys, mode = left[number].pop()
+            claims[number] = ask(locks, number, *keys, mode=mode)
     assert (len(locks), locks.waiting) == (0, 0)
-
-
-def check(locks: LockTable, running: list[Txn]) -> None:
-    """Check that younger transactions never overtake a waiting one, except for earlier holders, and that ended ones hold no locks."""
-    held = holders(locks)
-    assert set(held.values()) <= {txn.number for txn in running}
-    waiting = [txn for txn in running if txn.waiting is not None and txn.waiting.state is ClaimState.WAITING]
-    assert locks.waiting == len(waiting)
-    for txn in waiting:
-        assert txn.waiting is not None
-        key = txn.waiting.keys[txn.waiting.position]
-        assert key in held, "somebody waits for a free key"
-        assert held[key] != txn.number
-        if txn.waiting.holds_locks:
-            assert held[key] < txn.number, "a transaction with locks waits for a younger one"
 
 
 @settings(max_examples=60, deadline=None)
@@ -247,7 +248,7 @@ def test_the_table_does_what_a_plain_model_does(data: st.DataObject) -> None:
             # A retried transaction keeps its first start time.
             rank = data.draw(st.integers(0, 5)) * 1000 + number
             is_free = key not in held
-            made = locks.claim(AttemptId(b"%016d" % rank), Timestamp(rank), [key], wait, holds_locks=False, now=0)
+            made = ask(locks, rank, key, wait=wait)
             if is_free:
                 held[key] = rank
             elif wait is LockWait.WAIT:
@@ -287,4 +288,4 @@ def test_asking_again_for_ones_own_key_gives_it_at_once(wait: LockWait) -> None:
     ask(locks, 1, b"a")
     ask(locks, 2, b"a")
     again = ask(locks, 1, b"a", wait=wait)
-    assert (again.state, again.locked, again.newly_locked) == (ClaimState.GRANTED, [True], [])
+    assert (again.state, again.locked, again.taken) == (ClaimState.GRANTED, [True], {})

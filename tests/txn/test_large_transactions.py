@@ -3,6 +3,7 @@
 import random
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 import trio
@@ -13,7 +14,7 @@ from dsdb.node.parts import NodeParts
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.ports import KeyExistsError, TransactionRetryError
+from dsdb.sql.ports import DeadlockError, KeyExistsError, LockStrength, RowLockedError, RowWait, TransactionRetryError
 from dsdb.storage import mvcc
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
@@ -359,26 +360,42 @@ def test_a_gateway_that_lives_is_not_taken_for_dead() -> None:
     on_nodes(body)
 
 
-def test_an_older_transaction_that_writes_the_same_rows_goes_first() -> None:
+def test_others_wait_for_its_rows_as_for_locks_whatever_their_age() -> None:
     async def body(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
         older = cluster.begin(1)
-        await older.get([ROWS[0], KEYS[0]])
-        await trio.sleep(0.1)
+        await older.get([KEYS[0]])
         txn = cluster.begin()
         await write(txn, ROWS, b"1")
+        await txn.flush()
         await write(older, [ROWS[3], ROWS[-3]], b"2")
-        await older.commit()
-        with pytest.raises(TransactionRetryError):
+        other = cluster.begin(2)
+        assert await other.get_locked([ROWS[3], KEYS[1]], wait=RowWait.SKIP) == [(False, None), (True, ANY)]
+        for wait in (RowWait.NOWAIT, RowWait.WAIT):
+            with pytest.raises(RowLockedError):
+                await other.get_locked([ROWS[3]], wait=wait, timeout_s=0.2)
+        await other.rollback()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(older.commit)
+            await trio.sleep(8)
+            assert await txn.get_locked([ROWS[3]]) == [(True, b"1")], "a waiter does not keep it from its own rows"
             await txn.commit()
         await cluster.is_clean(5)
-        assert await cluster.rows() == {ROWS[3]: b"2", ROWS[-3]: b"2"}
-        # A younger one waits until its time limit.
-        txn = cluster.begin()
-        await write(txn, ROWS, b"3")
-        younger = cluster.begin(2)
-        await write(younger, [ROWS[3], ROWS[-3]], b"4")
-        with pytest.raises(TransactionRetryError):
-            await younger.commit()
+        assert await cluster.rows() == dict.fromkeys(ROWS, b"1") | {ROWS[3]: b"2", ROWS[-3]: b"2"}
+
+        # A deadlock of a flush that meets a lock, and a lock that meets an intent.
+        txn, younger = cluster.begin(), cluster.begin(2)
+        await write(txn, ROWS[:-1], b"3")
+        await txn.flush()
+        await younger.read_timestamp()
+        assert await younger.get_locked([ROWS[0]], strength=LockStrength.KEY_SHARE) == [(True, b"1")], "the row is only changed"
+        await younger.get_locked([ROWS[-1]], strength=LockStrength.SHARE)
+        txn.put(ROWS[-1], b"3")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(txn.flush)
+            with trio.fail_after(0.5), pytest.raises(DeadlockError):
+                await younger.get_locked([ROWS[0]])
+            await younger.rollback()
         await txn.commit()
         assert await cluster.rows() == dict.fromkeys(ROWS, b"3")
 

@@ -73,6 +73,7 @@ class NodeClusterView:
         self._wake_coordinator = wake_coordinator
         self.transactions = activity.transactions
         self.locks = activity.locks
+        self.waits = activity.waits
         self.sessions = activity.sessions
         self.slow_statements = activity.slow_statements
         self.audit = activity.audit

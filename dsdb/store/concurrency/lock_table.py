@@ -1,34 +1,42 @@
-"""The lock table of one range: which attempt holds which keys, and which claims wait for them.
+"""The lock table of one range: which attempts hold which keys in which mode, and which claims wait for them (rules 30 and 41).
 
     claim ─▶ its keys in ascending order, one after the other
-             free, or held by the same attempt         ─▶ lock it
-             the holder was silent for too long        ─▶ take the lock from it
-             the holder is younger, and we hold locks  ─▶ *wound* the holder: the key goes to the first claim in the queue
+             a holder was silent for too long                          ─▶ take the lock from it
+             no holder conflicts, and no claim ahead in the queue does ─▶ lock it
              else   WAIT: queue  ·  NOWAIT: refuse the claim  ·  SKIP: leave the key out
-    release(attempt) ─▶ each of its keys to the first claim in its queue
+    release(attempt) ─▶ each of its keys to the claims in its queue that no longer conflict
 
 Queues are ordered by the start of the *transactions* (start_ts, then attempt), not of the claims.  So a transaction keeps its place when it
-restarts or claims again, and none starves as long as all transactions end.
+restarts or claims again, and none starves as long as all transactions end.  Three kinds of claims heed only holders, and pass the queue:
+those that strengthen a lock, those that do not wait, and those whose place in the queue would close a cycle of waits (`let_pass`).
 
 Invariants:
-- A key has at most one holder, and a queue only while it has a holder.
-- There is no deadlock.  A transaction that holds locks waits only for older ones, because it wounds younger holders.  A transaction without
-  locks blocks no one.  Ages are totally ordered, so waits never form a cycle, even across ranges.
-- Locks are advisory: correctness never depends on them.  A holder is not even notified when it is wounded.
-- Memory is bounded: above the limit the oldest locks are dropped.  The caller limits the waiting claims (`waiting`).
+- The holders of a key do not conflict, and a key has a queue only while it has a holder.
+- A live holder loses a lock only to a claim that `wounds`, or if the table is full and no attempt has more locks than it.
+- Locks are advisory: correctness never depends on them.  A holder is not even notified when it loses one.
+- Memory is bounded by `locks_max`.  The caller limits the waiting claims (`waiting`).
 
-Not here: reads under the locks, deadlines, the lease (`requests/lock_request_server`).  Time is an argument.
+Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease (`requests/lock_request_server`).  Time is an argument.
 """
 
 from bisect import insort
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
+from itertools import islice
 from typing import NamedTuple
 
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.lock_requests import LockWait
+from dsdb.kv.intent_requests import Rank
+from dsdb.kv.lock_requests import LockMode, LockWait, mode_of_write
+from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.store.concurrency.wait_graph import Blockers
+
+DROPPED_SHARE = 64
+"""A full table drops one in so many of its locks at a time, because the search for the largest holder takes long."""
+_EXCLUSIVE = LockMode.UPDATE
+"""Two modes conflict if they add up to this one or more."""
 
 
 class ClaimState(Enum):
@@ -37,20 +45,21 @@ class ClaimState(Enum):
     WAITING = "waiting"
     GRANTED = "granted"
     REFUSED = "refused"
-    """Another attempt holds one of the keys (`LockClaim.refused`)."""
+    """Another attempt holds one of the keys (`LockClaim.key`)."""
     DROPPED = "dropped"
     """The lease ended, the range was split, or the attempt gave up: check again."""
 
 
 class LockEntry(NamedTuple):
-    """A lock as shown to users."""
+    """A lock of one holder, as shown to users."""
 
     key: bytes
     attempt: AttemptId
+    mode: LockMode
     since: float
     """When it was locked, by the store's clock."""
-    waiting: tuple[AttemptId, ...]
-    """The attempts that wait for it, in the order of its queue."""
+    waiting: tuple[tuple[AttemptId, LockMode], ...]
+    """The claims that wait for the key, in the order of its queue."""
 
     @property
     def waiters(self) -> int:
@@ -58,40 +67,64 @@ class LockEntry(NamedTuple):
         return len(self.waiting)
 
 
-class _Held:
-    """A lock that is held."""
+class _Hold(NamedTuple):
+    """The lock of one attempt on one key."""
 
-    __slots__ = ("attempt", "rank", "taken_at")
-
-    def __init__(self, rank: tuple[Timestamp, AttemptId], attempt: AttemptId, taken_at: float) -> None:
-        self.rank = rank
-        self.attempt = attempt
-        self.taken_at = taken_at
+    rank: Rank
+    mode: LockMode
+    savepoint: int
+    """The attempt's latest savepoint when it took the lock in this mode."""
+    taken_at: float
+    weaker: "_Hold | None"
+    """The lock that this one has strengthened."""
 
 
 class LockClaim:
     """A request for locks: the locks that it has, and the one that it waits for."""
 
-    __slots__ = ("attempt", "holds_locks", "keys", "locked", "newly_locked", "on_settled", "position", "rank", "refused", "state", "wait")
+    __slots__ = ("attempt", "keys", "locked", "may_pass", "modes", "on_change", "rank", "savepoint", "state", "taken", "wait", "wounds")
 
-    def __init__(self, attempt: AttemptId, start_ts: Timestamp, keys: Sequence[bytes], wait: LockWait, holds_locks: bool) -> None:
+    def __init__(
+        self,
+        attempt: AttemptId,
+        start_ts: Timestamp,
+        keys: Sequence[bytes],
+        modes: Sequence[LockMode],
+        wait: LockWait = LockWait.WAIT,
+        *,
+        savepoint: int = 0,
+        wounds: bool = False,
+    ) -> None:
         self.attempt = attempt
         self.rank = (start_ts, attempt)
         """Orders transactions by age; the lowest is the oldest."""
         self.keys = keys
+        """Ascending."""
+        self.modes = modes
+        """One for each key."""
         self.wait = wait
-        self.holds_locks = holds_locks
-        """Whether the attempt holds locks in any range."""
-        self.position = 0
-        """Index of the key that it locks next or waits for."""
+        self.savepoint = savepoint
+        self.wounds = wounds
+        """It takes locks from younger holders, because nothing would find a deadlock."""
+        self.may_pass = False
+        """It passes the queue of the key that it waits for."""
         self.locked: list[bool] = []
-        """For each key before `position`, whether it is locked."""
-        self.newly_locked: list[bytes] = []
-        """Keys that the attempt did not hold before this claim."""
+        """For each key that it is done with, whether it is locked."""
+        self.taken: dict[bytes, _Hold] = {}
+        """The locks that it has taken or strengthened."""
         self.state = ClaimState.WAITING
-        self.refused: bytes | None = None
-        self.on_settled: Callable[[], None] | None = None
-        """Called when the state is no longer WAITING."""
+        self.on_change: Callable[[], None] | None = None
+        """Called when the state is no longer WAITING, or the claim waits for another key or only for its turn."""
+
+    @property
+    def key(self) -> bytes:
+        """The key that it locks next, waits for, or was refused."""
+        return self.keys[len(self.locked)]
+
+    @property
+    def mode(self) -> LockMode:
+        """The mode for `key`."""
+        return self.modes[len(self.locked)]
 
     def __lt__(self, other: "LockClaim") -> bool:
         return self.rank < other.rank
@@ -103,190 +136,247 @@ class LockTable:
     def __init__(self, *, silence_max_s: float, locks_max: int) -> None:
         self._silence_max_s = silence_max_s
         self._locks_max = locks_max
-        self._held: dict[bytes, _Held] = {}
-        """In the order in which they were locked."""
+        self._holders: dict[bytes, tuple[AttemptId, ...]] = {}
+        """Key → its holders.  Holds no empty tuples."""
+        self._holds_of: dict[AttemptId, dict[bytes, _Hold]] = {}
+        """Attempt → its locks, in the order in which it took them."""
+        self._count = 0
+        """Locks of all attempts."""
         self._queues: dict[bytes, list[LockClaim]] = {}
         """Key → claims that wait for it, oldest transaction first.  Holds no empty lists."""
         self._claims_of: dict[AttemptId, list[LockClaim]] = {}
         """Attempt → its waiting claims."""
-        self._keys_of: dict[AttemptId, dict[bytes, None]] = {}
-        """Attempt → its locked keys, in the order in which it locked them."""
         self._heard_at: dict[AttemptId, float] = {}
         """Attempt with locks → when it last sent a request or a heartbeat."""
         self._sweep_at = 0.0
         """When to look next for silent attempts, even if no claim waits."""
-        self._free: deque[bytes] = deque()
-        """Free keys that may have a queue."""
-        self._is_passing_on = False
+        self._changed: deque[bytes] = deque()
+        """Keys whose queues may have claims that can go on."""
         self.waiting = 0
         """Number of waiting claims."""
         self.wounds = 0
         """Locks taken from younger holders so far."""
         self.abandoned = 0
         """Locks taken from silent holders so far."""
+        self.dropped = 0
+        """Locks dropped so far because the table was full."""
 
     def __len__(self) -> int:
-        return len(self._held)
+        return self._count
 
     # ---- Claiming ----
 
-    def claim(
-        self, attempt: AttemptId, start_ts: Timestamp, keys: Sequence[bytes], wait: LockWait, *, holds_locks: bool, now: float
-    ) -> LockClaim:
-        """Claim keys (ascending).  If the state is WAITING, set `on_settled` to learn when it changes."""
-        claim = LockClaim(attempt, start_ts, keys, wait, holds_locks or attempt in self._keys_of)
+    def claim(self, claim: LockClaim, now: float) -> LockClaim:
+        """Begin a new claim, and return it.  If its state is WAITING, set `on_change` to learn when that changes."""
         self.waiting += 1
-        self.heartbeat(attempt, now)
+        self.heartbeat(claim.attempt, now)
         if now >= self._sweep_at:
             self._sweep_at = now + self._silence_max_s
-            self._sweep(now)
+            self._take_from_silent(list(self._heard_at), now)
         self._advance(claim, now)
         self._pass_on(now)
         return claim
 
     def _advance(self, claim: LockClaim, now: float) -> None:
         """Lock the next keys of a claim, up to the first that it must wait for."""
-        keys = claim.keys
-        while claim.position < len(keys):
-            key = keys[claim.position]
-            held = self._held.get(key)
-            if held is not None and held.attempt != claim.attempt and self._is_silent(held, now):
-                self._take_from_silent(key)
-                held = None
-            if (held is None and key not in self._queues) or (held is not None and held.attempt == claim.attempt):
-                self._lock(key, claim, now)
+        while len(claim.locked) < len(claim.keys):
+            key = claim.key
+            if key in self._holders:
+                self._take_from_silent(self._holders[key], now)
+            if (key not in self._holders and key not in self._queues) or not self.blockers(claim).parties:
+                self._lock(claim, now)
             elif claim.wait is LockWait.WAIT:
-                self._queue(key, claim)
-                if held is not None and claim.holds_locks and claim.rank < held.rank:
-                    self.wounds += 1
-                    self._unlock(key)
+                self._queue(claim)
                 return
             elif claim.wait is LockWait.NOWAIT:
-                claim.refused = key
                 self._end(claim, ClaimState.REFUSED)
-                self._give_back(claim)
+                self._give_back(claim, list(claim.taken))
                 return
             else:
                 claim.locked.append(False)
-                claim.position += 1
         self._end(claim, ClaimState.GRANTED)
 
-    def _is_silent(self, held: _Held, now: float) -> bool:
-        return now - self._heard_at[held.attempt] >= self._silence_max_s
+    def blockers(self, claim: LockClaim) -> Blockers:
+        """Return the holders that conflict with a claim at its next key; without any, the conflicting claims ahead of it."""
+        if claim.state is not ClaimState.WAITING:
+            return Blockers(())
+        key, mode = claim.key, claim.mode
+        if holders := self._conflicting(claim.attempt, key, mode):
+            return Blockers(tuple(holders))
+        if self._passes_queue(claim):
+            return Blockers(())
+        ahead = [other for other in self._queues.get(key, ()) if other.rank < claim.rank and other.mode + mode >= _EXCLUSIVE]
+        return Blockers(tuple([other.attempt for other in ahead]), is_soft=True)
 
-    def _lock(self, key: bytes, claim: LockClaim, now: float) -> None:
-        """Lock a key that is free or already held by the same attempt."""
-        if key not in self._held:
-            if len(self._held) >= self._locks_max:
-                self._unlock(next(iter(self._held)))
-            attempt = claim.attempt
-            self._held[key] = _Held(claim.rank, attempt, now)
-            self._keys_of.setdefault(attempt, {})[key] = None
-            self._heard_at[attempt] = now
-            claim.newly_locked.append(key)
-        claim.holds_locks = True
+    def _conflicting(self, attempt: AttemptId, key: bytes, mode: LockMode) -> list[AttemptId]:
+        holds_of = self._holds_of
+        return [other for other in self._holders.get(key, ()) if other != attempt and holds_of[other][key].mode + mode >= _EXCLUSIVE]
+
+    def _passes_queue(self, claim: LockClaim) -> bool:
+        holders = self._holders.get(claim.key, ())
+        return bool(holders) and (claim.may_pass or claim.wait is not LockWait.WAIT or claim.attempt in holders)
+
+    def _lock(self, claim: LockClaim, now: float) -> None:
+        """Give a claim its next key, for which nothing conflicts."""
+        attempt, key, mode = claim.attempt, claim.key, claim.mode
+        if self._count >= self._locks_max and attempt not in self._holders.get(key, ()):
+            self._drop_some()
+        holds = self._holds_of.setdefault(attempt, {})
+        own = holds.get(key)
+        if own is None:
+            self._holders[key] = (*self._holders.get(key, ()), attempt)
+            self._count += 1
+        if own is None or own.mode < mode:
+            holds[key] = claim.taken[key] = _Hold(claim.rank, mode, claim.savepoint, now, own)
+        self._heard_at[attempt] = now
+        claim.may_pass = False
         claim.locked.append(True)
-        claim.position += 1
 
-    def _queue(self, key: bytes, claim: LockClaim) -> None:
+    def _drop_some(self) -> None:
+        """Make room at the cost of the attempt with the most locks.
+
+        It loses its first ones that no claim waits for.  A large writer has flushed these rows by now, and their intents stand for locks.
+        """
+        attempt = max(self._holds_of, key=lambda each: len(self._holds_of[each]))
+        holds = self._holds_of[attempt]
+        unwanted = list(islice((key for key in holds if key not in self._queues), self._locks_max // DROPPED_SHARE + 1))
+        for key in unwanted or [next(iter(holds))]:
+            self.dropped += 1
+            self._weaken(attempt, key, None)
+
+    def _queue(self, claim: LockClaim) -> None:
+        key = claim.key
         insort(self._queues.setdefault(key, []), claim)
         self._claims_of.setdefault(claim.attempt, []).append(claim)
+        if claim.wounds:
+            # Nothing would find a cycle through its place in the queue, either.
+            claim.may_pass = True
+            self._changed.append(key)
+            for holder in self._conflicting(claim.attempt, key, claim.mode):
+                if claim.rank < self._holds_of[holder][key].rank:
+                    self.wounds += 1
+                    self._weaken(holder, key, None)
+        if claim.on_change is not None:
+            claim.on_change()
+
+    def let_pass(self, claim: LockClaim, now: float) -> None:
+        """Let a waiting claim pass the claims ahead of it."""
+        claim.may_pass = True
+        self._changed.append(claim.key)
+        self._pass_on(now)
 
     def _end(self, claim: LockClaim, state: ClaimState) -> None:
         assert claim.state is ClaimState.WAITING, f"a claim of {claim.attempt.hex()} that is {claim.state}"
         claim.state = state
         self.waiting -= 1
-        if claim.on_settled is not None:
-            claim.on_settled()
+        if claim.on_change is not None:
+            claim.on_change()
 
-    def _give_back(self, claim: LockClaim) -> None:
-        """Release the keys that a failed claim locked."""
-        for key in claim.newly_locked:
-            held = self._held.get(key)
-            if held is not None and held.attempt == claim.attempt:
-                self._unlock(key)
-
-    def is_free_for(self, attempt: AttemptId, keys: Sequence[bytes]) -> bool:
-        """Return whether an attempt could lock all these keys at once."""
-        held = self._held
+    def is_free_for(self, attempt: AttemptId, keys: Sequence[bytes], mode: LockMode) -> bool:
+        """Return whether an attempt could lock all these keys at once, without passing a queue."""
         for key in keys:
-            found = held.get(key)
-            if found is not None and found.attempt != attempt:
+            holders = self._holders.get(key)
+            if holders is not None and (self._conflicting(attempt, key, mode) or (key in self._queues and attempt not in holders)):
                 return False
         return True
 
-    def held_by_older(self, attempt: AttemptId, start_ts: Timestamp, keys: Iterable[bytes]) -> list[bytes]:
-        """Return those of some keys, ascending, that are locked by transactions older than `start_ts`."""
-        held, rank = self._held, (start_ts, attempt)
-        return sorted([key for key in keys if (found := held.get(key)) is not None and found.attempt != attempt and found.rank < rank])
+    def first_locked(self, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> bytes | None:
+        """Return the first key that an attempt must not write, because of another one's lock; None if there is none."""
+        for key, value in zip(keys, values):
+            if key in self._holders and self._conflicting(attempt, key, mode_of_write(value)):
+                return key
+        return None
+
+    def has_others_in(self, attempt: AttemptId, span: Span) -> bool:
+        """Return whether other attempts have locks in a span."""
+        return any(span.contains(key) for other, holds in self._holds_of.items() if other != attempt for key in holds)
 
     # ---- Releasing ----
 
-    def _forget(self, key: bytes) -> None:
-        held = self._held.pop(key)
-        keys = self._keys_of[held.attempt]
-        del keys[key]
-        if not keys:
-            del self._keys_of[held.attempt]
-            del self._heard_at[held.attempt]
-
-    def _unlock(self, key: bytes) -> None:
-        """Take a key from its holder; `_pass_on` gives it to the next claim."""
-        self._forget(key)
+    def _weaken(self, attempt: AttemptId, key: bytes, hold: _Hold | None) -> None:
+        """Replace a lock by a weaker one, or by none.  Call `_pass_on` afterwards."""
+        holds = self._holds_of[attempt]
         if key in self._queues:
-            self._free.append(key)
+            self._changed.append(key)
+        if hold is not None:
+            holds[key] = hold
+            return
+        del holds[key]
+        self._count -= 1
+        if not holds:
+            del self._holds_of[attempt], self._heard_at[attempt]
+        holders = self._holders.pop(key)
+        if len(holders) > 1:
+            self._holders[key] = tuple([other for other in holders if other != attempt])
 
     def _pass_on(self, now: float) -> None:
-        """Pass every free key to the first claim in its queue, until no free key has a queue."""
-        if self._is_passing_on:
-            return
-        self._is_passing_on = True
-        try:
-            while self._free:
-                key = self._free.popleft()
-                queue = self._queues.get(key)
-                if queue is None or key in self._held:
-                    continue
-                claim = queue.pop(0)
-                if not queue:
-                    del self._queues[key]
-                self._forget_claim(claim)
-                self._lock(key, claim, now)
-                self._advance(claim, now)
-        finally:
-            self._is_passing_on = False
+        """Let all claims go on that nothing blocks any more."""
+        while self._changed:
+            key = self._changed.popleft()
+            ahead = -1  # the strongest mode that still waits; this one conflicts with none
+            for claim in list(self._queues.get(key, ())):
+                mode = claim.mode
+                if self._conflicting(claim.attempt, key, mode):
+                    ahead = max(ahead, mode)
+                elif ahead + mode < _EXCLUSIVE or self._passes_queue(claim):
+                    self._leave_queue(claim)
+                    self._lock(claim, now)
+                    self._advance(claim, now)
+                else:
+                    ahead = max(ahead, mode)
+                    if claim.on_change is not None:
+                        claim.on_change()
 
     def release(self, attempt: AttemptId, now: float) -> None:
         """Release all locks of an attempt that has ended, and drop its waiting claims."""
-        keys = self._keys_of.get(attempt)
-        if keys is not None:
-            for key in list(keys):
-                self._unlock(key)
+        for key in list(self._holds_of.get(attempt, ())):
+            self._weaken(attempt, key, None)
         for claim in list(self._claims_of.get(attempt, ())):
-            self._leave_queue(claim)
-            self._end(claim, ClaimState.DROPPED)
+            self._drop(claim)
+        self._pass_on(now)
+
+    def release_after(self, attempt: AttemptId, savepoint: int, now: float) -> None:
+        """Return the locks of an attempt to what they were at a savepoint."""
+        for key, hold in list(self._holds_of.get(attempt, {}).items()):
+            kept: _Hold | None = hold
+            while kept is not None and kept.savepoint >= savepoint:
+                kept = kept.weaker
+            if kept is not hold:
+                self._weaken(attempt, key, kept)
         self._pass_on(now)
 
     def withdraw(self, claim: LockClaim, now: float) -> None:
-        """Cancel a claim, and release the keys that it locked."""
+        """Cancel a claim, and undo what it has locked."""
         if claim.state is ClaimState.WAITING:
-            self._leave_queue(claim)
-            claim.on_settled = None
-            self._end(claim, ClaimState.DROPPED)
-        self._give_back(claim)
+            claim.on_change = None
+            self._drop(claim)
+        self._give_back(claim, list(claim.taken))
         self._pass_on(now)
 
-    def _leave_queue(self, claim: LockClaim) -> None:
-        key = claim.keys[claim.position]
-        queue = self._queues[key]
-        queue.remove(claim)
-        if not queue:
-            del self._queues[key]
-        self._forget_claim(claim)
+    def leave_out(self, claim: LockClaim, keys: Iterable[bytes], now: float) -> None:
+        """Undo what a granted claim has locked at some keys, as if it had skipped them."""
+        skipped = dict.fromkeys(keys)
+        claim.locked = [is_locked and key not in skipped for key, is_locked in zip(claim.keys, claim.locked)]
+        self._give_back(claim, skipped)
+        self._pass_on(now)
 
-    def _forget_claim(self, claim: LockClaim) -> None:
-        claims = self._claims_of[claim.attempt]
+    def _give_back(self, claim: LockClaim, keys: Iterable[bytes]) -> None:
+        for key in keys:
+            hold = claim.taken.pop(key, None)
+            if hold is not None and self._holds_of.get(claim.attempt, {}).get(key) is hold:
+                self._weaken(claim.attempt, key, hold.weaker)
+
+    def _drop(self, claim: LockClaim) -> None:
+        self._changed.append(claim.key)
+        self._leave_queue(claim)
+        self._end(claim, ClaimState.DROPPED)
+
+    def _leave_queue(self, claim: LockClaim) -> None:
+        queue, claims = self._queues[claim.key], self._claims_of[claim.attempt]
+        queue.remove(claim)
         claims.remove(claim)
+        if not queue:
+            del self._queues[claim.key]
         if not claims:
             del self._claims_of[claim.attempt]
 
@@ -297,54 +387,44 @@ class LockTable:
         if attempt in self._heard_at:
             self._heard_at[attempt] = now
 
-    def expire(self, now: float) -> None:
-        """Take keys that have a queue from holders that were silent for too long."""
-        for key in list(self._queues):
-            held = self._held.get(key)
-            if held is not None and self._is_silent(held, now):
-                self._take_from_silent(key)
+    def expire(self, key: bytes, now: float) -> None:
+        """Release the locks of those holders of a key that were silent for too long."""
+        self._take_from_silent(self._holders.get(key, ()), now)
         self._pass_on(now)
 
-    def _sweep(self, now: float) -> None:
-        for attempt in [attempt for attempt, heard_at in self._heard_at.items() if now - heard_at >= self._silence_max_s]:
-            for key in list(self._keys_of[attempt]):
-                self._take_from_silent(key)
-
-    def _take_from_silent(self, key: bytes) -> None:
-        self.abandoned += 1
-        self._unlock(key)
+    def _take_from_silent(self, attempts: Iterable[AttemptId], now: float) -> None:
+        for attempt in attempts:
+            if now - self._heard_at[attempt] >= self._silence_max_s:
+                for key in list(self._holds_of[attempt]):
+                    self.abandoned += 1
+                    self._weaken(attempt, key, None)
 
     def clear(self) -> None:
         """Drop all locks and claims, because the lease has ended."""
-        self._held.clear()
-        self._keys_of.clear()
+        for claim in [claim for queue in self._queues.values() for claim in queue]:
+            self._drop(claim)
+        self._holders.clear()
+        self._holds_of.clear()
         self._heard_at.clear()
-        self._free.clear()
-        self._claims_of.clear()
-        queues, self._queues = self._queues, {}
-        for queue in queues.values():
-            for claim in queue:
-                self._end(claim, ClaimState.DROPPED)
+        self._changed.clear()
+        self._count = 0
 
     def clip(self, end: bytes, now: float) -> None:
         """Drop keys at and above `end`, which now belong to another range."""
         for claim in [claim for queue in self._queues.values() for claim in queue if claim.keys[-1] >= end]:
-            self._leave_queue(claim)
-            self._end(claim, ClaimState.DROPPED)
-        for key in [key for key in self._held if key >= end]:
-            self._unlock(key)
+            self._drop(claim)
+        for key in [key for key in self._holders if key >= end]:
+            for attempt in self._holders[key]:
+                self._weaken(attempt, key, None)
         self._pass_on(now)
 
     # ---- Views ----
 
-    def holder(self, key: bytes) -> AttemptId | None:
-        """Return the attempt that holds a key."""
-        held = self._held.get(key)
-        return None if held is None else held.attempt
-
     def entries(self) -> list[LockEntry]:
         """Return all locks, in key order."""
-        return [
-            LockEntry(key, held.attempt, held.taken_at, tuple([claim.attempt for claim in self._queues.get(key, ())]))
-            for key, held in sorted(self._held.items())
-        ]
+        found = []
+        for key, holders in sorted(self._holders.items()):
+            waiting = tuple([(claim.attempt, claim.mode) for claim in self._queues.get(key, ())])
+            holds = [(attempt, self._holds_of[attempt][key]) for attempt in holders]
+            found += [LockEntry(key, attempt, hold.mode, hold.taken_at, waiting) for attempt, hold in holds]
+        return found

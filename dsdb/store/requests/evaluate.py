@@ -20,7 +20,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.env.pending import Pending
-from dsdb.kv.errors import BelowThreshold, Conflict, DeadlinePassed, Gone, InvalidRequest, KeyExists, KvError, Refused
+from dsdb.kv.errors import BelowThreshold, Conflict, DeadlinePassed, Gone, InvalidRequest, KeyExists, KvError, LockNotAvailable, Refused
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.requests import (
     BumpReply,
@@ -94,6 +94,13 @@ class IntentsMet(EvaluationBlocked):
         """Their transactions must end.  For a read, it is enough to push them above `ts`."""
         self.is_read = is_read
         """The request reads values, so it can also read through an intent whose commit timestamp is known."""
+
+
+class LockMet(KvError):
+    """A write met the lock of another attempt.  Wait for it without holding latches, or pass the error on."""
+
+    def __init__(self, key: bytes) -> None:
+        super().__init__(LockNotAvailable(key))
 
 
 # ---- Reads ----
@@ -335,6 +342,8 @@ def evaluate_commit(
         raise KvError(KeyExists(existing))
     if request.deadline is not None and ts >= request.deadline:
         raise KvError(DeadlinePassed(ts))
+    values = tuple([write.value for write in writes])
+    require_unlocked(replica, attempt, keys, values)
     state = replica.machine.state
     return CommitCommand(
         generation=state.descriptor.generation,
@@ -344,9 +353,15 @@ def evaluate_commit(
         first_ts=request.first_ts,
         ts=ts,
         keys=tuple(keys),
-        values=tuple([write.value for write in writes]),
+        values=values,
         closed=replica.newly_closed(),
     )
+
+
+def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes], values: Sequence[bytes | None]) -> None:
+    """Raise LockMet if a write would overtake the holder of a lock (rule 41).  Later locked reads wait for the write's latch."""
+    if len(replica.locks) and (key := replica.locks.first_locked(attempt, keys, values)) is not None:
+        raise LockMet(key)
 
 
 def _bound(

@@ -1,12 +1,15 @@
 """Serves requests about row locks.  A locking read waits for its locks without a latch, then reads like any other (rule 4).
 
     LockedReadRequest ─▶ lock table: queue ─▶ granted ─▶ wait for writes in progress, foreign intents ─▶ version above ts? NewerReply
-                            └─ after wait_s: LockNotAvailable                                             else read at ts, recorded
-    write without locks ─▶ an older transaction has the lock? ─▶ queue, for a limited time ─▶ write
+                            │        ▲                      │                                            else read at ts, recorded
+                            │        └─ it has ended ◀── a running large transaction wrote the key: give the locks back, and wait for it
+                            └─ after wait_s, or as the victim of a deadlock: LockNotAvailable
+    a write that meets a lock ─▶ queue, for a moment ─▶ write, or LockNotAvailable: its gateway takes the locks first
 
 Invariants:
 - No request holds a latch while it waits for a lock, nor waits longer than it asked for.
-- A later commit finds the values that were read, unless another transaction writes without the lock.
+- Every wait that a gateway may repeat without limit is in the wait graph (rule 30).
+- A later commit finds the values that were read, unless the lock is lost.
 - LockNotAvailable means that a live transaction holds the lock.  If its holders are stuck without a timestamp, the error is Unavailable.
   The distinction matters: transactions repeat their wait after LockNotAvailable, and two that fail in turns would wait for each other
   forever.
@@ -14,33 +17,33 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from itertools import pairwise
+from contextlib import nullcontext
+from functools import partial
 from typing import Any, TypeAlias
 
 import trio
 
-from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError, LockNotAvailable, Unavailable
-from dsdb.kv.ids import AttemptId
-from dsdb.kv.intent_requests import PrewriteRequest, Pusher, StageRequest
+from dsdb.kv.errors import KvError, LockNotAvailable, Unavailable
+from dsdb.kv.intent_requests import PrewriteRequest, Pusher, Rank, StageRequest
 from dsdb.kv.lock_requests import (
-    LOCKED_KEYS_MAX,
     KeepLocksReply,
     KeepLocksRequest,
-    LockedReadReply,
     LockedReadRequest,
+    LockMode,
     LockWait,
     NewerReply,
     UnlockReply,
     UnlockRequest,
+    mode_of_write,
 )
 from dsdb.kv.requests import CommitRequest, Reply, Request
-from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.lock_table import ClaimState, LockClaim
-from dsdb.store.concurrency.waiter import Waiter
+from dsdb.store.concurrency.wait_graph import Blockers
 from dsdb.store.context import StoreContext
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import Blocked, IntentsMet, first_values
+from dsdb.store.requests.evaluate import Blocked, IntentsMet, LockMet
+from dsdb.store.requests.locked_reads import check, check_served, intents_of, keys_under, read_locked
 from dsdb.store.transactions.conflicts import IntentClearer
 
 Serve: TypeAlias = Callable[[Replica, Any], Awaitable[Reply]]
@@ -49,6 +52,8 @@ _Write: TypeAlias = CommitRequest | PrewriteRequest | StageRequest
 
 LOOK_S = 0.5
 """Interval at which a waiting request checks for holders whose gateways are silent."""
+PUSH_MIN_S = 0.05
+"""Least time for a push of a running transaction."""
 
 
 class LockRequestServer:
@@ -73,17 +78,25 @@ class LockRequestServer:
         if isinstance(request, LockedReadRequest):
             check(replica, request)
             ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
-            if ts is None or not replica.locks.is_free_for(request.attempt, request.keys):
+            if ts is None or request.write_modes or not replica.locks.is_free_for(request.attempt, request.keys, request.mode):
                 return None
             if request.ts is None:
                 self._timestamp_failed_at = None
             claim = self._claim(replica, request)
-            reply = read_locked(replica, request, claim.locked, ts)
+            try:
+                reply = read_locked(replica, request, claim.locked, ts)
+            except (Blocked, IntentsMet, KvError):
+                # `serve` claims again, and must know which locks it may give back.
+                replica.locks.withdraw(claim, now)
+                raise
             # If another node has taken a newer timestamp, `serve` repeats the read at a fresh one.
             return None if request.ts is None and isinstance(reply, NewerReply) else reply
         if isinstance(request, UnlockRequest):
             for attempt in request.attempts:
-                replica.locks.release(attempt, now)
+                if request.after is None:
+                    replica.locks.release(attempt, now)
+                else:
+                    replica.locks.release_after(attempt, request.after, now)
             return UnlockReply()
         if isinstance(request, KeepLocksRequest):
             for attempt in request.attempts:
@@ -99,124 +112,161 @@ class LockRequestServer:
         return reply
 
     def _claim(self, replica: Replica, request: LockedReadRequest) -> LockClaim:
-        now = self._context.clock.now()
-        return replica.locks.claim(request.attempt, request.start_ts, request.keys, request.wait, holds_locks=request.holds_locks, now=now)
+        keys, modes = request.keys, request.write_modes or (request.mode,) * len(request.keys)
+        wounds = (request.holds_locks or len(keys) > 1) and len(replica.locks) > 0 and self._context.waits.has_older_nodes()
+        claim = LockClaim(request.attempt, request.start_ts, keys, modes, request.wait, savepoint=request.savepoint, wounds=wounds)
+        return replica.locks.claim(claim, self._context.clock.now())
 
     async def _read(self, replica: Replica, request: LockedReadRequest) -> Reply:
-        check(replica, request)
+        clock = self._context.clock
+        until = clock.now() + request.wait_s
+        while True:
+            check(replica, request)
+            self._check_room(replica)
+            claim = self._claim(replica, request)
+            found: Reply | IntentsMet | None = None
+            try:
+                await self._wait(replica, claim, until)
+                found = await self._read_locked(replica, request, claim)
+                if not isinstance(found, IntentsMet):
+                    return found
+            finally:
+                if found is None or isinstance(found, IntentsMet):
+                    # A transaction that has written a row must not wait for those who wait for that write.
+                    replica.locks.withdraw(claim, clock.now())
+            await self._wait_for_writers(replica, request, found, until)
+
+    def _check_room(self, replica: Replica) -> None:
         if replica.locks.waiting >= self._context.config.lock_waiters_max:
             raise KvError(Unavailable(f"range {replica.range_id} has too many requests waiting for its locks"))
-        claim = self._claim(replica, request)
-        is_read = False
-        try:
-            await self._wait(replica, claim, request.wait_s)
-            reply = await self._read_locked(replica, request, claim.locked)
-            is_read = True
-        finally:
-            if not is_read:
-                replica.locks.withdraw(claim, self._context.clock.now())
-        return reply
 
-    async def _wait(self, replica: Replica, claim: LockClaim, wait_s: float) -> None:
-        """Wait until all keys are locked or left out.  Raises KvError."""
-        clock = self._context.clock
-        until = clock.now() + wait_s
+    # ---- Waits ----
+
+    async def _wait(self, replica: Replica, claim: LockClaim, until: float, *, is_brief: bool = False) -> None:
+        """Wait until all keys are locked or left out.  is_brief: nobody repeats the wait, so it ends by itself.  Raises KvError."""
+        clock, locks = self._context.clock, replica.locks
+        began = clock.now()
+        is_victim = False
+
+        def interrupt() -> None:
+            nonlocal is_victim
+            if locks.blockers(claim).is_soft:
+                locks.let_pass(claim, clock.now())
+            else:
+                is_victim = True
+            changed.set()
+
         while claim.state is ClaimState.WAITING:
+            if is_victim:
+                raise KvError(LockNotAvailable(claim.key, is_deadlock=True))
             left_s = until - clock.now()
             if left_s <= 0:
-                if (
-                    self._timestamp_failed_at is not None
-                    and self._timestamp_failed_at >= until - wait_s - self._context.config.timestamp_wait_s
-                ):
+                if self._timestamp_failed_at is not None and self._timestamp_failed_at >= began - self._context.config.timestamp_wait_s:
                     raise KvError(Unavailable("no timestamp from the oracle, for which the holders of the lock wait as well"))
-                raise KvError(LockNotAvailable(claim.keys[claim.position]))
-            waiter: Waiter[None] = Waiter()
-
-            def wake(waiter: Waiter[None] = waiter) -> None:
-                waiter.settle(None)
-
-            claim.on_settled = wake
-            with trio.move_on_after(min(left_s, LOOK_S)):
-                await waiter.wait()
-            replica.locks.expire(clock.now())
+                raise KvError(LockNotAvailable(claim.key))
+            changed = trio.Event()
+            claim.on_change = changed.set
+            known = self._context.waits.waiting(claim.attempt, claim.rank[0], "tuple", partial(locks.blockers, claim), interrupt)
+            with nullcontext() if is_brief else known, trio.move_on_after(min(left_s, LOOK_S)):
+                await changed.wait()
+            if claim.state is ClaimState.WAITING:
+                locks.expire(claim.key, clock.now())
         if claim.state is ClaimState.REFUSED:
-            assert claim.refused is not None, "a refused claim names its key"
-            raise KvError(LockNotAvailable(claim.refused))
+            raise KvError(LockNotAvailable(claim.key))
         if claim.state is ClaimState.DROPPED:
             check_served(replica, claim.keys)
             raise KvError(Unavailable(f"range {replica.range_id} has lost its locks"))
 
+    async def _wait_for_writers(self, replica: Replica, request: LockedReadRequest, met: IntentsMet, until: float) -> None:
+        """Wait until the first of the running transactions whose intents a request has met has ended.  Raises KvError."""
+        key, intent = met.intents[0]
+        blockers, is_victim = Blockers((intent.attempt_id,)), False
+
+        def interrupt() -> None:
+            nonlocal is_victim
+            is_victim = True
+            scope.cancel()
+
+        # Even a request without time left pushes, or it would never learn that the writer's gateway is dead.
+        with (
+            trio.move_on_after(max(until - self._context.clock.now(), PUSH_MIN_S)) as scope,
+            self._context.waits.waiting(request.attempt, request.start_ts, "transactionid", lambda: blockers, interrupt),
+        ):
+            while not scope.cancel_called and (left := intents_of(replica, intent.attempt_id, request.keys)):
+                blocking = IntentsMet(left, met.ts, is_write=True)
+                await self._clearer.push_and_resolve(replica, blocking, _pusher(request), self._clearer.deadline())
+                check_served(replica, request.keys)
+        if scope.cancel_called:
+            raise KvError(LockNotAvailable(key, is_deadlock=is_victim))
+
     # ---- Writes ----
 
-    def must_give_way(self, replica: Replica, request: Request) -> bool:
-        """Return whether a request writes a key that an older transaction has locked."""
-        if not len(replica.locks) or not isinstance(request, _Write):
-            return False
-        return bool(_held_by_older(replica, request)[2])
-
-    def after_older_locks(self, serve: Serve, wait_s: float) -> Serve:
-        """Wrap a write handler: first wait for the locks of older transactions (rule 30), for `wait_s` at most.
-
-        Otherwise a stream of writes without locks would starve a transaction that reads under a lock, because each write fails its refresh.
-        """
+    def after_locks(self, serve: Serve) -> Serve:
+        """Wrap a write handler: if a write meets a lock, take the locks of all its keys, if that takes only a moment, and write again."""
 
         async def serve_after(replica: Replica, request: _Write) -> Reply:
-            if not len(replica.locks):
+            try:
                 return await serve(replica, request)
-            claim = await self._wait_for_older(replica, request, wait_s)
+            except LockMet:
+                claim = await self._lock_writes(replica, request)
             try:
                 return await serve(replica, request)
             finally:
-                if claim is not None:
-                    replica.locks.withdraw(claim, self._context.clock.now())
+                replica.locks.withdraw(claim, self._context.clock.now())
 
         return serve_after
 
-    async def _wait_for_older(self, replica: Replica, request: _Write, wait_s: float) -> LockClaim | None:
-        locks, clock = replica.locks, self._context.clock
-        attempt, start_ts, held = _held_by_older(replica, request)
-        if not held or locks.waiting >= self._context.config.lock_waiters_max:
-            return None
-        claim = locks.claim(attempt, start_ts, held, LockWait.WAIT, holds_locks=False, now=clock.now())
+    async def _lock_writes(self, replica: Replica, request: _Write) -> LockClaim:
+        clock, locks, wounds = self._context.clock, replica.locks, self._context.waits.has_older_nodes()
+        (start_ts, attempt), keys, modes = _writes_of(request)
+        self._check_room(replica)
+        claim = locks.claim(LockClaim(attempt, start_ts, keys, modes, wounds=wounds), clock.now())
         is_granted = False
         try:
-            await self._wait(replica, claim, wait_s)
+            await self._wait(replica, claim, clock.now() + self._context.config.write_lock_wait_s, is_brief=True)
             is_granted = True
         except KvError as error:
-            if not isinstance(error.detail, LockNotAvailable):
+            if not (wounds and isinstance(error.detail, LockNotAvailable)):
                 raise
         finally:
             if not is_granted:
                 locks.withdraw(claim, clock.now())
-        return claim if is_granted else None
+        # An older gateway would not take the locks and try again, so the write goes first, as the oldest of all.
+        return claim if is_granted else locks.claim(LockClaim(attempt, MIN_TIMESTAMP, keys, modes, wounds=True), clock.now())
 
     # ---- Reads ----
 
-    async def _read_locked(self, replica: Replica, request: LockedReadRequest, locked: Sequence[bool]) -> Reply:
-        reply: Reply = NewerReply(MIN_TIMESTAMP)
+    async def _read_locked(self, replica: Replica, request: LockedReadRequest, claim: LockClaim) -> Reply | IntentsMet:
+        """Read under granted locks, or return the intents of running transactions that the request must wait for.  Raises KvError."""
+        reply: Reply | IntentsMet = NewerReply(MIN_TIMESTAMP)
         for _ in range(self._context.config.fresh_timestamps_max):
-            reply = await self._retry_blocked(replica, request, locked)
+            reply = await self._retry_blocked(replica, request, claim)
             if request.ts is not None or not isinstance(reply, NewerReply):
                 break
         return reply
 
-    async def _retry_blocked(self, replica: Replica, request: LockedReadRequest, locked: Sequence[bool]) -> Reply:
-        until = 0.0
+    async def _retry_blocked(self, replica: Replica, request: LockedReadRequest, claim: LockClaim) -> Reply | IntentsMet:
+        until, pushed_to = 0.0, None
         while True:
-            ts = await self._fresh_timestamp() if request.ts is None else request.ts
-            met = None
+            ts = request.ts or pushed_to or await self._fresh_timestamp()
             try:
-                return read_locked(replica, request, locked, ts)
+                return read_locked(replica, request, claim.locked, ts)
             except Blocked as blocked:
                 await replica.wait_applied(blocked.latch)
+                continue
             except IntentsMet as error:
                 met = error
-            if met is not None:
-                until = until or self._clearer.deadline()
-                # A transaction without locks blocks no one, so it waits instead of wounding.
-                holds_locks = request.holds_locks
-                pusher = Pusher(request.start_ts if holds_locks else MAX_TIMESTAMP, request.attempt, wounds=holds_locks)
-                await self._clearer.clear(replica, met, pusher, until)
+            # Intents that a reader pushes are passable only up to its timestamp, so it keeps that.
+            until, pushed_to = until or self._clearer.deadline(), None if met.is_write else ts
+            running = await self._clearer.running(met, until) if met.is_write else []
+            if not running:
+                await self._clearer.push_and_resolve(replica, met, _pusher(request) if met.is_write else Pusher(ts), until)
+            elif request.wait is LockWait.WAIT:
+                return IntentsMet(running, ts, is_write=True)
+            elif request.wait is LockWait.NOWAIT:
+                raise KvError(LockNotAvailable(running[0][0]))
+            else:
+                replica.locks.leave_out(claim, keys_under(replica, claim.keys, running), self._context.clock.now())
 
     async def _fresh_timestamp(self) -> Timestamp:
         """Take a timestamp from the oracle, and note whether it failed.  Raises KvError."""
@@ -229,67 +279,15 @@ class LockRequestServer:
         return ts
 
 
-def _held_by_older(replica: Replica, request: _Write) -> tuple[AttemptId, Timestamp, list[bytes]]:
-    """Return the attempt and the age of a write, and those of its keys that older transactions have locked."""
+def _pusher(request: LockedReadRequest) -> Pusher:
+    """Return the pusher of a locked read.  A transaction without locks blocks no one, so it never wounds."""
+    return Pusher(request.start_ts if request.holds_locks else MAX_TIMESTAMP, request.attempt, wounds=request.holds_locks)
+
+
+def _writes_of(request: _Write) -> tuple[Rank, Sequence[bytes], list[LockMode]]:
+    """Return the rank of a write, its keys, ascending, and the mode for each."""
     if isinstance(request, CommitRequest):
-        keys = [write.key for write in request.writes]
-        attempt, start_ts = request.attempt, request.start_ts or request.read_ts or request.first_ts
-    else:
-        keys = list(request.keys if isinstance(request, PrewriteRequest) else request.laid)
-        attempt, start_ts = request.meta.attempt, request.meta.rank[0]
-    return attempt, start_ts, replica.locks.held_by_older(attempt, start_ts, keys) if len(keys) <= LOCKED_KEYS_MAX else []
-
-
-def check_served(replica: Replica, keys: Sequence[bytes]) -> None:
-    """Raise KvError unless this replica serves these keys (ascending) now."""
-    replica.require_lease()
-    replica.require_keys(keys[0], keys[-1])
-
-
-def check(replica: Replica, request: LockedReadRequest) -> None:
-    """Raise KvError unless the request is valid here."""
-    keys = request.keys
-    if not 0 < len(keys) <= LOCKED_KEYS_MAX or any(one >= other for one, other in pairwise(keys)):
-        raise KvError(InvalidRequest(f"a locking read needs ascending keys, at most {LOCKED_KEYS_MAX}"))
-    check_served(replica, keys)
-
-
-def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[bool], ts: Timestamp) -> LockedReadReply | NewerReply:
-    """Read locked keys at `ts`, unless a newer version exists.  Raises Blocked, IntentsMet, KvError."""
-    keys = tuple([key for key, is_locked in zip(request.keys, locked) if is_locked])
-    if not keys:
-        return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked))
-    check_served(replica, keys)
-    latches, rows, attempt = replica.latches, replica.rows, request.attempt
-    newest = MIN_TIMESTAMP
-    met: list[tuple[bytes, Intent]] = replica.machine.provisional.foreign_at(keys, attempt)
-    if not met:
-        replica.machine.provisional.check_keys_read(keys, ts, attempt, replica.passable)
-    values: dict[bytes, bytes | None] = {}
-    for key in keys:
-        # Wait also for a write above `ts`: after it, this read would have to be repeated.
-        latch = latches.blocking_key(key, MAX_TIMESTAMP)
-        if latch is not None:
-            raise Blocked(latch)
-        version, intent = rows.newest_and_intent(key)
-        if intent is not None and intent.attempt_id != attempt:
-            met.append((key, intent))
-        if version is not None:
-            newest = max(newest, version.ts)
-            values[key] = version.value
-        if intent is not None and intent.attempt_id == attempt and not intent.is_rolled_back:
-            # The gateway's buffer no longer has the flushed writes of a large transaction.
-            values[key] = intent.value
-    if met:
-        raise IntentsMet(met, ts, is_write=True)
-    if newest > ts:
-        return NewerReply(newest)
-    threshold = replica.machine.state.threshold
-    if ts < threshold:
-        raise KvError(BelowThreshold(threshold))
-    # The newest version of every key lies at or below `ts`, so it is the one at `ts`.
-    for key in keys:
-        replica.cache.note_key(key, ts, attempt)
-    found = [values.get(key) if is_locked else None for key, is_locked in zip(request.keys, locked)]
-    sent = first_values(found) if request.may_cut and len(found) > 1 else tuple(found)
-    return LockedReadReply(ts, sent, tuple(locked[: len(sent)]))
+        writes = sorted(request.writes, key=lambda write: write.key)
+        rank = request.start_ts or request.read_ts or request.first_ts, request.attempt
+        return rank, [write.key for write in writes], [mode_of_write(write.value) for write in writes]
+    return request.meta.rank, request.keys if isinstance(request, PrewriteRequest) else request.laid, [*map(mode_of_write, request.values)]

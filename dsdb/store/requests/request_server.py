@@ -65,7 +65,7 @@ from dsdb.store.replica.commands import ClearSpanCommand, CollectGarbageCommand,
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests import evaluate
 from dsdb.store.requests.change_reads import ChangeReads
-from dsdb.store.requests.evaluate import Blocked, IntentsMet, Started, Starter
+from dsdb.store.requests.evaluate import Blocked, IntentsMet, LockMet, Started, Starter
 from dsdb.store.requests.follower_reads import FollowerReads
 from dsdb.store.requests.intent_request_server import IntentRequestServer
 from dsdb.store.requests.lock_request_server import LockRequestServer
@@ -98,7 +98,7 @@ class RequestServer:
         self.handlers: dict[type, Callable[[Replica, Any], Awaitable[Reply]]] = {
             ReadRequest: self._read,
             ScanRequest: self._scan,
-            CommitRequest: self._lock_requests.after_older_locks(self._commit, context.config.lock_give_way_s),
+            CommitRequest: self._lock_requests.after_locks(self._commit),
             RefreshRequest: self._refresh,
             RefuseRequest: self._refuse,
             RaiseMarkRequest: self._raise_mark,
@@ -109,8 +109,8 @@ class RequestServer:
             ClearSpanRequest: self._clear_span,
             CollectGarbageRequest: self._collect_garbage,
             **intents,
-            PrewriteRequest: self._lock_requests.after_older_locks(intents[PrewriteRequest], context.config.staging_wait_s / 2),
-            StageRequest: self._lock_requests.after_older_locks(intents[StageRequest], context.config.staging_wait_s / 2),
+            PrewriteRequest: self._lock_requests.after_locks(intents[PrewriteRequest]),
+            StageRequest: self._lock_requests.after_locks(intents[StageRequest]),
             **self._lock_requests.handlers,
         }
         """Handlers by request type.  `Store` adds those for requests that change ranges."""
@@ -156,10 +156,10 @@ class RequestServer:
         if start is None:
             return self.try_serve(request)
         replica = self._replica_for(request)
-        if replica.low_water_term == replica.lease_term != 0 and not self._lock_requests.must_give_way(replica, request):
+        if replica.low_water_term == replica.lease_term != 0:
             try:
                 started = start(replica, request)
-            except IntentsMet:
+            except (IntentsMet, LockMet):
                 started = None
             if started is not None:
                 return started

@@ -50,7 +50,7 @@ def span_of(request: LayBlockRequest) -> Span:
 
 
 def lay(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBlockReply:
-    """Lay a block intent, if its span is empty.  Raises KvError."""
+    """Lay a block intent, if its span is empty and others have locked nothing there.  Raises KvError."""
     replica.require_writable()
     replica.require_keys(request.first_key, request.last_key)
     meta, ts, span = request.meta, request.ts, span_of(request)
@@ -58,7 +58,7 @@ def lay(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBloc
     if standing is not None and standing.last_key == request.last_key and standing.sequence == request.sequence:
         # The request was sent twice.
         return LayBlockReply(standing.ts)
-    if not _is_void(replica, span, request.last_key):
+    if not _is_void(replica, span, request.last_key) or replica.locks.has_others_in(meta.attempt, span):
         return LayBlockReply(None)
     threshold = replica.machine.state.threshold
     bound = max(threshold if ts <= threshold else MIN_TIMESTAMP, replica.cache.bound_of_span(span, ts, meta.attempt))

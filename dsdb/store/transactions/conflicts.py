@@ -8,7 +8,7 @@
 Invariants:
 - No request waits here while it holds a latch, nor longer than `intent_wait_s` in total.
 - A passable attempt stays passable: an attempt that was pushed above a timestamp never commits at or below it.
-- An error means that the request had no effect: IntentInTheWay, or the reason why this replica does not serve.
+- An error means that the request had no effect: IntentInTheWay, LockNotAvailable, or the reason why this replica does not serve.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,12 +16,13 @@ from typing import TypeVar
 
 import trio
 
-from dsdb.kv.errors import AmbiguousResult, IntentInTheWay, KvError
+from dsdb.kv.errors import AmbiguousResult, IntentInTheWay, KvError, LockNotAvailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import Pusher, ResolveItem, ResolveReply, TxnMeta, TxnStatus
 from dsdb.kv.requests import Reply
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
+from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.context import StoreContext
@@ -83,7 +84,33 @@ class IntentClearer:
         return self._context.clock.now() + self._context.config.intent_wait_s
 
     async def clear(self, replica: Replica, met: IntentsMet, pusher: Pusher, until: float) -> None:
-        """Clear the intents that a request met.  The caller must evaluate the request again.  Raises KvError."""
+        """Clear the intents that a request met.  The caller must evaluate the request again.  Raises KvError.
+
+        A write does not wait here for a large transaction that is still running, because such a wait has no limit and may be part of a
+        deadlock.  It gets LockNotAvailable, and its gateway waits with a locked read (rule 41).
+        """
+        if met.is_write and not self._context.waits.has_older_nodes() and (running := await self.running(met, until)):
+            raise KvError(LockNotAvailable(running[0][0]))
+        await self.push_and_resolve(replica, met, pusher, until)
+
+    async def running(self, met: IntentsMet, until: float) -> list[tuple[bytes, Intent]]:
+        """Return the flushed intents, among those met, whose transactions have not ended.  Raises KvError IntentInTheWay."""
+        flushed = {intent.attempt_id: [(key, intent)] for key, intent in met.intents if intent.sequence}
+        if not flushed:
+            return []
+        with trio.move_on_after(max(until - self._context.clock.now(), 0.0)):
+            # A push above the lowest timestamp changes nothing.
+            probe = IntentsMet(met.intents, MIN_TIMESTAMP, is_write=False)
+            chosen = list(flushed.values())[:PUSHED_AT_ONCE]
+            results = await self._push_all(chosen, probe, Pusher(MIN_TIMESTAMP))
+            attempts = {attempt for attempt, result in zip(flushed, results) if result.status is TxnStatus.PUSHED}
+            return [(key, intent) for key, intent in met.intents if intent.attempt_id in attempts]
+        raise KvError(IntentInTheWay(met.intents[0][0]))
+
+    async def push_and_resolve(self, replica: Replica, met: IntentsMet, pusher: Pusher, until: float) -> None:
+        """Do the same as `clear`, but wait for running transactions, for a limited time.  Raises KvError."""
+        if pusher.wounds and not self._context.waits.has_older_nodes():
+            pusher = Pusher(pusher.start_ts, pusher.attempt)
         in_the_way = KvError(IntentInTheWay(met.intents[0][0]))
         is_cleared = False
         # The time may already be over, because the request may have met intents before and waited for latches since.

@@ -52,7 +52,7 @@ from dsdb.store.replica.commands import (
     StageCommand,
 )
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import IntentsMet
+from dsdb.store.requests.evaluate import IntentsMet, require_unlocked
 from dsdb.store.transactions.block_intents import own_block_error, own_block_rows
 
 SLICE_KEYS = 512
@@ -145,6 +145,7 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
         raise _key_exists_error(replica, meta, writes.read_ts, *existing)
     if not missing:
         return PrewriteReply(own_ts)
+    require_unlocked(replica, meta.attempt, missing, missing_values)
     return PrewriteCommand(
         generation=replica.descriptor.generation,
         lease_term=replica.lease_term,
@@ -352,7 +353,7 @@ def push(replica: Replica, request: PushRequest, patience: frozenset[Awaited]) -
 
 
 def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[Awaited]) -> EndTxnCommand | RecordReply | Awaited:
-    """Push a PENDING attempt above a reader, or abort it: if its gateway is silent, or if the pusher is older and wounds."""
+    """Push a PENDING attempt above a reader, or abort it: if its gateway is silent, or if the pusher is older and wounds (rule 30)."""
     meta, context = request.meta, replica.context
     now, txn_state = context.clock.now(), replica.txn_state
     if not request.abort:

@@ -2,7 +2,8 @@
 
     get_locked ─▶ for each range, in key order: LockedReadRequest ─┬─ values: read, at read_ts
                                                                    ├─ NewerReply: fresh ts ▸ refresh the earlier reads ▸ ask again
-                                                                   └─ LockNotAvailable: ask until the timeout, then RowLockedError
+                                                                   └─ LockNotAvailable: ask until the timeout, then RowLockedError;
+                                                                      DeadlockError if the wait was a victim
     LockHeartbeats ─▶ KeepLocksRequest, at intervals, for open transactions  ─▶ UnlockRequest, in the background, for finished ones
                       and for the records of large transactions (rule 28): one request for each range
 
@@ -14,20 +15,31 @@ Invariants:
 """
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 import trio
+from msgspec.structs import replace
 
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, LockNotAvailable, RangeKeyMismatch
-from dsdb.kv.ids import AttemptId
-from dsdb.kv.lock_requests import LOCKED_KEYS_MAX, KeepLocksRequest, LockedReadReply, LockedReadRequest, LockWait, NewerReply, UnlockRequest
-from dsdb.kv.requests import Reply
+from dsdb.kv.ids import AttemptId, RangeId
+from dsdb.kv.lock_requests import (
+    LOCKED_KEYS_MAX,
+    KeepLocksRequest,
+    LockedReadReply,
+    LockedReadRequest,
+    LockMode,
+    LockWait,
+    NewerReply,
+    UnlockRequest,
+)
+from dsdb.kv.requests import Reply, Request
 from dsdb.oracle import OracleClient
 from dsdb.ranges import CachedRange, Router
-from dsdb.sql.ports import RowLockedError
+from dsdb.sql.ports import DeadlockError, RowLockedError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.sender import CUTS_MAX, Sender
 
@@ -95,9 +107,26 @@ class LockHeartbeats:
                     self._unlocking += 1
                     self._tasks.start_job(self._nursery, "row locks", self._unlock)
 
-    def _unlock_locally(self, attempt: AttemptId, key: bytes) -> bool:
+    def unlock_after(self, attempt: AttemptId, keys: Sequence[bytes], savepoint: int) -> trio.Event:
+        """Release the locks taken after a savepoint, in the ranges of some keys.  Return an event that is set when that has ended."""
+        is_done = trio.Event()
+        rest = {key: [attempt] for key in keys if not self._unlock_locally(attempt, key, savepoint)}
+
+        async def unlock() -> None:
+            try:
+                await self._send(partial(UnlockRequest, after=savepoint), rest)
+            finally:
+                is_done.set()
+
+        if rest and self._nursery is not None:
+            self._tasks.start_job(self._nursery, "row locks", unlock)
+        else:
+            is_done.set()
+        return is_done
+
+    def _unlock_locally(self, attempt: AttemptId, key: bytes, after: int | None = None) -> bool:
         try:
-            return self._router.try_send(key, lambda desc: UnlockRequest(desc.range_id, (attempt,))) is not None
+            return self._router.try_send(key, lambda desc: UnlockRequest(desc.range_id, (attempt,), after)) is not None
         except KvError:
             return False
 
@@ -121,10 +150,10 @@ class LockHeartbeats:
         if attempts:
             await self._send(KeepLocksRequest, attempts)
 
-    async def _send(self, kind: type[UnlockRequest] | type[KeepLocksRequest], attempts: dict[bytes, list[AttemptId]]) -> None:
+    async def _send(self, kind: Callable[[RangeId, tuple[AttemptId, ...]], Request], attempts: dict[bytes, list[AttemptId]]) -> None:
         """Send the ranges of some keys a request about the attempts there."""
 
-        def make(desc: RangeDescriptor, keys: tuple[bytes, ...]) -> UnlockRequest | KeepLocksRequest:
+        def make(desc: RangeDescriptor, keys: tuple[bytes, ...]) -> Request:
             return kind(desc.range_id, tuple(dict.fromkeys(attempt for key in keys for attempt in attempts[key])))
 
         try:
@@ -144,7 +173,13 @@ class TxnLocks:
         self.start_ts = start_ts
         """Start of the transaction.  The first lock sets it, and later attempts inherit it."""
         self.keys: list[bytes] = []
-        """One key for each range in which the attempt may hold locks."""
+        """For each range in which the attempt may hold locks, the lowest key.  A split keeps only the locks of its left side."""
+        self.savepoint = 0
+        """The latest savepoint after which a lock was requested."""
+        self.has_weaker = False
+        """Some lock is weaker than UPDATE."""
+        self._unlocking: list[trio.Event] = []
+        """Releases after savepoints that may be under way.  One that arrived after a new lock would undo it."""
         self.has_laid = False
         """The attempt has laid intents, for which others may wait as for locks (rule 30)."""
 
@@ -154,20 +189,62 @@ class TxnLocks:
         return bool(self.keys) or self.has_laid
 
     async def read(
-        self, keys: Sequence[bytes], ts: Timestamp | None, wait: LockWait, until: float | None
+        self,
+        keys: Sequence[bytes],
+        ts: Timestamp | None,
+        wait: LockWait,
+        until: float | None,
+        mode: LockMode = LockMode.UPDATE,
+        savepoint: int = 0,
     ) -> tuple[int, LockedReadReply | NewerReply]:
         """Lock and read the first keys (ascending) at `ts`, or at a fresh timestamp if None; return their number and the reply.
 
-        until: time limit by this node's clock.  Raises RowLockedError, KvError.
+        until: time limit by this node's clock.  savepoint: the latest that is kept.  Raises RowLockedError, DeadlockError, KvError.
         """
+        self.has_weaker = self.has_weaker or mode is not LockMode.UPDATE
+        return await self._lock_first(keys, ts, wait, until, mode, savepoint, ())
+
+    async def lock(self, modes: Mapping[bytes, LockMode], wait: LockWait, until: float | None, savepoint: int) -> set[bytes]:
+        """Lock keys, each in its mode, without reading them.  Return the keys that were skipped.  Raises as `read` does."""
+        keys, skipped = sorted(modes), set[bytes]()
+        done = 0
+        while done < len(keys):
+            part = keys[done : done + LOCKED_KEYS_MAX]
+            ts = self.start_ts or await self._sender.fresh()
+            count, reply = await self._lock_first(part, ts, wait, until, LockMode.UPDATE, savepoint, [modes[key] for key in part])
+            if isinstance(reply, LockedReadReply):
+                skipped.update(key for key, is_locked in zip(part, reply.locked) if not is_locked)
+            done += count
+        return skipped
+
+    async def _lock_first(
+        self,
+        keys: Sequence[bytes],
+        ts: Timestamp | None,
+        wait: LockWait,
+        until: float | None,
+        mode: LockMode,
+        savepoint: int,
+        write_modes: Sequence[LockMode],
+    ) -> tuple[int, LockedReadReply | NewerReply]:
+        if self._unlocking:
+            for is_done in self._unlocking:
+                await is_done.wait()
+            self._unlocking = []
         if self.start_ts is None:
             latest = self._sender.oracle.latest
             self.start_ts = ts or (latest if latest > MIN_TIMESTAMP else await self._sender.fresh())
+        self.savepoint = max(self.savepoint, savepoint)
         for _ in range(CUTS_MAX):
             entry = await self._sender.lookup(keys[0])
             group = tuple([key for key in keys[:LOCKED_KEYS_MAX] if key < entry.end_key])
+            modes = tuple(write_modes[: len(group)])
+            request = LockedReadRequest(
+                entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, self.holds_any, WAIT_S, True, mode, savepoint, modes
+            )
+            self._note_range(entry, group[0])
             try:
-                reply = await self._ask(entry, group, ts, wait, until)
+                reply = await self._ask(request, until)
             except KvError as error:
                 if isinstance(error.detail, RangeKeyMismatch):
                     continue
@@ -176,31 +253,42 @@ class TxnLocks:
             return len(reply.values if isinstance(reply, LockedReadReply) else group), reply
         raise RowLockedError("the range was split too often", keys[0], is_late=True)
 
-    async def _ask(self, entry: CachedRange, group: tuple[bytes, ...], ts: Timestamp | None, wait: LockWait, until: float | None) -> Reply:
-        assert self.start_ts is not None, "set before"
-        holds_locks = self.holds_any
+    def _note_range(self, entry: CachedRange, lowest: bytes) -> None:
         if not self.keys:
             self._heartbeats.start(self)
-        if not any(entry.start_key <= key < entry.end_key for key in self.keys):
-            self.keys.append(group[0])
-        attempt, start_ts, router = self.attempt, self.start_ts, self._sender.router
-        while True:
+        for place, key in enumerate(self.keys):
+            if entry.start_key <= key < entry.end_key:
+                self.keys[place] = min(key, lowest)
+                return
+        self.keys.append(lowest)
+
+    async def _ask(self, request: LockedReadRequest, until: float | None) -> Reply:
+        router, key = self._sender.router, request.keys[0]
+
+        def make(desc: RangeDescriptor) -> LockedReadRequest:
+            if until is None and desc.range_id == request.range_id:
+                return request
             left_s = WAIT_S if until is None else min(WAIT_S, max(until - self._sender.now(), 0.0))
+            return replace(request, range_id=desc.range_id, wait_s=left_s)
 
-            def make(desc: RangeDescriptor, left_s: float = left_s) -> LockedReadRequest:
-                return LockedReadRequest(desc.range_id, group, ts, attempt, start_ts, wait, holds_locks, left_s, may_cut=True)
-
+        while True:
             try:
-                reply = router.try_send(group[0], make)
-                if reply is None:
-                    # Do not use the sender: a wait for another transaction must not cost patience, which is for ranges that do not answer.
-                    reply = await router.send(group[0], make, deadline_s=self._sender.patience_s)
-                return reply
+                # Do not use the sender: a wait for another transaction must not cost patience, which is for ranges that do not answer.
+                return router.try_send(key, make) or await router.send(key, make, deadline_s=max(self._sender.patience_s, 2 * WAIT_S))
             except KvError as error:
                 if not isinstance(error.detail, LockNotAvailable):
                     raise
-                if wait is not LockWait.WAIT or (until is not None and self._sender.now() >= until):
-                    raise RowLockedError("locked by another transaction", error.detail.key, is_late=wait is LockWait.WAIT) from error
+                if error.detail.is_deadlock:
+                    raise DeadlockError("it waited for a lock of a transaction that waited for this one", error.detail.key) from error
+                is_waiting = request.wait is LockWait.WAIT
+                if not is_waiting or (until is not None and self._sender.now() >= until):
+                    raise RowLockedError("locked by another transaction", error.detail.key, is_late=is_waiting) from error
+
+    def unlock_after(self, savepoint: int) -> None:
+        """Release the locks that were taken after a savepoint, in the background."""
+        if self.keys and self.savepoint >= savepoint:
+            self.savepoint = savepoint - 1
+            self._unlocking.append(self._heartbeats.unlock_after(self.attempt, self.keys, savepoint))
 
     def end(self, written: Sequence[bytes] = ()) -> None:
         """Release all locks, except in the ranges of `written` keys (ascending), where the outcome of the attempt releases them."""

@@ -9,7 +9,6 @@ Invariants:
 - The views of a statement are nested at most DEPTH_MAX deep, and at most VIEWS_MAX in all.
 """
 
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -55,18 +55,36 @@ class Printed(NamedTuple):
 
 
 _COMPARISONS: dict[type[exp.Expr], str] = {
-    exp.EQ: "=", exp.NEQ: "<>", exp.LT: "<", exp.LTE: "<=", exp.GT: ">", exp.GTE: ">=",
-    exp.NullSafeEQ: "IS NOT DISTINCT FROM", exp.NullSafeNEQ: "IS DISTINCT FROM", exp.Overlaps: "OVERLAPS",
-    exp.RegexpLike: "~", exp.RegexpILike: "~*", exp.StartsWith: "^@", exp.Pow: "^",
+    exp.EQ: "=",
+    exp.NEQ: "<>",
+    exp.LT: "<",
+    exp.LTE: "<=",
+    exp.GT: ">",
+    exp.GTE: ">=",
+    exp.NullSafeEQ: "IS NOT DISTINCT FROM",
+    exp.NullSafeNEQ: "IS DISTINCT FROM",
+    exp.Overlaps: "OVERLAPS",
+    exp.RegexpLike: "~",
+    exp.RegexpILike: "~*",
+    exp.StartsWith: "^@",
+    exp.Pow: "^",
 }
 """Operators that are never chained without parentheses."""
 _CHAINED: dict[type[exp.Expr], str] = {
-    exp.DPipe: "||", exp.BitwiseAnd: "&", exp.BitwiseOr: "|", exp.BitwiseXor: "#",
-    exp.BitwiseLeftShift: "<<", exp.BitwiseRightShift: ">>", **OPERATOR_NODES,
+    exp.DPipe: "||",
+    exp.BitwiseAnd: "&",
+    exp.BitwiseOr: "|",
+    exp.BitwiseXor: "#",
+    exp.BitwiseLeftShift: "<<",
+    exp.BitwiseRightShift: ">>",
+    **OPERATOR_NODES,
 }
 _ARITHMETIC: dict[type[exp.Expr], tuple[str, Level]] = {
-    exp.Add: ("+", Level.SUM), exp.Sub: ("-", Level.SUM),
-    exp.Mul: ("*", Level.PRODUCT), exp.Div: ("/", Level.PRODUCT), exp.Mod: ("%", Level.PRODUCT),
+    exp.Add: ("+", Level.SUM),
+    exp.Sub: ("-", Level.SUM),
+    exp.Mul: ("*", Level.PRODUCT),
+    exp.Div: ("/", Level.PRODUCT),
+    exp.Mod: ("%", Level.PRODUCT),
 }
 _PREFIXES: dict[type[exp.Expr], str] = {exp.Neg: "-", exp.BitwiseNot: "~", exp.Sqrt: "|/", exp.Cbrt: "||/"}
 _PATTERNS: dict[type[exp.Expr], tuple[str, str | None]] = {
@@ -75,9 +93,16 @@ _PATTERNS: dict[type[exp.Expr], tuple[str, str | None]] = {
     exp.SimilarTo: ("SIMILAR TO", None),
 }
 _WORDS: dict[type[exp.Expr], str] = {
-    exp.Null: "NULL", exp.Star: "*", exp.CurrentDate: "CURRENT_DATE", exp.CurrentTimestamp: "CURRENT_TIMESTAMP",
-    exp.Localtime: "LOCALTIME", exp.Localtimestamp: "LOCALTIMESTAMP", exp.CurrentUser: "CURRENT_USER",
-    exp.SessionUser: "SESSION_USER", exp.CurrentSchema: "CURRENT_SCHEMA", exp.CurrentCatalog: "CURRENT_CATALOG",
+    exp.Null: "NULL",
+    exp.Star: "*",
+    exp.CurrentDate: "CURRENT_DATE",
+    exp.CurrentTimestamp: "CURRENT_TIMESTAMP",
+    exp.Localtime: "LOCALTIME",
+    exp.Localtimestamp: "LOCALTIMESTAMP",
+    exp.CurrentUser: "CURRENT_USER",
+    exp.SessionUser: "SESSION_USER",
+    exp.CurrentSchema: "CURRENT_SCHEMA",
+    exp.CurrentCatalog: "CURRENT_CATALOG",
 }
 _KEYWORD_CALLS = frozenset(
     {"coalesce", "nullif", "greatest", "least", "row", "grouping", "current_timestamp", "localtimestamp", "localtime"}

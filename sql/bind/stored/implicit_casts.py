@@ -72,8 +72,10 @@ def put_implicit_casts(tree: exp.Expr, columns: Mapping[tuple[str, ...], SqlType
 
 def _takes_text(node: exp.Expr) -> bool:
     """Tell whether a node calls a function that has TEXT for a VARCHAR, unlike those that take any type."""
-    return isinstance(node, exp.Anonymous) and not node.name.startswith(("concat", "format")) and any(
-        "text" in overload.arguments[:1] for overload in BY_NAME.get(node.name, ())
+    return (
+        isinstance(node, exp.Anonymous)
+        and not node.name.startswith(("concat", "format"))
+        and any("text" in overload.arguments[:1] for overload in BY_NAME.get(node.name, ()))
     )
 
 

@@ -1,7 +1,7 @@
 """What the writes of one statement share, and the snapshot that keeps the statement from reading them.
 
-    operators, engine ─▶ `Execution.txn`, under a `Snapshot` a reader of the transaction: the rows as they were before the statement
-    writers           ─▶ `StatementWrites.txn`, the transaction itself: unique keys are checked against the newest rows
+operators, engine ─▶ `Execution.txn`, under a `Snapshot` a reader of the transaction: the rows as they were before the statement
+writers           ─▶ `StatementWrites.txn`, the transaction itself: unique keys are checked against the newest rows
 """
 
 from collections.abc import Awaitable, Sequence

@@ -1,6 +1,5 @@
 """A statement that changes rows: runs its tree of operators to its end, and makes its result."""
 
-
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_node_of, write_of
 from dsdb.sql.catalog.policies import INSERT

@@ -47,9 +47,7 @@ def unrecorded_run(run: Run) -> Run:
     return search
 
 
-def _key_finders(
-    tables: Sequence[LockedTable], wait: RowWait, columns: Sequence[str]
-) -> dict[LockStrength, Callable[[Row], list[bytes]]]:
+def _key_finders(tables: Sequence[LockedTable], wait: RowWait, columns: Sequence[str]) -> dict[LockStrength, Callable[[Row], list[bytes]]]:
     """Return a `key_finder` for each strength among the tables that wait in some way."""
     groups = {strength: [each for each in tables if each.wait is wait and each.strength is strength] for strength in LockStrength}
     return {strength: key_finder(group, columns) for strength, group in groups.items() if group}

@@ -5,7 +5,7 @@ Invariants:
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
@@ -16,45 +16,84 @@ from dsdb.sql.execute.pg_catalog.relation_rows import Fields
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, Wanted
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
-from dsdb.storage.keys import decode_index_prefix
+from dsdb.sql.ports import LockStrength
+from dsdb.storage.keys import SYSTEM_END, decode_index_prefix
+
+TUPLE_MODES = {
+    LockStrength.KEY_SHARE: "AccessShareLock",
+    LockStrength.SHARE: "RowShareLock",
+    LockStrength.NO_KEY_UPDATE: "ExclusiveLock",
+    LockStrength.UPDATE: "AccessExclusiveLock",
+}
+"""The modes in which PostgreSQL shows the locks of rows."""
+
+
+class Locker(NamedTuple):
+    """A holder of a row lock, or a waiter for it.  pid: None for a job, or if its node did not answer."""
+
+    pid: int | None
+    strength: LockStrength
 
 
 class RowLock(NamedTuple):
-    """A row lock.  holder, waiting: process ids, the latter in the order of the queue; None for one whose node did not answer."""
+    """The locks of one row.  waiting: in the order of the queue."""
 
-    key: bytes
-    holder: int | None
-    waiting: list[int | None]
+    holders: list[Locker]
+    waiting: list[Locker]
+
+
+class Wait(NamedTuple):
+    """What a process waits for, as `wait_event` names it, and the processes that block it."""
+
+    event: str
+    blockers: tuple[int, ...]
 
 
 class Transactions(NamedTuple):
-    """The open transactions of all nodes.  started_us: their starts, by process id; locks: what they hold and wait for."""
+    """The open transactions of all nodes.  started_us, waits: by process id; locks: by key."""
 
     started_us: dict[int, int]
-    locks: list[RowLock]
+    locks: dict[bytes, RowLock]
+    waits: dict[int, Wait]
 
     def blockers(self) -> dict[int, tuple[int, ...]]:
-        """Return for each waiting process the holder of its lock, and the processes before it in the queue."""
-        return {
-            pid: tuple([other for other in (lock.holder, *lock.waiting[:place]) if other is not None])
-            for lock in self.locks
-            for place, pid in enumerate(lock.waiting)
-            if pid is not None
-        }
+        """Return for each waiting process the conflicting holders of its lock, and the conflicting processes before it in the queue."""
+        return {pid: wait.blockers for pid, wait in self.waits.items()}
 
 
 async def open_transactions(shown: Shown) -> Transactions:
-    """Ask all nodes for their transactions and row locks."""
+    """Ask all nodes for their transactions, row locks and waits."""
     cluster = shown.execution.services.cluster
-    locks, missing = await cluster.locks()
+    infos, missing = await cluster.locks()
+    other_waits, waits_missing = await cluster.waits()
     found, more_missing = await cluster.transactions()
-    _warn(shown, [*missing, *more_missing])
+    _warn(shown, [*missing, *waits_missing, *more_missing])
     by_pid = {process_id(info.node_id, info.session_id): info for info in found}
-    pids = {info.attempt: pid for pid, info in by_pid.items() if info.attempt is not None}
-    return Transactions(
-        {pid: info.started_us for pid, info in by_pid.items()},
-        [RowLock(lock.key, pids.get(lock.holder), [pids.get(attempt) for attempt in lock.waiting]) for lock in locks],
-    )
+    pids: dict[bytes | int, int] = {info.attempt: pid for pid, info in by_pid.items() if info.attempt is not None}
+    pids |= {party: party for wait in other_waits for party in (wait.waiter, *wait.blockers) if isinstance(party, int)}
+    locks: dict[bytes, RowLock] = {}
+    for info in infos:
+        strengths = info.waiting_strengths or [LockStrength.UPDATE] * len(info.waiting)
+        lock = locks.setdefault(info.key, RowLock([], list(map(Locker, map(pids.get, info.waiting), strengths))))
+        lock.holders.append(Locker(pids.get(info.holder), info.strength))
+    waits = {
+        pids[wait.waiter]: Wait(wait.event, tuple([pids[party] for party in wait.blockers if party in pids]))
+        for wait in other_waits
+        if wait.waiter in pids
+    }
+    for lock in locks.values():
+        waits |= _row_waits(lock)
+    return Transactions({pid: info.started_us for pid, info in by_pid.items()}, locks, waits)
+
+
+def _row_waits(lock: RowLock) -> Iterator[tuple[int, Wait]]:
+    holding = {holder.pid for holder in lock.holders}
+    for place, (pid, strength) in enumerate(lock.waiting):
+        # A holder that strengthens its lock passes the queue.
+        before = lock.holders if pid in holding else [*lock.holders, *lock.waiting[:place]]
+        conflicting = [other.pid for other in before if other.pid is not None and other.strength + strength >= LockStrength.UPDATE]
+        if pid is not None:
+            yield pid, Wait("tuple", tuple(dict.fromkeys([other for other in conflicting if other != pid])))
 
 
 def _warn(shown: Shown, sentences: Iterable[str]) -> None:
@@ -73,7 +112,7 @@ async def activity_rows(shown: Shown, _: Wanted) -> list[Fields]:
     """Return pg_stat_activity."""
     found, transactions = await _sessions(shown), await open_transactions(shown)
     ids = {database.name: object_oid(database.database_id) for database in (IMPLICIT_DATABASE, *shown.catalog.databases())}
-    viewer, waiting = Viewer(shown.execution), transactions.blockers()
+    viewer = Viewer(shown.execution)
     return [
         {
             "datid": ids.get(info.database, 0),
@@ -82,14 +121,15 @@ async def activity_rows(shown: Shown, _: Wanted) -> list[Fields]:
             "usesysid": USER_OID if (role := shown.catalog.role(info.user)) is None else role_oid(role.role_id),
             "usename": info.user,
             "application_name": info.application,
-            **(_activity_of(info, transactions, info.pid in waiting) if viewer.is_own(info.user) else {"query": HIDDEN}),
+            **(_activity_of(info, transactions) if viewer.is_own(info.user) else {"query": HIDDEN}),
         }
         for info in found
     ]
 
 
-def _activity_of(info: SessionInfo, transactions: Transactions, is_waiting: bool) -> Fields:
-    kind, event = ("Lock", "tuple") if is_waiting else (None, None) if info.state == "active" else ("Client", "ClientRead")
+def _activity_of(info: SessionInfo, transactions: Transactions) -> Fields:
+    wait = transactions.waits.get(info.pid)
+    kind, event = ("Lock", wait.event) if wait is not None else (None, None) if info.state == "active" else ("Client", "ClientRead")
     return {
         "client_addr": info.host or None,
         "backend_start": info.opened_us,
@@ -114,13 +154,17 @@ async def database_rows(shown: Shown, _: Wanted) -> list[Fields]:
 
 
 async def lock_rows(shown: Shown, _: Wanted) -> list[Fields]:
-    """Return pg_locks: a row for each row lock, and for each transaction that waits for one."""
-    rows: list[Fields] = []
-    for lock in (await open_transactions(shown)).locks:
-        database_id, table_id, *_rest = decode_index_prefix(lock.key)
-        place: Fields = {"locktype": "tuple", "database": object_oid(database_id), "relation": object_oid(table_id)}
-        place |= {"mode": "ExclusiveLock", "fastpath": False}
-        rows += [place | {"pid": pid, "granted": not at} for at, pid in enumerate([lock.holder, *lock.waiting])]
+    """Return pg_locks: a row for each lock, and for each transaction that waits for one or for the end of a large transaction."""
+    transactions = await open_transactions(shown)
+    ended: Fields = {"locktype": "transactionid", "mode": "ShareLock", "granted": False, "fastpath": False}
+    rows = [ended | {"pid": pid} for pid, wait in transactions.waits.items() if wait.event == "transactionid"]
+    for key, lock in transactions.locks.items():
+        place: Fields = {"locktype": "tuple" if key >= SYSTEM_END else "object", "fastpath": False}
+        if key >= SYSTEM_END:
+            database_id, table_id, *_rest = decode_index_prefix(key)
+            place |= {"database": object_oid(database_id), "relation": object_oid(table_id)}
+        for is_granted, lockers in ((True, lock.holders), (False, lock.waiting)):
+            rows += [place | {"pid": pid, "mode": TUPLE_MODES[strength], "granted": is_granted} for pid, strength in lockers]
     return rows + await _claim_rows(shown)
 
 

@@ -31,7 +31,7 @@ from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
 from dsdb.sql.execute.show.information_rows import information_rows
 from dsdb.sql.execute.show.key_text import TableNames, bound_text
 from dsdb.sql.execute.show.statistics_rows import statistics_rows
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports import LockStrength, PortError
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.keys import EVERYTHING, KEY_MIN, Span, prefix_span, table_prefix
 from dsdb.storage.timestamp import to_milliseconds
@@ -272,7 +272,14 @@ async def _locks(execution: Execution) -> list[Row]:
     found, missing = await execution.services.cluster.locks()
     execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in missing]
     names = TableNames(Viewer(execution))
-    return [(info.range_id, *names.of_row(info.key), info.holder.hex(), info.holder_node, info.since_us, info.waiters) for info in found]
+    return [
+        (info.range_id, *names.of_row(info.key), info.holder.hex(), info.holder_node, info.since_us, info.waiters, _words(info.strength))
+        for info in found
+    ]
+
+
+def _words(strength: LockStrength) -> str:
+    return strength.name.lower().replace("_", " ")
 
 
 _TABLES: dict[str, Callable[[Execution], Awaitable[Sequence[Row]]]] = {

@@ -28,7 +28,7 @@ from dsdb.sql.errors import ActiveTransactionError, UndefinedSavepointError
 from dsdb.sql.execute.sequences.own_sequences import OwnSequences
 from dsdb.sql.execute.setting_values import Settings, level_of_mode
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.ports import Transaction
+from dsdb.sql.ports import Isolation, Transaction
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.transaction_status import TransactionStatus
 
@@ -161,10 +161,16 @@ class OpenTransaction(msgspec.Struct, eq=False):
 
     def fail(self) -> None:
         """Mark the transaction as failed.  Without a savepoint it can never continue, so others need not wait for its ROLLBACK."""
-        # With a savepoint, even the locks taken after it stay: their rows still count as read, so a change of one would fail the COMMIT.
-        if self.status is TransactionStatus.ACTIVE and not self.savepoints:
+        if self.savepoints:
+            self._unlock_after(self.savepoints[-1])
+        elif self.status is TransactionStatus.ACTIVE:
             self.txn.give_up()
         self.status = TransactionStatus.FAILED
+
+    def _unlock_after(self, savepoint: Savepoint) -> None:
+        # A serializable transaction keeps these row locks: their rows still count as read, so a change of one would fail the COMMIT.
+        if self.txn.isolation is not Isolation.SERIALIZABLE:
+            self.txn.unlock_after(savepoint.mark)
 
     def end_imports(self, state: ImportEnd, why: str = "", *, begin: int = 0) -> None:
         """Record the outcome of the imports from number `begin` on.  Imports that have already failed keep theirs."""
@@ -212,6 +218,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
             draft = draft.onto(self.catalog)
         del self.savepoints[position + 1 :]
         self.txn.rollback_to(savepoint.mark)
+        self._unlock_after(savepoint)
         self.end_imports(ImportEnd.FAILED, "rolled back", begin=savepoint.imports)
         self.status = TransactionStatus.ACTIVE
         self.read_only = savepoint.read_only

@@ -69,6 +69,7 @@ from dsdb.sql.ports import (
     PortError,
     TransactionLateError,
     TransactionRetryError,
+    WriteBlockedError,
 )
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.storage.errors import CorruptionError
@@ -451,10 +452,15 @@ class SessionTransactions:
                 if fenced is None:
                     if catalog.version != base.version:
                         check_used(transaction.used, transaction.written, base, catalog)
-                    await transaction.txn.commit(deadline=await session.locks.deadline_under(catalog, catalog.lease_expiration))
+                    deadline = await session.locks.deadline_under(catalog, catalog.lease_expiration)
+                    await transaction.txn.commit(deadline=deadline, may_wait=False)
                     return
+            except WriteBlockedError:
+                pass  # wait without the catalogue, which the other transaction may want to change
             finally:
                 catalogs.release(catalog)
+            if fenced is None:
+                await transaction.txn.lock_writes(session.lock_timeout_ms / 1000 or None)
 
     async def _commit_draft(self, session: SessionState, transaction: OpenTransaction, draft: CatalogDraft, temporary: OwnCommit) -> None:
         services, txn, base = self._services, transaction.txn, transaction.catalog

@@ -1,0 +1,109 @@
+"""Evaluates a read whose locks are granted.  Each function runs without a wait.
+
+A locked read returns the newest version of each row, or reports that this lies above its timestamp.  Under KEY_SHARE, only the existence of
+the row must be up to date, so the read passes the intents and versions that merely change it (rule 41).
+
+Not here: the waits for locks, latches and intents (`lock_request_server`).
+"""
+
+from collections.abc import Sequence
+from itertools import compress, pairwise
+
+from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
+from dsdb.kv.lock_requests import LOCKED_KEYS_MAX, LockedReadReply, LockedReadRequest, LockMode, NewerReply
+from dsdb.kv.requests import ReadRequest
+from dsdb.storage.mvcc import Intent
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+from dsdb.store.replica.replica import Replica
+from dsdb.store.requests import evaluate
+from dsdb.store.requests.evaluate import Blocked, IntentsMet, first_values
+
+
+def check_served(replica: Replica, keys: Sequence[bytes]) -> None:
+    """Raise KvError unless this replica serves these keys (ascending) now."""
+    replica.require_lease()
+    replica.require_keys(keys[0], keys[-1])
+
+
+def check(replica: Replica, request: LockedReadRequest) -> None:
+    """Raise KvError unless the request is valid here."""
+    keys = request.keys
+    if not 0 < len(keys) <= LOCKED_KEYS_MAX or any(one >= other for one, other in pairwise(keys)):
+        raise KvError(InvalidRequest(f"a locking read needs ascending keys, at most {LOCKED_KEYS_MAX}"))
+    if len(request.write_modes) not in (0, len(keys)):
+        raise KvError(InvalidRequest("locks for writes need one mode for each key"))
+    check_served(replica, keys)
+
+
+def intents_of(replica: Replica, attempt: bytes, keys: Sequence[bytes]) -> list[tuple[bytes, Intent]]:
+    """Return the intents and block intents of an attempt on some keys."""
+    found = [(key, replica.rows.newest_and_intent(key)[1]) for key in keys]
+    found += replica.machine.provisional.foreign_at(keys, None)
+    return [(key, intent) for key, intent in found if intent is not None and intent.attempt_id == attempt]
+
+
+def keys_under(replica: Replica, keys: Sequence[bytes], intents: Sequence[tuple[bytes, Intent]]) -> list[bytes]:
+    """Return those of some keys that have one of these intents.  A block intent is named by its first key, and covers others."""
+    names, blocks = {key for key, _ in intents}, replica.machine.provisional
+    return [key for key in keys if key in names or ((block := blocks.at(key)) is not None and block.first_key in names)]
+
+
+def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[bool], ts: Timestamp) -> LockedReadReply | NewerReply:
+    """Read locked keys at `ts`, unless a newer version exists.  Raises Blocked, IntentsMet, KvError."""
+    keys = tuple(compress(request.keys, locked))
+    if not keys:
+        return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked))
+    check_served(replica, keys)
+    newest, values = _newest(replica, request, keys, ts)
+    if request.write_modes:
+        return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked))
+    if request.mode is LockMode.KEY_SHARE:
+        at_ts = evaluate.read(replica, ReadRequest(request.range_id, keys, ts, request.attempt), ts).values
+        if any((value is None) != (values.get(key) is None) for key, value in zip(keys, at_ts)):
+            return NewerReply(newest)
+        values = dict(zip(keys, at_ts))
+    else:
+        if newest > ts:
+            return NewerReply(newest)
+        threshold = replica.machine.state.threshold
+        if ts < threshold:
+            raise KvError(BelowThreshold(threshold))
+        # The newest version of every key lies at or below `ts`, so it is the one at `ts`.
+        for key in keys:
+            replica.cache.note_key(key, ts, request.attempt)
+    found = [values.get(key) for key in request.keys]
+    sent = first_values(found) if request.may_cut and len(found) > 1 else tuple(found)
+    return LockedReadReply(ts, sent, tuple(locked[: len(sent)]))
+
+
+def _newest(
+    replica: Replica, request: LockedReadRequest, keys: Sequence[bytes], ts: Timestamp
+) -> tuple[Timestamp, dict[bytes, bytes | None]]:
+    """Return the timestamp of the newest version of some keys, and their newest values.  Raises Blocked, IntentsMet, KvError."""
+    latches, rows, attempt = replica.latches, replica.rows, request.attempt
+    newest = MIN_TIMESTAMP
+    met = replica.machine.provisional.foreign_at(keys, attempt)
+    if not met and not request.write_modes:
+        replica.machine.provisional.check_keys_read(keys, ts, attempt, replica.passable)
+    values: dict[bytes, bytes | None] = {}
+    for key in keys:
+        # Wait also for a write above `ts`: after it, this read would have to be repeated.
+        latch = latches.blocking_key(key, MAX_TIMESTAMP)
+        if latch is not None:
+            raise Blocked(latch)
+        version, intent = rows.newest_and_intent(key)
+        if version is not None:
+            newest = max(newest, version.ts)
+            values[key] = version.value
+        if intent is None:
+            continue
+        if intent.attempt_id != attempt:
+            is_change = values.get(key) is not None and (intent.value is not None or intent.is_rolled_back)
+            if not (is_change and request.mode is LockMode.KEY_SHARE):
+                met.append((key, intent))
+        elif not intent.is_rolled_back:
+            # The gateway's buffer no longer has the flushed writes of a large transaction.
+            values[key] = intent.value
+    if met:
+        raise IntentsMet(met, ts, is_write=True)
+    return newest, values
