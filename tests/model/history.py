@@ -9,7 +9,7 @@ from tests.model.world import World
 
 
 def history(
-    seed: int, off: frozenset[str] = frozenset(), trace: bool = False, is_mixed: bool = False
+    seed: int, off: frozenset[str] = frozenset(), trace: bool = False, is_mixed: bool = False, gateways: type[Gateway] = Gateway
 ) -> tuple[str | None, World, list[Client]]:
     """Run one history without the rules `off`.  Returns the kind of violation or None, the world at its end, and the clients.
 
@@ -27,7 +27,7 @@ def history(
         for client in clients:
             client.level = rng.choice((*LEVELS, LEVELS[-1]))
     else:
-        gateway, first = Gateway(world), []
+        gateway, first = gateways(world), []
         made = programs(rng, world.keys, world.p_flush)
         if world.drill:
             made[:2] = [[("w", k) for k in rng.sample(world.keys, 2)] for _ in range(2)]
