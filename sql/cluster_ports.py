@@ -46,6 +46,9 @@ class ClusterView(Protocol):
     async def nodes(self) -> list["NodeInfo"]:
         """Return the nodes of the cluster, ordered by id."""
 
+    async def writer(self, ts: Timestamp, table_id: int) -> "WriterInfo | None":
+        """Ask the other nodes who has committed a write to a table at a timestamp; None if none says so at once."""
+
     async def check_structure(self) -> list["ProblemInfo"]:
         """Check the descriptors of ranges and replicas, not the rows.  Takes some seconds."""
 
@@ -163,6 +166,14 @@ PID_NODES = 20_000
 def process_id(node_id: int, session_id: int) -> int:
     """Return a session's process id, in PostgreSQL's sense: 300017 for session 17 of node 3.  A node skips ids that are in use."""
     return node_id % PID_NODES * PIDS_OF_NODE + session_id % PIDS_OF_NODE
+
+
+class WriterInfo(msgspec.Struct, frozen=True, kw_only=True):
+    """Who has committed a write to a table.  statement: the start of the transaction's last one that wrote there."""
+
+    user: str
+    pid: int
+    statement: str
 
 
 class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):

@@ -357,6 +357,12 @@ class Transaction(Protocol):
     async def rollback(self) -> None:
         """Roll back.  It is not needed if the transaction has neither flushed nor locked anything.  Never raises."""
 
+    def pass_locks(self, successor: "Transaction | None") -> bool:
+        """Let another attempt of the transaction have the locks, or release them if that cannot be.  Return whether it has any (rule 40).
+
+        This attempt can go on without them, unless it has flushed: then it is given up.
+        """
+
     def give_up(self) -> None:
         """Drop the writes and release the locks, without waiting.  Only `rollback` may follow.  Never raises."""
 
@@ -528,11 +534,15 @@ class KeyExistsError(PortError):
 
 
 class TransactionRetryError(PortError):
-    """A row that the transaction read has changed: run the transaction again from its start.  key: of that row, if known."""
+    """A row that the transaction read has changed: run the transaction again from its start.
 
-    def __init__(self, message: str, key: bytes | None = None) -> None:
+    key: of that row; ts: of the change; each if it is known.
+    """
+
+    def __init__(self, message: str, key: bytes | None = None, ts: Timestamp | None = None) -> None:
         super().__init__(message)
         self.key = key
+        self.ts = ts
 
 
 class StatementRetryError(TransactionRetryError):

@@ -33,13 +33,19 @@ from dsdb.sql.cluster_ports import (
     SlowStatementInfo,
     StatementInfo,
     WaitInfo,
+    WriterInfo,
     process_id,
 )
+from dsdb.sql.execute.transactions.conflicts import RecentCommits
 from dsdb.sql.ports import LockStrength, RangeUnavailableError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Party, pid_of, session_party
 
+WRITER_S = 0.1
+"""Time limit for finding the other transaction of a conflict, which delays a client's 40001."""
+WRITER_SEARCHES_MAX = 4
+"""Such searches at a time.  With more conflicts, the others do without."""
 ANSWER_S = 1.0
 """Time limit for a node's answer."""
 EARLIER_PIDS_OF_NODE = 1_000_000_000
@@ -49,7 +55,7 @@ ROWS_MAX = 10_000
 
 
 class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Selects the kinds of rows to return.  count_of: a user whose sessions to count."""
+    """Selects the kinds of rows to return.  count_of: a user whose sessions to count; writer_of: a commit timestamp and a table id."""
 
     transactions: bool = False
     locks: bool = False
@@ -60,6 +66,7 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     count_of: str | None = None
     audit: bool = False
     waits: bool = False
+    writer_of: tuple[Timestamp, int] | None = None
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,6 +83,7 @@ class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
     count: int = 0
     audit: tuple[AuditEvent, ...] = ()
     waits: tuple[WaitInfo, ...] = ()
+    writer: WriterInfo | None = None
 
 
 class CancelRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -140,6 +148,9 @@ class Activity:
         audit: AuditLog,
         node_states: Callable[[], Awaitable[Mapping[NodeId, NodeState]]],
     ) -> None:
+        self.commits = RecentCommits()
+        """The last commits of this node's sessions."""
+        self._writer_searches = trio.CapacityLimiter(WRITER_SEARCHES_MAX)
         self._node_states = node_states
         self._tasks = tasks
         self._audit = audit
@@ -166,6 +177,7 @@ class Activity:
             statements=tuple(self._sessions().describe_statements(now_us)) if request.statements else (),
             audit=self._audit.recent() if request.audit else (),
             waits=tuple(self._waits()[:ROWS_MAX]) if request.waits else (),
+            writer=None if request.writer_of is None else self.commits.writer(*request.writer_of),
             count=0 if request.count_of is None else self._sessions().count_of(request.count_of),
         )
 
@@ -236,6 +248,25 @@ class Activity:
         """Return the statements that all nodes have run, by node and form, and a sentence for each gap."""
         replies, missing = await self._gather(ActivityRequest(statements=True))
         return [row for reply in replies.values() for row in reply.statements], missing
+
+    async def writer(self, ts: Timestamp, table_id: int) -> WriterInfo | None:
+        """Ask the other nodes who has committed a write to a table at a timestamp; None if none says so at once."""
+        found: list[WriterInfo] = []
+
+        async def ask(node_id: NodeId, scope: trio.CancelScope) -> None:
+            with contextlib.suppress(RpcError):
+                reply = await self._peers.call(node_id, ACTIVITY, ActivityRequest(writer_of=(ts, table_id)), timeout_s=ANSWER_S)
+                if reply.writer is not None:
+                    found.append(reply.writer)
+                    scope.cancel()
+
+        if self._writer_searches.available_tokens:
+            with trio.move_on_after(WRITER_S) as scope:
+                async with self._writer_searches, trio.open_nursery() as nursery:
+                    for entry in self._directory.entries():
+                        if entry.node_id != self._node_id:
+                            nursery.start_soon(ask, entry.node_id, scope)
+        return found[0] if found else None
 
     async def cancel_session(self, pid: int, *, is_ended: bool) -> bool:
         """Cancel the statement of a session of any node, or end the session.  Return whether the session exists.

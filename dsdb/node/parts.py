@@ -146,6 +146,7 @@ class NodeParts:
         self._wire_cluster(own)
         self._wire_flow(worker)
         self._wire_steering()
+        self._wire_cluster_view()
         self._wire_sql()
         self.lag = LoopLag()
         self.readiness = Readiness(self.oracle, clock)
@@ -346,8 +347,8 @@ class NodeParts:
             hang_up=self.peers.reset_connection,
         )
 
-    def _wire_sql(self) -> None:
-        """Create the view of the cluster for statements, the statement executor and sessions."""
+    def _wire_cluster_view(self) -> None:
+        """Create the view of the cluster for statements."""
         self.activity = Activity(
             audit=self.audit,
             node_id=self.identity.node_id,
@@ -387,6 +388,9 @@ class NodeParts:
             range_checks=self.range_checks,
             descriptions=self.descriptions,
         )
+
+    def _wire_sql(self) -> None:
+        """Create the statement executor, jobs and sessions."""
         self.services = services = Services(
             catalogs=self.leases,
             begin=self.transactions.begin,
@@ -405,6 +409,7 @@ class NodeParts:
             full_disks=partial(describe_full_disks, self.store, self.directory, self.peers),
             audit=self.audit,
             sent_notifications_share=self.transactions.notifier.usage,
+            commits=self.activity.commits,
         )
         self.executor = StatementExecutor(services)
         leads, limits = partial(self.store.holds_lease, SYSTEM_RANGE), limits_of_node(self._config.query_bytes)

@@ -39,8 +39,8 @@ def port_error(error: KvError) -> PortError | SqlError:
     match error.detail:
         case KeyExists(key):
             return KeyExistsError(key)
-        case Conflict(key):
-            return TransactionRetryError("another transaction changed a row that this transaction had read", key)
+        case Conflict(key, ts):
+            return TransactionRetryError("another transaction changed a row that this transaction had read", key, ts)
         case IntentInTheWay(key):
             return TransactionLateError("another transaction that writes the key did not end in time", key)
         case LockNotAvailable(key):

@@ -7,7 +7,7 @@
           └──▶ intents were flushed    ──▶ `flushed_commit`: flush the rest, then commit the record
 
 Invariants:
-- Attempt ids are never reused.  A transaction that runs again takes a new one, and so does one whose commit was aborted by a lock.
+- An attempt that has sent a write or a commit passes its id to no other (rule 40).  It takes a new one if a lock has aborted its commit.
 - The oracle issued every commit timestamp after the transaction began.
 - Before `commit`, only flushed intents leave the gateway.  Nobody reads them unless the record becomes COMMITTED.
 
@@ -67,6 +67,23 @@ class KvTransaction(TxnReads, eq=False):
             bytes=self._buffer.size_bytes + (0 if flushed is None else flushed.bytes),
             is_committing=self._is_committing,
         )
+
+    @property
+    def _has_sent(self) -> bool:
+        """Whether a range may have got a write or a commit of this attempt, or may still get a late copy."""
+        return self._is_committing or self._blocked > 0 or self._flushed is not None
+
+    def pass_locks(self, successor: object) -> bool:
+        """Exchange ids with another attempt, which so gets the locks, unless one of them has sent writes (rule 40)."""
+        locks, self._start_ts = self._locks, self.start_ts
+        if self._flushed is not None:
+            self.give_up()
+        elif locks is not None:
+            if isinstance(successor, KvTransaction) and not (self._has_sent or successor._has_sent):
+                self.attempt, self._locks, successor.attempt, successor._locks = successor.attempt, None, self.attempt, locks
+                return locks.holds_any
+            locks.end()
+        return False
 
     # ---- Flushing ----
 

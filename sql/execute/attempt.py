@@ -74,7 +74,7 @@ async def run_attempt(
             await _check_tables_again(cached, execution, catalog)
         if finish is not None and (finishing := finish(execution, cached.plan)) is not None:
             await finishing
-        if audit is not None and audit.is_on:
+        if audit is not None and audit.is_on and not execution.is_replay:
             note_statement(audit, execution, statement, cached.tables)
     except UnknownLayoutError as error:
         await _retry_unknown_layout(error, execution, catalog)
@@ -120,7 +120,7 @@ async def _fail(error: SqlError, execution: Execution, statement: ParsedStatemen
         raise DeadlineExceededError("the catalogue's lease has run out") from error
     finish_error(error, execution.catalog, execution.access)
     audit = execution.services.audit
-    if audit is not None and audit.is_on:
+    if audit is not None and audit.is_on and not execution.is_replay:
         note_failure(audit, execution, statement, error)
 
 

@@ -46,7 +46,9 @@ from dsdb.sql.execute.result import Parameter, Result, as_batches
 from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.transactions.as_of import past_timestamp
-from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX, SessionTransactions
+from dsdb.sql.execute.transactions.conflicts import shortened
+from dsdb.sql.execute.transactions.replay import RETRY_SECONDS_MAX
+from dsdb.sql.execute.transactions.session_transaction import SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
 from dsdb.sql.ports import (
@@ -295,12 +297,14 @@ async def _commit_writes(execution: Execution) -> None:
     while True:
         deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
         try:
-            await execution.txn.commit(deadline=deadline, may_wait=False)
+            ts = await execution.txn.commit(deadline=deadline, may_wait=False)
             break
         except WriteBlockedError:
             execution.has_locked = True
         await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.lock_timeout_ms / 1000 or None))
-    execution.session.note_commit()
+    session = execution.session
+    execution.services.commits.add((ts, session.login_user, session.pid, dict.fromkeys(execution.written, shortened(execution.text))))
+    session.note_commit()
 
 
 __all__ = ["ATTEMPTS_MAX", "StatementExecutor"]

@@ -17,6 +17,7 @@ import msgspec
 import pyarrow as pa
 import trio
 
+from dsdb.sql.call_record import Call, CallRecord
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
@@ -34,7 +35,10 @@ from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.sequences.client import IssuerRoute, Sequences
 from dsdb.sql.execute.sequences.own_sequences import OwnSequences
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.transactions.conflicts import RecentCommits, ReplayCounters
+from dsdb.sql.execute.transactions.journal import JOURNALS_BYTES_MAX
 from dsdb.sql.execute.transactions.open_transaction import TransactionJob
+from dsdb.sql.memory_budget import MemoryBudget
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
 from dsdb.sql.plan.operators import EngineQuery
@@ -50,6 +54,8 @@ WAITING_SHARE = 64
 """The rest of a result that waits while other statements run has this part of a query's memory.  More goes to files."""
 LOCKED_ROWS_MAX = 100_000
 """Rows that one statement may lock."""
+REPLAY_WAIT_S = 5.0
+"""Longest wait of a replay for a lock.  The client has not asked for it, and may itself be what the holder waits for."""
 
 
 class CatalogSource(Protocol):
@@ -181,6 +187,7 @@ class Services:
         backups: BackupService | None = None,
         full_disks: Callable[[], str | None] = lambda: None,
         sent_notifications_share: Callable[[], float] = lambda: 0.0,
+        commits: RecentCommits | None = None,
     ) -> None:
         self.catalogs = catalogs
         self.begin = begin
@@ -212,6 +219,9 @@ class Services:
         """Advisory locks and table locks."""
         self.watches = Watches(self.locks)
         catalogs.before_lease = self.watches.adopt
+        self.journal_memory = MemoryBudget(JOURNALS_BYTES_MAX)
+        self.replays = ReplayCounters()
+        self.commits = commits or RecentCommits()
         self.run_alone: Callable[[SessionState, ParsedStatement, Sequence[Parameter], TransactionJob], Awaitable[Result]] | None = None
         """Runs the statement of a job.  The executor sets it."""
         self.is_stopping = False
@@ -262,6 +272,8 @@ class Execution(msgspec.Struct, eq=False):
     draft: CatalogDraft | None = None
     """Schema changes of the open transaction, including those of this statement."""
     own_sequences: OwnSequences | None = None
+    calls: CallRecord | None = None
+    """In a block: answers the calls that an earlier run of the statement has made."""
     notices: list[Notice] = []
     """Messages for the client."""
     unchecked_keys: ChangedKeys | None = None
@@ -275,6 +287,15 @@ class Execution(msgspec.Struct, eq=False):
     def access(self) -> Access:
         """What the user may do."""
         return Access(self.catalog, self.session.current_user)
+
+    @property
+    def is_replay(self) -> bool:
+        """Whether the client has had the result of this statement from an earlier attempt."""
+        return self.calls is not None and self.calls.is_replay
+
+    def once(self, call: Call, make: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+        """Make a call with an effect, unless an earlier run of the statement has.  Raises OtherCallsError."""
+        return make() if self.calls is None else self.calls.once(call, make)
 
     def within(self, txn: Transaction) -> "Execution":
         """Return an execution that reads in another transaction."""
@@ -308,6 +329,8 @@ class Execution(msgspec.Struct, eq=False):
         if wait is RowWait.WAIT and not self.may_wait:
             wait = RowWait.NOWAIT
         timeout_s = self.session.lock_timeout_ms / 1000 or None
+        if self.is_replay:
+            timeout_s = min(timeout_s or REPLAY_WAIT_S, REPLAY_WAIT_S)
         return await self.wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength))
 
     async def flush(self) -> None:
@@ -339,7 +362,8 @@ class Execution(msgspec.Struct, eq=False):
     async def get_for_update(self, keys: Sequence[bytes], *, deletes: bool = False) -> list[bytes | None]:
         """Lock and read rows that the statement will change, so that it queues behind other transactions instead of conflicting with them.
 
-        A serializable transaction locks no rows that it has read before: if they have changed since, it fails anyway.
+        A serializable transaction locks no rows that it has read before: if they have changed since, it fails anyway.  A replay does
+        lock them, so that the next one reads them under the lock.
         """
         if self.is_in_block and self._needs_no_lock(keys, deletes=deletes):
             return await self.txn.get(keys)
@@ -347,7 +371,7 @@ class Execution(msgspec.Struct, eq=False):
 
     def _needs_no_lock(self, keys: Sequence[bytes], *, deletes: bool) -> bool:
         if not self.is_weak:
-            return self.txn.has_read(keys)
+            return self.txn.has_read(keys) and not self.is_replay
         ahead, strength = self.locked_ahead
         return strength >= self.write_strength(deletes=deletes) and ahead.issuperset(keys)
 
@@ -380,7 +404,8 @@ class Execution(msgspec.Struct, eq=False):
     def note_changed(self, table: TableDescriptor, rows: int) -> None:
         """Note that the statement has changed rows of a table, and count them for its statistics."""
         self.written.add(table.table_id)
-        self.services.statistics.note_changes(table.table_id, rows)
+        if not self.is_replay:
+            self.services.statistics.note_changes(table.table_id, rows)
 
     def note_job_rows(self, rows: int) -> None:
         """Count rows that were read, if a job runs the statement."""
@@ -393,7 +418,12 @@ class Execution(msgspec.Struct, eq=False):
         own = self._own(sequence)
         if own is not None:
             return own.take(sequence, count)
-        return await self.services.sequences.take(await self._as_committed(sequence), count)
+        committed = await self._as_committed(sequence)
+        if self.calls is None:
+            return await self.services.sequences.take(committed, count)
+        # After a restart of the sequence, its earlier values may be given out again.
+        call = ("nextval", committed.sequence_id, committed.generation)
+        return await self.calls.many(call, count, partial(self.services.sequences.take, committed))
 
     async def set_sequence(self, sequence: SequenceDescriptor, value: int, *, is_called: bool) -> None:
         """Set the last value of a sequence, or its next one if not is_called."""
@@ -401,7 +431,8 @@ class Execution(msgspec.Struct, eq=False):
         if own is not None:
             own.set(sequence, Position(value, is_called))
         else:
-            await self.services.sequences.set(sequence, Position(value, is_called))
+            call = ("setval", sequence.sequence_id, value, is_called)
+            await self.once(call, partial(self.services.sequences.set, sequence, Position(value, is_called)))
 
     async def sequence_position(self, sequence: SequenceDescriptor, past: Transaction | None = None) -> Position:
         """Return where a sequence stands.  past: reads at some time; the position is then after all values in rows of that time."""

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import reduce
 from typing import Any
 
+from dsdb.sql.call_record import recorded
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Volatility, define
@@ -72,13 +73,10 @@ define("pg_typeof(each) -> text", engine=_engine_type_name, evaluate=_type_name,
 define("greatest(any...) -> any", engine=_engine_extreme("greatest", max), evaluate=_extreme(max), typed=True, strict=False)
 define("least(any...) -> any", engine=_engine_extreme("least", min), evaluate=_extreme(min), typed=True, strict=False)
 define("nullif(any, any) -> any", engine=_engine_nullif, evaluate=_nullif, typed=True, strict=False)
-define("random() -> float8", engine="random()", evaluate=random.random, volatility=Volatility.VOLATILE, never_null=True)
-define("gen_random_uuid() -> uuid", engine="uuid()", evaluate=_random_uuid, volatility=Volatility.VOLATILE, never_null=True)
-define(
-    "clock_timestamp() -> timestamptz",
-    engine="CAST(get_current_timestamp() AS TIMESTAMPTZ)",
-    evaluate=lambda: time.time_ns() // 1000,
-    volatility=Volatility.VOLATILE,
-    never_null=True,
-)
+for _name, _type, _engine, _draw in (
+    ("random", "float8", "random()", random.random),
+    ("gen_random_uuid", "uuid", "uuid()", _random_uuid),
+    ("clock_timestamp", "timestamptz", "CAST(get_current_timestamp() AS TIMESTAMPTZ)", lambda: time.time_ns() // 1000),
+):
+    define(f"{_name}() -> {_type}", engine=_engine, evaluate=recorded(_name, _draw), volatility=Volatility.VOLATILE, never_null=True)
 define("pi() -> float8", engine="pi()", evaluate=lambda: 3.141592653589793, never_null=True)

@@ -32,6 +32,7 @@ from tests.sim.ddl_clients import DdlClients
 from tests.sim.notify_clients import NOTIFY, NotifyClients
 from tests.sim.past_clients import PastClients
 from tests.sim.recovery_clients import RECOVERED, RecoveryClients
+from tests.sim.replay_clients import TICKETS, TicketClients
 from tests.sim.schema_clients import SCHEMA, SchemaClients
 from tests.sim.sequence_clients import NUMBERS, SequenceClients
 from tests.sim.sql_clients import TABLES, SqlClients, only_row
@@ -111,6 +112,7 @@ class Clients:
         self._kinds = kinds
         self._next_id = 1
         self.sql = SqlClients(chance, self._on_some_host, seed)
+        self.tickets = TicketClients(chance, self._on_some_host)
         self.ddl = DdlClients(chance, self._on_some_host)
         self.schema = SchemaClients(chance, model.events, self._on_some_host, has_accounts="transfers" in kinds)
         self.past = PastClients(chance, model, self._on_some_host, has_accounts="transfers" in kinds)
@@ -223,6 +225,7 @@ class Clients:
     async def _transact(self, kind: str, client: int) -> None:
         others = {
             "ddl": self.ddl.act,
+            TICKETS: self.tickets.act,
             PAST: self.past.act,
             SCHEMA: partial(self.schema.act, client),
             COLUMNS: partial(self.columns.act, client),

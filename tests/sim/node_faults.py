@@ -56,6 +56,7 @@ from tests.sim.node_members import change_members
 from tests.sim.node_merges import MERGES
 from tests.sim.notify_clients import NOTIFY, split_tallies
 from tests.sim.recovery_clients import RECOVERED
+from tests.sim.replay_clients import TICKETS
 from tests.sim.schema_clients import SCHEMA, split_schema_table
 from tests.sim.sequence_clients import NUMBERS
 from tests.sim.sql_clients import SPLIT_AT
@@ -165,7 +166,7 @@ def draw(
     own_schema = (SCHEMA,) if chance.random() < 0.4 else ()
     own_merges = (MERGES, MERGES) if random.Random(f"merges {seed}").random() < 0.33 else ()
     own_disks = (SLOW_DISKS,) if random.Random(f"slow disks {seed}").random() < AIMED else ()
-    own_aimed = [kind for kind in (RECOVERED, COLUMNS, NOTIFY, NUMBERS) if random.Random(f"{kind} {seed}").random() < AIMED]
+    own_aimed = [kind for kind in (RECOVERED, COLUMNS, NOTIFY, NUMBERS, TICKETS) if random.Random(f"{kind} {seed}").random() < AIMED]
     return Mix(
         faults=faults or own_faults + own_members + own_merges + own_disks + ((SCHEMA_CHANGE,) if own_schema else ()),
         clients=clients or (*(kind for kind in KINDS if kind in own_clients), *own_past, *own_schema, *own_aimed),

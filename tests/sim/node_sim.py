@@ -46,6 +46,7 @@ from tests.sim.node_merges import MERGES, EagerMerges, check_structure
 from tests.sim.notify_clients import NOTIFY, NOTIFY_TABLES, remove_rows_soon
 from tests.sim.rare_events import Hooks
 from tests.sim.recovery_clients import RECOVERED
+from tests.sim.replay_clients import TICKET_TABLES, TICKETS
 from tests.sim.schema_clients import SCHEMA, SCHEMA_SPLITS, SCHEMA_TABLES, SchemaClients
 from tests.sim.sequence_clients import NUMBER_TABLES
 from tests.sim.simulated_time import EventHeap, run_simulation
@@ -53,7 +54,7 @@ from tests.sim.sql_clients import SPLITS, TABLES
 
 T = TypeVar("T")
 
-SET_UP = (TABLES, DDL_TABLES, SCHEMA_TABLES, COLUMN_TABLES, NOTIFY_TABLES, NUMBER_TABLES)
+SET_UP = (TABLES, DDL_TABLES, SCHEMA_TABLES, COLUMN_TABLES, NOTIFY_TABLES, NUMBER_TABLES, TICKET_TABLES)
 """Statements for each kind of client."""
 HOSTS = 3
 BACK_S = 4.0
@@ -124,6 +125,7 @@ class Simulation:
         self.hosts: list[Host] = []
         self.ranges = 2 + COUNTERS + sum(SPLITS[kind] for kind in mix.clients if kind in SPLITS) + SCHEMA_SPLITS * (SCHEMA in mix.clients)
         """Number of ranges after the set-up: the system range, one for all tables, and one more for each split."""
+        self.ranges += TICKETS in mix.clients
         self.merges = EagerMerges(hooks, seed) if MERGES in mix.faults else None
         self.schema: SchemaClients | None = None
         """The clients that change tables, once clients run."""
@@ -212,6 +214,8 @@ class Simulation:
             self.model.events["store: follower reads"] += int(host.node.parts.store.statistics()["follower_reads"])
             for name, _, count in host.node.parts.txn_counters.entries():
                 self.model.events[f"txn: {name}"] += count
+            for name, _, count in host.node.parts.services.replays.entries():
+                self.model.events[f"replays: {name}"] += count
 
     # ---- Before and after ----
 
@@ -290,6 +294,8 @@ class Simulation:
             await clients.ddl.check([host.node for host in self.hosts if host.node is not None])
         if NOTIFY in self.mix.clients:
             await clients.notify.check(node)
+        if TICKETS in self.mix.clients:
+            await clients.tickets.check(node)
         if RECOVERED in self.mix.clients:
             await clients.recoveries.check(node)
         if self.merges is not None:

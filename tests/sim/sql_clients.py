@@ -88,6 +88,7 @@ SPLIT_AT: dict[str, Callable[[random.Random], str]] = {
     "transfers": lambda chance: f"ALTER TABLE accounts SPLIT AT VALUES ({chance.randrange(1, ACCOUNTS)})",
     "pairs": lambda chance: f"ALTER TABLE pairs SPLIT AT VALUES ({GROUPS * chance.randrange(2) + chance.randrange(1, 50)}, 0)",
     "rows": lambda chance: f"ALTER TABLE inserted SPLIT AT VALUES ({chance.randrange(1, ROWS)})",
+    "tickets": lambda chance: f"ALTER TABLE tickets SPLIT AT VALUES ({chance.randrange(1, 100)})",
 }
 """Kind of client → function that returns a random split of its table."""
 

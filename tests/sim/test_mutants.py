@@ -15,6 +15,7 @@ from tests.sim import (
     node_mutants,
     notify_mutants,
     protocol_mutants,
+    replay_mutants,
     schema_mutants,
     sequence_mutants,
 )
@@ -28,6 +29,7 @@ PLANTED = (
     *merge_mutants.MUTANTS,
     *node_mutants.MUTANTS,
     *notify_mutants.MUTANTS,
+    *replay_mutants.MUTANTS,
     *schema_mutants.MUTANTS,
     *sequence_mutants.MUTANTS,
 )

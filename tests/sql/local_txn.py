@@ -183,12 +183,13 @@ class LocalTransaction:
         return [(is_locked, value if is_locked else None) for is_locked, value in zip(locked, await self.get(keys))]
 
     async def advance(self) -> None:
-        ts, self._read_ts = await self.read_timestamp(), self.store.timestamp()
+        ts, newer = await self.read_timestamp(), self.store.timestamp()
         error = StatementRetryError if self.isolation is Isolation.READ_COMMITTED else TransactionRetryError
         for span in self._read_spans:
-            changed = None if span.is_empty else mvcc.changed(self.store.engine, span, ts, View(self._read_ts))
+            changed = None if span.is_empty else mvcc.changed(self.store.engine, span, ts, View(newer))
             if changed is not None:
-                raise error("a row that was read has changed", changed[0])
+                raise error("a row that was read has changed", *changed)
+        self._read_ts = newer
 
     is_full = False
     has_flushed = False
@@ -296,6 +297,13 @@ class LocalTransaction:
             attempt=self._attempt, read_timestamp=self._read_ts, writes=len(self.writes), bytes=size, is_committing=False
         )
 
+    def pass_locks(self, successor: LocalTransaction | None) -> bool:
+        keys = [key for key, txn in self.store.locks.items() if txn is self]
+        self._unlock()
+        if successor is not None:
+            self.store.locks |= dict.fromkeys(keys, successor)
+        return bool(keys and successor)
+
     def give_up(self) -> None:
         self._log.clear()
         self.writes.clear()
@@ -319,7 +327,7 @@ class LocalTransaction:
         for span, low in checks:
             changed = None if span.is_empty else mvcc.changed(engine, span, low, View(commit_ts))
             if changed is not None:
-                raise TransactionRetryError("a row that was read has changed", changed[0])
+                raise TransactionRetryError("a row that was read has changed", *changed)
         for _, key in self._present:
             if mvcc.get_many(engine, [key], View(commit_ts)) == [None]:
                 raise TransactionRetryError("a row that was read has changed", key)
@@ -448,6 +456,9 @@ class LocalCluster:
             for table_id, settings in sorted(self.configured.items())
             if settings or not table_id
         ]
+
+    async def writer(self, ts: Timestamp, table_id: int) -> None:
+        """Return None: there are no other nodes."""
 
     async def check_structure(self) -> list[ProblemInfo]:
         return []

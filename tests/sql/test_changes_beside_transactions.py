@@ -32,7 +32,7 @@ READ = "SELECT id FROM t WHERE a = 3 AND b = 'b3'; INSERT INTO u VALUES (1)"
         (WRITE, "TRUNCATE t", "", "40001"),
         (READ, "CREATE INDEX i ON t (a)", "SELECT count(*) FROM u", None),
         (READ, "ALTER TABLE t ADD c INT, ADD CHECK (a < 900)", "SELECT count(*) FROM u", None),
-        (READ, "ALTER TABLE t ADD c SERIAL", "", "40001"),  # it writes the rows that the transaction has read
+        (READ, "ALTER TABLE t ADD c SERIAL", "SELECT * FROM u", None),  # it writes the rows that were read, so there is a replay
         (READ, "DROP INDEX old", "", "40001"),
         (READ, "CREATE TABLE v (id INT REFERENCES t)", "SELECT count(*) FROM u", None),
         ("INSERT INTO u VALUES (1)", "DROP TABLE t", "SELECT count(*) FROM u", None),

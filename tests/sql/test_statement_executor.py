@@ -25,7 +25,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.executor import ATTEMPTS_MAX
 from dsdb.sql.execute.result import Parameter
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.execute.transactions.session_transaction import RETRY_SECONDS_MAX
+from dsdb.sql.execute.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.ports import (
     AmbiguousCommitError,
     DeadlineExceededError,

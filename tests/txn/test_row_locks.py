@@ -117,7 +117,7 @@ def test_read_then_write_in_transactions_queues_under_for_update(directory: Path
         for done in [threads.submit(increment) for _ in range(8)]:
             done.result(PATIENCE_S)
     with dsdb.connect(directory, autocommit=True) as connection:
-        assert connection.execute("SELECT n FROM t WHERE id = 2").fetchall() == [(40,)]
+        assert connection.execute("SELECT n FROM t WHERE id = 2").fetchall() == [(40,)], conflicts
     assert not conflicts
 
 

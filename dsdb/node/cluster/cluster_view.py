@@ -74,6 +74,7 @@ class NodeClusterView:
         self.transactions = activity.transactions
         self.locks = activity.locks
         self.waits = activity.waits
+        self.writer = activity.writer
         self.sessions = activity.sessions
         self.slow_statements = activity.slow_statements
         self.audit = activity.audit

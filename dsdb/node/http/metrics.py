@@ -59,6 +59,8 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
     found["store_leases_lost"] = ("Leases that this store lost without handing them over", float(parts.store.leases_lost), True)
     for name, description, count in parts.txn_counters.entries():
         found[f"txn_{name}"] = (description, float(count), True)
+    for name, description, count in parts.services.replays.entries():
+        found[f"txn_replays_{name}"] = (description, float(count), True)
     for name, value in parts.store.statistics().items():
         found[f"store_{name}"] = (f"Store: {name.replace('_', ' ')}", value, False)
     return found

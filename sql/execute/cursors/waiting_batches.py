@@ -10,11 +10,22 @@ Invariants:
 
 from collections import deque
 from collections.abc import AsyncIterator, Callable
+from typing import Protocol
 
 import pyarrow as pa
 
 from dsdb.sql.errors import ObjectNotInStateError, SqlError
 from dsdb.sql.execute.engine.spool import Spool
+
+
+class Watcher(Protocol):
+    """Is told what a result's query gives."""
+
+    def note(self, batch: pa.RecordBatch) -> None:
+        """Take the next batch."""
+
+    def end(self, error: SqlError | None) -> None:
+        """Take the end of the rows, or the error that follows them."""
 
 
 class WaitingBatches:
@@ -30,6 +41,7 @@ class WaitingBatches:
         self._table: pa.Table | None = None
         self._is_broken = False
         self._error: SqlError | None = None
+        self.watcher: Watcher | None = None
 
     @property
     def is_streaming(self) -> bool:
@@ -46,11 +58,25 @@ class WaitingBatches:
         if self._source is None:
             raise StopAsyncIteration
         self._is_broken = True
-        batch = await anext(self._source, None)
+        batch = await self._read(self._source)
         self._is_broken = False
         if batch is None:
             self._source = None
             raise StopAsyncIteration
+        return batch
+
+    async def _read(self, source: AsyncIterator[pa.RecordBatch]) -> pa.RecordBatch | None:
+        if self.watcher is None:
+            return await anext(source, None)
+        try:
+            batch = await anext(source, None)
+        except SqlError as error:
+            self.watcher.end(error)
+            raise
+        if batch is None:
+            self.watcher.end(None)
+        else:
+            self.watcher.note(batch)
         return batch
 
     def check(self) -> None:
@@ -67,7 +93,7 @@ class WaitingBatches:
         self._is_broken = True
         with self._spool().part(self._schema) as part:
             try:
-                async for batch in self._source:
+                while (batch := await self._read(self._source)) is not None:
                     await part.add(batch)
             except SqlError as error:
                 self._error = error

@@ -18,6 +18,8 @@ from dsdb.sql.execute.setting_changes import change_setting
 async def _set_config(execution: Execution, name: str | None, value: str | None, is_local: bool | None) -> str:
     if name is None:
         raise NullNotAllowedError("SET requires parameter name")
+    # A replay sets it again for the rest of the statement, but only to the value that later statements have had.
+    await execution.once(("set_config", name, value, is_local), trio.lowlevel.checkpoint_if_cancelled)
     change_setting(execution, name, value, is_local=bool(is_local))
     return execution.session.setting(name)
 
@@ -38,3 +40,13 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     **ADVISORY_FUNCTIONS,
 }
 """By name.  Each takes the execution and the values of its arguments."""
+REPEATED = frozenset({"nextval", "setval", "set_config", "pg_notify"})
+"""Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""
+
+
+def effect_of(name: str) -> Callable[..., Awaitable[Any]]:
+    """Return a function of EFFECTS.  When its statement runs again, it gives its earlier results without another effect."""
+    function = EFFECTS[name]
+    if name in REPEATED:
+        return function
+    return lambda execution, *values: execution.once((name, *values), partial(function, execution, *values))

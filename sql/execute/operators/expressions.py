@@ -16,7 +16,7 @@ from dsdb.sql.bind.bound import call_of, column, type_of
 from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.errors import CardinalityViolationError
-from dsdb.sql.execute.operators.effects import EFFECTS
+from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import comparison_key
@@ -95,7 +95,7 @@ def _after_operands(node: exp.Expr, columns: Sequence[str], part: Callable[[exp.
 
 def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -> Awaited:
     overload, origin = OVERLOADS[call_of(node) or ""], written_at(node)
-    function = EFFECTS[overload.name]
+    function = effect_of(overload.name)
 
     async def evaluate(row: Row, run: Run) -> Any:
         results: Any = {} if results_at is None else row[results_at]

@@ -7,10 +7,17 @@ from functools import cached_property
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.cluster_ports import JobInfo
 from dsdb.sql.execute.services import Execution
 
 HIDDEN = "<insufficient privilege>"
+
+
+def may_watch(user: str, catalog: Catalog, access: Access) -> bool:
+    """Tell whether somebody may see the statements of a user."""
+    role = catalog.role(user)
+    return access.role.is_superuser or (role is not None and access.owns(role.role_id))
 
 
 class Viewer:
@@ -27,8 +34,7 @@ class Viewer:
 
     def is_own(self, user: str) -> bool:
         """Tell whether the user has the rights of another one, and so may see what that one does."""
-        role = self.catalog.role(user)
-        return self.sees_all or (role is not None and self.access.owns(role.role_id))
+        return may_watch(user, self.catalog, self.access)
 
     def may_read(self, table: TableDescriptor | None) -> bool:
         """Tell whether the user may see values of a table.  None: one that was dropped."""

@@ -4,7 +4,7 @@ Invariants:
 - A statement that holds the catalogue leaves it to the transaction only if its lease covers the read timestamp.
 - Below SERIALIZABLE, the commit still checks all that a schema change has read.
 
-Not here: what follows a failed attempt (`session_transaction`).
+Not here: what follows a failed attempt (`replay`).
 """
 
 from collections.abc import Sequence
@@ -21,10 +21,12 @@ from dsdb.sql.errors import (
     SqlError,
 )
 from dsdb.sql.execute.attempt import run_attempt
+from dsdb.sql.execute.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.transactions.conflicts import shortened
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.execute.transactions.statement_snapshots import run_at_own_snapshot
 from dsdb.sql.parse.parser import ParsedStatement
@@ -48,7 +50,7 @@ class BlockAttempts:
         catalog: Catalog,
         statement: ParsedStatement,
         parameters: Sequence[Parameter],
-    ) -> Result:
+    ) -> tuple[Plan, Result]:
         """Run a statement in the transaction.  For the first one, the caller holds the catalogue, and this releases it."""
         is_first = transaction.catalog is None
         if is_first:
@@ -70,9 +72,11 @@ class BlockAttempts:
         catalog: Catalog,
         *,
         is_held: bool,
-    ) -> Result:
+    ) -> tuple[Plan, Result]:
         """is_held: the catalogue is the present one, without the transaction's draft, and this releases it."""
         txn = transaction.txn
+        if transaction.calls.results:
+            transaction.calls.restart(ADVISORY_FUNCTIONS)
         execution = Execution(
             self._services,
             session,
@@ -85,6 +89,7 @@ class BlockAttempts:
             holds_catalog=is_held,
             draft=transaction.draft,
             own_sequences=transaction.own_sequences,
+            calls=transaction.calls,
         )
         # With a draft, this is the check of deferred constraints after the job's statement.
         if transaction.job is not None and transaction.draft is None:
@@ -104,13 +109,15 @@ class BlockAttempts:
         is_query = not cached.plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
         if not is_query or txn.isolation is not Isolation.READ_COMMITTED:
             transaction.used |= shared_tables(cached.tables, execution.catalog)
-        transaction.written |= execution.written
+        if execution.written:
+            transaction.written |= execution.written
+            transaction.writers |= dict.fromkeys(execution.written, shortened(statement.text))
         transaction.draft = execution.draft
         if execution.has_locked and not is_held and transaction.catalog is not None:
             await self._check_catalog_after_locks(session, transaction, transaction.catalog)
         transaction.has_rows |= cached.plan.is_reading or cached.plan.is_writing
         transaction.has_written |= cached.plan.is_writing
-        return result
+        return cached.plan, result
 
     async def _read_after_locks(self, session: SessionState, transaction: OpenTransaction) -> Catalog:
         """Move the reads above the commits of the last holders of the session's locks.  Return the catalogue to use from now on."""

@@ -17,6 +17,7 @@ from typing import Protocol
 
 import msgspec
 
+from dsdb.sql.call_record import CallRecord
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor
@@ -27,7 +28,9 @@ from dsdb.sql.cluster_ports import ImportEnd, ImportJob
 from dsdb.sql.errors import ActiveTransactionError, UndefinedSavepointError
 from dsdb.sql.execute.sequences.own_sequences import OwnSequences
 from dsdb.sql.execute.setting_values import Settings, level_of_mode
+from dsdb.sql.execute.transactions.journal import Journal
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.transaction_statements import Verb
 from dsdb.sql.ports import Isolation, Transaction
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.transaction_status import TransactionStatus
@@ -69,6 +72,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """A transaction between its begin and its end."""
 
     txn: Transaction
+    """Its attempt, which a replay replaces."""
+    journal: Journal
     now: int
     """Value of now() in all its statements."""
     settings: Settings
@@ -94,6 +99,14 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """Ids of the tables in its statements; under READ COMMITTED, in those that write or lock."""
     written: set[int] = set()
     """Ids of the tables whose rows it has changed."""
+    writers: dict[int, str] = {}
+    """For each of them the start of the last statement that did so, for the errors of other transactions."""
+    calls: CallRecord = msgspec.field(default_factory=CallRecord)
+    """Calls of its running statement."""
+    differing: str | None = None
+    """The statement that gave another result in its last replay."""
+    is_checked: bool = False
+    """Whether its COMMIT has checked the deferred constraints."""
     constraint_modes: Mapping[str, bool] = {}
     """Whether SET CONSTRAINTS has deferred constraints, by name, and by "" for all others."""
     deferred_keys: ChangedKeys = msgspec.field(default_factory=ChangedKeys)
@@ -102,8 +115,6 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """Values of the sequences that it has created."""
     has_rows: bool = False
     """Whether it has read or written rows."""
-    has_run: bool = False
-    """Whether a statement has run."""
     has_queried: bool = False
     """Whether a statement other than SET and SHOW has run."""
     has_written: bool = False
@@ -155,6 +166,11 @@ class OpenTransaction(msgspec.Struct, eq=False):
             self.catalog, self.rights_version = with_rights_of(present, self.catalog), present.version
             self.draft = None if self.draft is None else self.draft.onto(self.catalog)
 
+    def take_attempt_of(self, earlier: "OpenTransaction") -> None:
+        """Return to the attempt of a copy of this transaction, after a replay that has failed."""
+        self.txn, self.used, self.written, self.deferred_keys = earlier.txn, earlier.used, earlier.written, earlier.deferred_keys
+        self.catalog, self.version, self.rights_version = earlier.catalog, earlier.version, earlier.rights_version
+
     def defers(self, key: ForeignKeyDescriptor) -> bool:
         """Tell whether a foreign key is checked at COMMIT, and not after each statement."""
         return key.is_deferrable and self.constraint_modes.get(key.name, self.constraint_modes.get("", key.is_deferred))
@@ -165,6 +181,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
             self._unlock_after(self.savepoints[-1])
         elif self.status is TransactionStatus.ACTIVE:
             self.txn.give_up()
+            self.journal.close()
         self.status = TransactionStatus.FAILED
 
     def _unlock_after(self, savepoint: Savepoint) -> None:
@@ -196,6 +213,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
             cursors=cursors,
             locks=locks,
         )
+        self.journal.mark(Verb.SAVEPOINT, len(self.savepoints))
         self.savepoints.append(savepoint)
 
     def release(self, name: str) -> None:
@@ -206,6 +224,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
         position = self._position(name)
         self.read_only = self.savepoints[position].read_only
         self.txn.release(self.savepoints[position].mark)
+        self.journal.mark(Verb.RELEASE, position)
         del self.savepoints[position:]
 
     def rollback_to(self, name: str) -> Savepoint:
@@ -219,6 +238,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
         del self.savepoints[position + 1 :]
         self.txn.rollback_to(savepoint.mark)
         self._unlock_after(savepoint)
+        self.journal.mark(Verb.ROLLBACK_TO, position)
         self.end_imports(ImportEnd.FAILED, "rolled back", begin=savepoint.imports)
         self.status = TransactionStatus.ACTIVE
         self.read_only = savepoint.read_only

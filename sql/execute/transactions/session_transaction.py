@@ -11,7 +11,7 @@ Invariants:
 - All statements of a transaction read at one timestamp, see the writes of earlier ones, and use one version of the catalogue, with the
   changes of earlier ones, but with the present rights.  READ COMMITTED renews both for each statement (`statement_snapshots`).
 - The writes of a failed statement are dropped.
-- Only the first statement is retried, because the client has seen no result of the transaction before it.
+- After a conflict, the transaction goes on only if a replay shows the client the same as before (`replay`).
 - After a COMMIT that raised an error, no transaction is open.
 
 Not here: CREATE and DROP DATABASE, and splits of ranges, which cannot be part of a transaction.
@@ -22,6 +22,7 @@ from collections.abc import Sequence
 import trio
 
 from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, is_always_serializable, must_be_alone
+from dsdb.sql.call_record import CallRecord
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, check_used
@@ -54,8 +55,11 @@ from dsdb.sql.execute.session_state import SessionState, is_plain_setting
 from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.block_attempts import BlockAttempts
 from dsdb.sql.execute.transactions.closed_tables import closed_tables
+from dsdb.sql.execute.transactions.conflict_errors import error_of_block
+from dsdb.sql.execute.transactions.journal import Journal
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction, TransactionJob
 from dsdb.sql.execute.transactions.own_commit import OwnCommit
+from dsdb.sql.execute.transactions.replay import PAUSE_SECONDS, Replayer
 from dsdb.sql.parse.constraint_words import SetConstraints
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
@@ -67,18 +71,14 @@ from dsdb.sql.ports import (
     DeadlockError,
     Isolation,
     PortError,
-    TransactionLateError,
-    TransactionRetryError,
     WriteBlockedError,
 )
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 from dsdb.storage.errors import CorruptionError
+from dsdb.storage.timestamp import Timestamp
 
-FIRST_ATTEMPTS_MAX = 20
-"""Attempts at the first statement of a transaction; then the client gets 40001."""
-RETRY_SECONDS_MAX = 8.0
-"""Time lost to blocking transactions that could not be aborted, after which a statement is not retried.  Waits for locks do not count."""
-_PAUSE_SECONDS = 0.005
+ALONE_ATTEMPTS_MAX = 20
+"""Transactions of a statement that needs a block of its own; then the client gets 40001."""
 
 _CHECK_CONSTRAINTS = ParsedStatement(text="SET CONSTRAINTS ALL IMMEDIATE", tree=SetConstraints(names=(), is_deferred=False))
 _IN_PROGRESS = Notice("there is already a transaction in progress", ActiveTransactionError.sqlstate, "WARNING")
@@ -92,6 +92,7 @@ class SessionTransactions:
     def __init__(self, services: Services, planner: StatementPlanner) -> None:
         self._services = services
         self._attempter = BlockAttempts(services, planner)
+        self._replayer = Replayer(services, self._attempter)
 
     async def run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result | None:
         """Run a statement that controls, begins, or belongs to the session's transaction; None if it must run in one of its own.
@@ -123,11 +124,12 @@ class SessionTransactions:
         If others disturb it, the next attempt first closes the tables that it changes, so that it cannot fail again and again.
         """
         closed: Sequence[TableDescriptor] = ()
-        for attempt in range(1, FIRST_ATTEMPTS_MAX + 1):
+        for attempt in range(1, ALONE_ATTEMPTS_MAX + 1):
             transaction = self.begin(session, is_implicit=False)
             transaction.is_alone, transaction.job = True, job
             # The fence belongs to this transaction, so the statement must not be repeated in another one.
-            transaction.has_run = bool(closed)
+            if closed:
+                transaction.journal.close()
             try:
                 async with closed_tables(closed, transaction.txn.describe().attempt, self._services.catalogs):
                     result = await self._run_within(session, statement, parameters)
@@ -137,13 +139,13 @@ class SessionTransactions:
                     await self._commit(session)
                 return result
             except SerializationError:
-                if attempt == FIRST_ATTEMPTS_MAX or session.inputs.is_spent:
+                if attempt == ALONE_ATTEMPTS_MAX or session.inputs.is_spent:
                     raise
             finally:
                 await self.end(session)
             session.locks.undo_attempt()
             closed = closed if transaction.draft is None else transaction.draft.fenced(is_alone=False)
-            await trio.sleep(_PAUSE_SECONDS * attempt)
+            await trio.sleep(PAUSE_SECONDS * attempt)
         raise AssertionError("the last attempt raises or returns")
 
     async def run_together(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result | None:
@@ -204,7 +206,9 @@ class SessionTransactions:
         if transaction.is_postgres_mode is None and not _is_about_settings(statement):
             transaction.fix_isolation(session.settings, is_serializable=transaction.is_alone and is_always_serializable(statement))
         result = await self._attempts(session, transaction, statement, parameters)
-        transaction.has_run = True
+        if transaction.is_alone or not transaction.may_wait:
+            # The caller repeats the whole transaction.
+            transaction.journal.close()
         transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
         return result
 
@@ -219,49 +223,27 @@ class SessionTransactions:
             catalogs.release(present := catalogs.acquire_nowait() or await catalogs.acquire())
             if present.version != transaction.rights_version:
                 transaction.use_rights_of(present)
-        attempt, spent_s = 0, 0.0
-        fenced: int | None = None
+        transaction.calls, renewals = CallRecord(), 0
         while True:
             began = self._services.clock()
             mark = transaction.txn.savepoint(is_kept=False)
             catalog = transaction.shown_catalog or session.temporary.shown_in(await self._acquire_catalog())
             try:
-                return await self._attempter.attempt(session, transaction, catalog, statement, parameters)
+                return await self._replayer.attempt(session, transaction, catalog, statement, parameters)
             except (PortError, CorruptionError, FencedTableError) as error:
-                attempt += not isinstance(error, FencedTableError)
-                spent_s += self._services.clock() - began if isinstance(error, TransactionLateError) else 0.0
-                may_repeat = isinstance(error, TransactionRetryError | DeadlineExceededError | FencedTableError)
-                may_repeat = may_repeat and attempt < FIRST_ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX and not session.inputs.is_spent
-                is_bound = transaction.has_run or transaction.savepoints or transaction.is_historical
-                if may_repeat and is_bound and isinstance(error, DeadlineExceededError) and transaction.catalog is None:
-                    # Earlier statements used no rows (SET, or DROP … IF EXISTS without effect), so this one is the first to need a lease.
-                    transaction.txn.rollback_to(mark)
+                transaction.txn.rollback_to(mark)
+                if await self._replayer.replay(session, transaction, error, began):
+                    continue
+                is_first = transaction.catalog is None and not session.inputs.is_spent
+                if isinstance(error, DeadlineExceededError) and is_first and (renewals := renewals + 1) < ALONE_ATTEMPTS_MAX:
+                    # No earlier statement has used rows, so the attempt can go on under a new lease.
                     await self._services.catalogs.renew()
                     continue
-                if not may_repeat or is_bound:
-                    transaction.txn.rollback_to(mark)
-                    if isinstance(error, FencedTableError):
-                        raise _being_changed(error.table_id, catalog) from error
-                    raise to_sql_error(error, catalog, Access(catalog, session.current_user), transaction.statements) from error
-                is_late = isinstance(error, DeadlineExceededError)
-                fenced = error.table_id if isinstance(error, FencedTableError) else None
+                transaction.fail()
+                raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
             except BaseException:
                 transaction.txn.rollback_to(mark)
                 raise
-            await transaction.txn.rollback()
-            isolation = transaction.txn.isolation
-            transaction.txn = self._services.begin(start_ts=transaction.txn.start_ts, spent_s=spent_s)
-            transaction.txn.isolation = isolation
-            session.locks.undo_attempt()
-            transaction.catalog = None
-            transaction.used.clear()
-            transaction.written.clear()
-            if fenced is not None:
-                await self._services.catalogs.wait_unfenced(fenced)
-            elif is_late:
-                await self._services.catalogs.renew()
-            else:
-                await trio.sleep(_PAUSE_SECONDS * attempt)
 
     async def _acquire_catalog(self) -> Catalog:
         catalogs = self._services.catalogs
@@ -328,8 +310,9 @@ class SessionTransactions:
         services = self._services
         start_ts, session.retry_start_ts = session.retry_start_ts, None
         txn, settings = services.begin(start_ts=start_ts), session.settings
+        journal = Journal(services.journal_memory)
         transaction = session.transaction = OpenTransaction(
-            txn, now=services.now(), settings=settings, is_implicit=is_implicit, read_only=session.read_only
+            txn, journal, now=services.now(), settings=settings, is_implicit=is_implicit, read_only=session.read_only
         )
         transaction.level = settings["default_transaction_isolation"]
         return transaction
@@ -347,6 +330,7 @@ class SessionTransactions:
                 raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
             transaction.txn = self._services.begin(read_ts=read_ts)
             transaction.is_historical = transaction.read_only = True
+            transaction.journal.close()
         if statement.level is not None:
             transaction.set_level(statement.level, session.settings)
         if statement.read_only is False and transaction.read_only:
@@ -391,12 +375,19 @@ class SessionTransactions:
     async def _commit_transaction(self, session: SessionState) -> None:
         transaction = session.transaction
         assert transaction is not None
-        if transaction.deferred_keys:
+        while not await self._try_commit(session, transaction):
+            pass
+
+    async def _try_commit(self, session: SessionState, transaction: OpenTransaction) -> bool:
+        """Commit the transaction's attempt.  Return False if it had a conflict, and a replay has made the next one."""
+        if transaction.deferred_keys and not transaction.is_checked:
             try:
                 await self._run_within(session, _CHECK_CONSTRAINTS, ())
             except BaseException:
                 await self.end(session)
                 raise
+            # The check is now a step of the journal.
+            transaction.is_checked = True
         own = OwnCommit(session, transaction, self._services)
         draft = own.prepare()
         if not transaction.has_written and draft is None:
@@ -405,32 +396,47 @@ class SessionTransactions:
                 await notify_alone(session, self._services, transaction.txn)
             session.transaction = None
             await transaction.txn.rollback()
-            return
+            return True
+        began = self._services.clock()
         try:
             if draft is not None:
                 await self._commit_draft(session, transaction, draft, own)
-                return
-            await self._commit_writes(session, transaction)
+                return True
+            ts = await self._commit_writes(session, transaction)
         except (SqlError, PortError) as error:
             if session.transaction is None:
                 raise  # it was committed
-            session.transaction = None
-            is_unknown = isinstance(error, UnknownOutcomeError | AmbiguousCommitError)
-            transaction.end_imports(ImportEnd.UNKNOWN if is_unknown else ImportEnd.FAILED, str(error))
-            session.restore_settings(transaction.settings)
-            # The error may have come before the commit began.  Then the locks and flushed writes are still held.
-            await transaction.txn.rollback()
-            if isinstance(error, SqlError):
-                raise
-            catalog = transaction.shown_catalog
-            assert catalog is not None
-            raise to_sql_error(error, catalog, Access(catalog, session.current_user), transaction.statements) from error
+            await self._replay_or_end(session, transaction, error, began)
+            return False
         session.transaction = None
+        self._services.commits.add((ts, session.login_user, session.pid, transaction.writers))
         own.finish()
         transaction.end_imports(ImportEnd.SUCCEEDED)
         session.note_commit()
+        return True
 
-    async def _commit_writes(self, session: SessionState, transaction: OpenTransaction) -> None:
+    async def _replay_or_end(self, session: SessionState, transaction: OpenTransaction, error: SqlError | PortError, began: float) -> None:
+        """Replay a transaction whose commit has failed, or else end it and raise the client's error."""
+        is_replayed, settings = False, session.settings
+        try:
+            is_replayed = await self._replayer.replay(session, transaction, error, began, is_commit=True)
+        finally:
+            if not is_replayed:
+                session.transaction = None
+                is_unknown = isinstance(error, UnknownOutcomeError | AmbiguousCommitError)
+                transaction.end_imports(ImportEnd.UNKNOWN if is_unknown else ImportEnd.FAILED, str(error))
+                session.restore_settings(transaction.settings)
+                # The error may have come before the commit began.  Then the locks and flushed writes are still held.
+                await transaction.txn.rollback()
+        if is_replayed:
+            return
+        if isinstance(error, SqlError):
+            raise error
+        catalog = transaction.shown_catalog
+        assert catalog is not None
+        raise await error_of_block(error, settings, transaction, catalog, self._services) from error
+
+    async def _commit_writes(self, session: SessionState, transaction: OpenTransaction) -> Timestamp:
         catalogs = self._services.catalogs
         await transaction.txn.wait_for_large()
         if transaction.txn.has_flushed:
@@ -453,8 +459,7 @@ class SessionTransactions:
                     if catalog.version != base.version:
                         check_used(transaction.used, transaction.written, base, catalog)
                     deadline = await session.locks.deadline_under(catalog, catalog.lease_expiration)
-                    await transaction.txn.commit(deadline=deadline, may_wait=False)
-                    return
+                    return await transaction.txn.commit(deadline=deadline, may_wait=False)
             except WriteBlockedError:
                 pass  # wait without the catalogue, which the other transaction may want to change
             finally:
@@ -491,12 +496,6 @@ def _note_failure(session: SessionState, transaction: OpenTransaction | None, er
     if isinstance(error, SerializationError) and transaction is not None:
         session.retry_start_ts = transaction.txn.start_ts
     session.fail_transaction()
-
-
-def _being_changed(table_id: int, catalog: Catalog) -> SerializationError:
-    table = catalog.table_by_id(table_id)
-    assert table is not None, "its plan uses it"
-    return SerializationError(f'could not serialize access: table "{table.name}" is being changed by another transaction', hint=RETRY_HINT)
 
 
 def _is_about_settings(statement: ParsedStatement) -> bool:

@@ -14,15 +14,17 @@ Not here: which rows a statement locks (`dml`), and what the commit checks (`dsd
 """
 
 from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.draft import check_used
 from dsdb.sql.execute.port_failures import FencedTableError, check_unfenced
-from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import CatalogSource
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.ports import DeadlineExceededError, StatementRetryError
+
+T = TypeVar("T")
 
 RUNS_MAX = 100
 """Runs of one statement; then the client gets 40001."""
@@ -33,8 +35,8 @@ async def run_at_own_snapshot(
     transaction: OpenTransaction,
     catalogs: CatalogSource,
     held: Catalog | None,
-    run: Callable[[Catalog], Awaitable[Result]],
-) -> Result:
+    run: Callable[[Catalog], Awaitable[T]],
+) -> T:
     """Run a statement until it succeeds, and raise what its last run raises.
 
     held: the present catalogue, if the caller holds it; run: runs the statement once, and releases the catalogue that it is given.
