@@ -38,7 +38,8 @@ from dsdb.kv.ids import NodeId
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
-from dsdb.sql.ports import FragmentCounts, PartitionOrder, SideTable
+from dsdb.sql.ports import PartitionOrder, SideTable
+from dsdb.sql.stage_reports import FragmentCounts
 
 BUFFERED_S = 60.0
 """How long buffered rows wait to be fetched."""

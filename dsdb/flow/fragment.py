@@ -25,7 +25,8 @@ from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.rpc import Method, MethodKind
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
-from dsdb.sql.ports import FragmentCounts, LeafStage
+from dsdb.sql.ports import LeafStage
+from dsdb.sql.stage_reports import FragmentCounts
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
 

@@ -22,7 +22,8 @@ from dsdb.sql.plan.select import LeafPlan
 from dsdb.sql.plan.semi_joins import join_keys
 from dsdb.sql.plan.stages import exchange_stage, leaf_schema, leaf_stage, parted_stage
 from dsdb.sql.plan.strategy import BroadcastTooLargeError, GatherLeaves
-from dsdb.sql.ports import NO_REPORTS, StageRunner, Transaction
+from dsdb.sql.ports import StageRunner, Transaction
+from dsdb.sql.stage_reports import NO_REPORTS
 from dsdb.sql.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
 

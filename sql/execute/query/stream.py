@@ -9,8 +9,9 @@ import pyarrow as pa
 from dsdb.sql.plan.late_materialisation import KeysFirst
 from dsdb.sql.plan.stages import leaf_schema
 from dsdb.sql.plan.strategy import StreamLeaf
-from dsdb.sql.ports import LeafStage, StageReport, StageRunner, Transaction
+from dsdb.sql.ports import LeafStage, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import arrow_schema
+from dsdb.sql.stage_reports import StageReport
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.keys import point_span
 

@@ -21,7 +21,8 @@ from dsdb.sql.plan.explain.formats import Counts, Node
 from dsdb.sql.plan.explain.scalars import Parameters, ScalarPrinter, joined_by_and
 from dsdb.sql.plan.explain.stages import StageLines, unusable_indexes
 from dsdb.sql.plan.index_paths import index_paths
-from dsdb.sql.ports import FragmentCounts, RowWait
+from dsdb.sql.ports import RowWait
+from dsdb.sql.stage_reports import FragmentCounts
 
 _WAITS = {RowWait.NOWAIT: "NOWAIT", RowWait.SKIP: "SKIP LOCKED"}
 _TAKING_FILTERS = ("Scan", "Join", "Loop", "Aggregate", "Result")

@@ -39,7 +39,8 @@ from dsdb.sql.plan.select import LeafPlan
 from dsdb.sql.plan.stages import INPUT, gateway_sql, view_sql
 from dsdb.sql.plan.strategy import GatherLeaves, RunLocally, Strategy, StreamLeaf
 from dsdb.sql.plurals import counted
-from dsdb.sql.ports import FragmentCounts, LeafStage, StageReport, StageRunner
+from dsdb.sql.ports import LeafStage, StageRunner
+from dsdb.sql.stage_reports import FragmentCounts, StageReport
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
