@@ -6,7 +6,7 @@ import selectors
 import socket
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 from dsdb.driver.notifications.backlog import Notify
 from dsdb.driver.wire import Wire
@@ -30,7 +30,7 @@ class Notifications:
     def _usable_wire(self) -> Wire:
         raise NotImplementedError
 
-    def notifies(self, *, timeout: float | None = None, stop_after: int | None = None) -> Iterator[Notify]:
+    def notifies(self, *, timeout: float | None = None, stop_after: int | None = None) -> Generator[Notify, None, None]:
         """Yield the notifications on the channels of LISTEN, and wait for further ones.  They arrive only between transactions.
 
         timeout: stop after so many seconds; with 0, after those that have arrived.  stop_after: stop after so many notifications.
