@@ -43,6 +43,8 @@ def test_an_older_node_keeps_indexes_away_and_then_indexes_keep_it_away(released
             "CREATE INDEX i ON hidden (x)",
             "CREATE TABLE bits (x BIT(3))",
             "CREATE ROLE ann",
+            "LISTEN news",
+            "NOTIFY news",
             "CREATE CHANGEFEED f FOR TABLE hidden INTO 'file:///none'",
         ):
             with pytest.raises(dsdb.NotSupportedError, match="while nodes run an older version of dsdb") as refused:

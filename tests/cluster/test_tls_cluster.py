@@ -181,6 +181,15 @@ def test_a_cancel_overtakes_its_statement(secure: ProcessCluster) -> None:
         assert connection.execute("SELECT 1").fetchone() == (1,)
 
 
+def test_a_listener_hears_another_node(secure: ProcessCluster) -> None:
+    first, second = [secure.url_of([node]) for node in secure.nodes[:2]]
+    with dsdb.connect(first, autocommit=True) as sender, dsdb.connect(second, autocommit=True) as listener:
+        listener.execute("LISTEN a")
+        sender.execute("SELECT pg_notify('a', lpad(i::text, 3000)) FROM generate_series(1, 300) AS g(i)")
+        assert [int(notify.payload) for notify in listener.notifies(timeout=30, stop_after=300)] == list(range(1, 301))
+        assert listener.execute("SELECT pg_listening_channels()").fetchall() == [("a",)]
+
+
 def test_a_node_is_killed_and_comes_back(secure: ProcessCluster) -> None:
     victim = secure.nodes[2]
     with dsdb.connect(secure.url_of(secure.nodes[:2]), autocommit=True) as connection:

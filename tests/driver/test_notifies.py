@@ -1,12 +1,14 @@
-"""Notifications in the driver."""
+"""Notifications in the driver and in the shell."""
 
 import threading
 from collections.abc import Iterator
 
 import anyio
 import pytest
+from click.testing import CliRunner
 
 import dsdb
+from dsdb.cli.shell.command import sql_command
 from dsdb.driver import wire
 from dsdb.driver.connection import Connection
 from dsdb.driver.notifications import backlog
@@ -21,6 +23,12 @@ def sender() -> Iterator[Connection]:
 
 def payloads(connection: Connection, timeout: float | None = 0, stop_after: int | None = None) -> list[str]:
     return [notify.payload for notify in connection.notifies(timeout=timeout, stop_after=stop_after)]
+
+
+def url_of(embedded: Connection) -> str:
+    assert embedded._node is not None
+    host, port = embedded._node.address
+    return f"dsdb://{host}:{port}"
 
 
 def end_others(sender: Connection) -> None:
@@ -44,6 +52,13 @@ def test_notifications_come_with_statements_and_between_them(sender: Connection)
         sender.execute("SELECT pg_notify(?, ?)", ("a", "x" * 7999))
         thread.join()
         assert found == ["é", "x" * 7999]
+
+
+def test_each_run_of_executemany_is_a_transaction_that_notifies(sender: Connection) -> None:
+    with sender.clone() as listener:
+        listener.execute("LISTEN a; CREATE TEMP TABLE t (id INT PRIMARY KEY, s TEXT); INSERT INTO t VALUES (1, '')")
+        listener.cursor().executemany("UPDATE t SET s = pg_notify('a', 'same') WHERE id = ?", [(1,)] * 5)
+        assert payloads(listener) == ["same"] * 5
 
 
 def test_a_lost_listener_is_told(sender: Connection) -> None:
@@ -83,13 +98,15 @@ def test_an_older_driver_may_notify_but_not_listen(sender: Connection, monkeypat
             older.execute("LISTEN a")
 
 
+def test_the_shell_shows_notifications(sender: Connection) -> None:
+    done = CliRunner().invoke(sql_command, [url_of(sender), "-e", "LISTEN a; NOTIFY a, 'news'"])
+    assert done.stderr.startswith('Asynchronous notification "a" with payload "news" received from server process with PID ')
+
+
 @pytest.mark.parametrize("backend", ["asyncio", "trio"])
 def test_a_task_waits_while_others_use_the_connection(sender: Connection, backend: str) -> None:
-    assert sender._node is not None
-    host, port = sender._node.address
-
     async def main() -> None:
-        async with await dsdb.connect_async(f"dsdb://{host}:{port}", autocommit=True) as listener:
+        async with await dsdb.connect_async(url_of(sender), autocommit=True) as listener:
             await listener.execute("LISTEN a")
             with anyio.move_on_after(0.02):
                 await anext(listener.notifies())

@@ -89,6 +89,26 @@ def test_notifying_causes_no_conflict() -> None:
     simulate(body)
 
 
+@pytest.mark.parametrize("mode", ["postgres"])
+def test_what_runs_again_notifies_once(mode: str) -> None:
+    async def body(hosts: Hosts) -> None:
+        (host,) = await cluster(hosts, 1)
+        ann, bob = await connect(hosts, host), await connect(hosts, host)
+        await run(ann, f"SET isolation_mode = {mode}", "CREATE TABLE t (id INT PRIMARY KEY, n INT)", "INSERT INTO t VALUES (1, 0), (2, 0)")
+        await run(ann, "BEGIN; LISTEN a; NOTIFY a, 'first'; SAVEPOINT s; NOTIFY a, 'undone'; ROLLBACK TO s")
+        await run(ann, "SELECT pg_notify('a', 'rows: ' || count(n)) FROM t", "SAVEPOINT s; NOTIFY a, 'undone later'")
+        await run(bob, "BEGIN; UPDATE t SET n = 1 WHERE id = 1")
+        await ann.stream.send_all(query("UPDATE t SET n = n + 1 WHERE id = 1; ROLLBACK TO s; UPDATE t SET n = n + 1 WHERE id = 1"))
+        await trio.sleep(0.1)
+        await run(bob, "COMMIT")
+        assert (await ann.ask())[-1] == "Z T"
+        await run(bob, "UPDATE t SET n = 1 WHERE id = 2")
+        assert await run(ann, "COMMIT") == ["A a first", "A a rows: 2"]
+        assert not await heard(ann, 2)
+
+    simulate(body)
+
+
 def test_the_listener_that_fills_the_queue_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listeners, "QUEUE_BYTES_MAX", 10_000)
     monkeypatch.setattr(sending, "STORED_BYTES_MAX", 20_000)
@@ -128,5 +148,25 @@ def test_a_listener_outlasts_the_notifier_but_not_a_long_partition(monkeypatch: 
         assert await heard(listener, 8) == ["A a last words"]
         hosts.network.block(first.name, third.name)
         assert await heard(listener, 15) == ["E 08006", "closed"]
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_removal_leaves_a_dead_gateways_commit_whole(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rows, "KEPT_MS", 100)
+    monkeypatch.setattr(removal, "INTERVAL_S", 1.0)
+
+    async def body(hosts: Hosts) -> None:
+        first, second, _ = await cluster(hosts, 3)
+        await until(lambda: has_replicas(first, {1, 2, 3}))
+        sender = await connect(hosts, second)
+        await run(sender, "CREATE TABLE t (id INT PRIMARY KEY)")
+        monkeypatch.setattr(second.parts.cleaner, "clean_up_later", lambda _: None)
+        assert not await run(sender, "INSERT INTO t VALUES (1); NOTIFY a")
+        hosts.kill(second)
+        await trio.sleep(sending.COMMIT_MS / 1000 + 5)
+        assert await run(await connect(hosts, first), "SELECT * FROM t") == ["D 1"]
+        assert not await first.parts.transactions.begin().scan(rows.rows_after(MIN_TIMESTAMP))
 
     simulate(body)

@@ -152,13 +152,14 @@ class SessionTransactions:
         """Run a statement and its next runs in one transaction, although each may commit by itself.
 
         Return None, without an effect, if the outcome could differ from that of single commits: after an error or a conflict, at a row
-        that another transaction has locked, and with deferred constraints.  Raises UnknownOutcomeError, CannotConnectNowError.
+        that another transaction has locked, and with deferred constraints or notifications.
+        Raises UnknownOutcomeError, CannotConnectNowError.
         """
         transaction = self.begin(session, is_implicit=False)
         transaction.may_wait = False
         try:
             result = await self._run_within(session, statement, parameters)
-            if transaction.deferred_keys:
+            if transaction.deferred_keys or transaction.txn.channel_commands is not None:
                 return None
             await self._commit(session)
             return result
