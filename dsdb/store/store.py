@@ -576,6 +576,7 @@ class Store(LoopEvents):
             "dead_spans": float(len(self._context.dead_spans)),
             "follower_reads": float(self._context.follower_reads),
             **count_held(replicas),
+            "deadlocks": float(self._context.waits.deadlocks),
             "turns": float(self._loop.turns),
             "syncs": float(self._loop.syncs),
             **self._context.engine.statistics(),

@@ -20,6 +20,7 @@ from typing import TypeVar
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.intent_requests import TxnMeta
+from dsdb.kv.lock_requests import LockWait, mode_of_write
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError
 from dsdb.sql.ports import (
     PortError,
@@ -84,6 +85,17 @@ class KvTransaction(TxnReads, eq=False):
                 return locks.holds_any
             locks.end()
         return False
+
+    async def lock_writes(self, timeout_s: float | None = None) -> None:
+        """Lock the keys of the buffered writes.  Raises PortError."""
+        modes = {key: mode_of_write(write.value) for key, write in self._buffer.by_key.items()}
+        until = None if timeout_s is None else self._sender.now() + timeout_s
+        locks = self._own_locks()
+        locks.start_ts = self.start_ts
+        try:
+            await locks.lock(modes, LockWait.WAIT, until, self._latest_savepoint)
+        except KvError as error:
+            raise self.port_error(error) from error
 
     # ---- Flushing ----
 

@@ -14,7 +14,6 @@ import msgspec
 from dsdb.env.disk import Offload
 from dsdb.kv.errors import BelowThreshold, KvError
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.lock_requests import LockWait, mode_of_write
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.memory_budget import FREE_BYTES, Holding
 from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
@@ -147,15 +146,6 @@ class TxnWrites(msgspec.Struct, eq=False):
         """Release the locks taken after a savepoint that is kept (rule 41).  Older nodes would release all, so they are not asked."""
         if self._locks is not None and not self._services.has_older_nodes():
             self._locks.unlock_after(savepoint)
-
-    async def lock_writes(self, timeout_s: float | None = None) -> None:
-        """Lock the keys of the buffered writes.  Raises PortError."""
-        modes = {key: mode_of_write(write.value) for key, write in self._buffer.by_key.items()}
-        until = None if timeout_s is None else self._sender.now() + timeout_s
-        try:
-            await self._own_locks().lock(modes, LockWait.WAIT, until, self._latest_savepoint)
-        except KvError as error:
-            raise self.port_error(error) from error
 
     async def rollback(self) -> None:
         """Do as `give_up`."""

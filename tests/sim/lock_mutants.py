@@ -1,77 +1,81 @@
-"""Planted faults in advisory locks and table locks (rules 43 and 44), which `lock_sim` must find: `make mutants`."""
+"""Planted faults in the waits for locks and the search for deadlocks, which the protocol simulator must find (rules 30 and 41)."""
 
-from dataclasses import dataclass
+from collections.abc import Collection, Mapping
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
-from dsdb.jobs import abandoned_locks
-from dsdb.sql.execute.locks.keeper import LockKeeper
-from dsdb.sql.execute.locks.session_locks import SessionLocks
-from dsdb.sql.execute.locks.watches import Watches
-from dsdb.sql.execute.transactions import session_transaction
-from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from tests.sim import lock_sim, node_mutants
-
-
-async def _nothing(*_: object) -> None:
-    """Stand in for a step."""
+from dsdb.storage.timestamp import Timestamp
+from dsdb.store.concurrency import wait_graph
+from dsdb.store.concurrency.lock_table import LockTable
+from dsdb.store.concurrency.wait_graph import Blockers, WaitGraph, WaitState
+from dsdb.txn.locking import deadlocks
+from dsdb.txn.locking.deadlocks import DeadlockDetector
+from tests.sim.lock_clients import CALM
+from tests.sim.protocol_mutants import Mutant
 
 
-async def _as_wanted(_locks: SessionLocks, _catalog: object, wanted: Timestamp = MAX_TIMESTAMP) -> Timestamp:
-    return wanted
+def only_local_cycles_are_found(patch: pytest.MonkeyPatch) -> None:
+    """A search asks no other node."""
+    patch.setattr(DeadlockDetector, "_reachable_nodes", lambda self: [self._node_id])
 
 
-def sessions_outlive_their_lease(patch: pytest.MonkeyPatch) -> None:
-    """A node that cannot renew its lease on locks does not end its sessions."""
-    patch.setattr(LockKeeper, "check", lambda _: None)
+def searches_trust_their_first_round(patch: pytest.MonkeyPatch) -> None:
+    """A victim is chosen among waits that may never have existed together."""
+    patch.setattr(deadlocks, "lasting", lambda first, second: first)
 
 
-def leases_are_revoked_by_timestamps_alone(patch: pytest.MonkeyPatch) -> None:
-    """A lease on locks is revoked as soon as it has expired, however fast the oracle's time runs."""
+def the_oldest_is_the_victim(patch: pytest.MonkeyPatch) -> None:
+    """A deadlock ends the wait of its oldest transaction."""
+    original = wait_graph.victims
 
-    class AllSilent(abandoned_locks.LastBeats[Any]):
-        def __class_getitem__(cls, _: object) -> Any:
-            return cls
+    def victims(waits: Collection[WaitState], sessions: Mapping[bytes, bytes] | None = None) -> list[WaitState]:
+        mirrored = {replace(wait, start_ts=Timestamp(-wait.start_ts)): wait for wait in waits}
+        return [mirrored[wait] for wait in original(mirrored, sessions)]
 
-        def silent(self, beats: Any, now: float) -> Any:
-            return set(beats)
-
-    patch.setattr(abandoned_locks, "LastBeats", AllSilent)
-
-
-def holders_commit_without_a_deadline(patch: pytest.MonkeyPatch) -> None:
-    """A session commits after its node's lease on locks has expired."""
-    patch.setattr(SessionLocks, "deadline_under", _as_wanted)
+    for module in (wait_graph, deadlocks):
+        patch.setattr(module, "victims", victims)
 
 
-def claims_of_dead_nodes_stay(patch: pytest.MonkeyPatch) -> None:
-    """A revoked lease is deleted without its claims."""
-    patch.setattr(abandoned_locks.AbandonedLocks, "_remove_claims", _nothing)
+def waits_for_intents_are_not_reported(patch: pytest.MonkeyPatch) -> None:
+    """A wait for a flushed transaction names no blocker."""
+    original = WaitGraph.waiting
+
+    def waiting(self: WaitGraph, waiter: bytes, start_ts: Timestamp, event: str, look: Any, interrupt: Any) -> Any:
+        return original(self, waiter, start_ts, event, look if event == "tuple" else lambda: Blockers(()), interrupt)
+
+    patch.setattr(WaitGraph, "waiting", waiting)
 
 
-def open_transactions_ignore_watches(patch: pytest.MonkeyPatch) -> None:
-    """A transaction that wrote a table before its watch stores no lock, and commits without one."""
-    patch.setattr(Watches, "sessions", property(lambda _: tuple, lambda *_: None), raising=False)
-    patch.setattr(session_transaction, "take_implicit", _nothing)
-    patch.setattr(SessionLocks, "deadline_under", _as_wanted)
+def places_in_queues_are_not_reported(patch: pytest.MonkeyPatch) -> None:
+    """A claim that only waits for its turn is in no cycle."""
+    original = WaitGraph._state
+
+    def state(self: WaitGraph, number: int) -> WaitState:
+        found = original(self, number)
+        return replace(found, blockers=()) if found.is_soft else found
+
+    patch.setattr(WaitGraph, "_state", state)
 
 
-@dataclass(frozen=True)
-class LockMutant(node_mutants.Mutant):
-    """A fault that the clients of `lock_sim` show."""
-
-    def run(self, seed: int) -> None:
-        lock_sim.simulate(seed, faults=self.faults)
+def writes_overtake_locks(patch: pytest.MonkeyPatch) -> None:
+    """A write without a lock ignores the locks of others."""
+    patch.setattr(LockTable, "first_locked", lambda *_: None)
 
 
-MUTANTS = tuple(
-    LockMutant(plant, ("transfer",), seeds=40)
-    for plant in (
-        sessions_outlive_their_lease,
-        leases_are_revoked_by_timestamps_alone,
-        holders_commit_without_a_deadline,
-        claims_of_dead_nodes_stay,
-        open_transactions_ignore_watches,
-    )
+def silent_holders_keep_their_locks(patch: pytest.MonkeyPatch) -> None:
+    """The locks of a dead gateway stay."""
+    patch.setattr(LockTable, "_take_from_silent", lambda *_: None)
+
+
+LOCKERS = ("lockers",)
+MUTANTS = (
+    Mutant(only_local_cycles_are_found, (CALM,), LOCKERS, seconds=20.0),
+    Mutant(searches_trust_their_first_round, (CALM, "delays"), LOCKERS),
+    Mutant(the_oldest_is_the_victim, (CALM,), LOCKERS, seconds=20.0),
+    Mutant(waits_for_intents_are_not_reported, (CALM,), LOCKERS, seconds=20.0),
+    Mutant(writes_overtake_locks, (CALM,), LOCKERS, seconds=20.0),
+    Mutant(silent_holders_keep_their_locks, (CALM, "crash"), LOCKERS),
+    Mutant(places_in_queues_are_not_reported, (CALM,), LOCKERS),
 )

@@ -67,6 +67,7 @@ def planted(first: int = 1) -> Iterator[Planted]:
         *fold_mutants.MUTANTS,
         *ingest_mutants.MUTANTS,
         *level_mutants.MUTANTS,
+        *lock_mutants.MUTANTS,
         *merge_mutants.MUTANTS,
     ):
         find = lambda limit_s, mutant=mutant: protocol_mutants.find(mutant, limit_s, first)  # noqa: E731

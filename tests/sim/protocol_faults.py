@@ -62,6 +62,8 @@ FOLDS = 0.3
 """Share of the seeds in which nodes fold rows into blocks."""
 LEVEL_SEEDS = (3, 5)
 """Of every eight seeds, these also have clients at weaker isolation levels."""
+LOCKER_SEED = 2
+"""Of every eight seeds, this one also has clients that wait for each other's locks."""
 
 
 @dataclass(frozen=True)
@@ -120,6 +122,8 @@ def draw(
     own_clients = chance.choice((KINDS, KINDS, ("lists",), ("lists", "bank"), ("lists", "registers")))
     if faults is None and seed % 8 in LEVEL_SEEDS:
         own_clients += LEVEL_KINDS
+    if faults is None and seed % 8 == LOCKER_SEED:
+        own_clients += ("lockers", "lockers")
     delay_ms = chance.choice(((0, 3), (0, 3), (0, 10), (1, 30)))
     staged_keys = chance.choice((None, None, None, 1))
     flush_keys = chance.choice((None, None, None, 1, 2))

@@ -80,6 +80,7 @@ def count_held(replicas: Sequence[Leaseholder]) -> dict[str, float]:
     return {
         "latches": float(sum(len(replica.latches) for replica in served)),
         "locks": float(sum(len(replica.locks) for replica in served)),
+        "locks_dropped": float(sum(replica.locks.dropped for replica in served)),
         "lock_waiters": float(sum(replica.locks.waiting for replica in served)),
     }
 

@@ -94,7 +94,7 @@ class DeadlockDetector:
         others = [] if self._graph.has_older_nodes() else [node_id for node_id in self._nodes() if node_id != self._node_id]
         for node_id in others:
             self._peers.connect_nowait(node_id)
-        return [self._node_id, *[node_id for node_id in others if not self._peers.is_unreachable(node_id)]]
+        return [self._node_id, *[node_id for node_id in others if self._peers.is_connected(node_id)]]
 
     async def _search(self, nodes: list[NodeId]) -> bool:
         """Break the deadlocks among the waits of some nodes.  Return whether there seemed to be any."""

@@ -1,0 +1,25 @@
+"""Short runs of the protocol simulator with transactions that wait for each other's locks (`lock_clients`)."""
+
+from collections import Counter
+
+import pytest
+
+from tests.sim.lock_clients import CALM
+from tests.sim.protocol_mutants import quiet  # noqa: F401 (a fixture)
+from tests.sim.protocol_sim import simulate
+
+
+def test_without_faults_only_deadlocks_restart_a_transaction() -> None:
+    events: Counter[str] = Counter()
+    simulate(1, 8.0, (CALM,), clients=("lockers",), events=events)
+    assert min(events[name] for name in ("lists: done", "locks: victim", "txn: blocked_commits")) >= 3, events
+    assert not events["lists: TransactionRetryError"]
+
+
+@pytest.mark.long
+def test_waits_end_under_lease_moves_splits_and_crashes() -> None:
+    events: Counter[str] = Counter()
+    for seed in range(1, 9):
+        simulate(seed, 40.0, (CALM, "storm", "split", "crash", "loss", "stop"), clients=("lockers", "lockers", "lists"), events=events)
+    expected = ("lists: done", "locks: victim", "txn: blocked_commits", "txn: flushed_commits", "split", "transferred")
+    assert min(events[name] for name in expected) >= 5, events
