@@ -29,6 +29,7 @@ from dsdb.sql.ports import (
     CommitDisturbedError,
     ConcurrentUpdateError,
     DeadlineExceededError,
+    DeadlockError,
     KeyExistsError,
     MultiRangeWriteError,
     PortError,
@@ -148,6 +149,9 @@ def _changed_by_others(
     error: TransactionRetryError, catalog: Catalog, access: Access, statements: Sequence[ParsedStatement]
 ) -> SerializationError:
     named = None if error.key is None else _named_row(error.key, catalog, access)
+    if isinstance(error, DeadlockError):
+        detail = f"This transaction waited for {named or 'a row'}, whose holder waited for this transaction, directly or through others."
+        return SerializationError("could not serialize access: deadlock detected", detail=detail, hint=RETRY_HINT)
     what = tables_in(statements) if named is None else f"{named} was"
     if isinstance(error, ConcurrentUpdateError):
         detail = f"{what[0].upper()}{what[1:]} changed by another transaction."

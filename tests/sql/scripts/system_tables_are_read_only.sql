@@ -98,7 +98,7 @@ SELECT 0
 
 SELECT * FROM system.locks UNION ALL SELECT * FROM system.locks;
 ---
-range_id | database_name | table_name | key | holder | holder_node | held_since | waiters
+range_id | database_name | table_name | key | holder | holder_node | held_since | waiters | strength
 SELECT 0
 
 SELECT * FROM system.transactions;
