@@ -13,7 +13,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -66,8 +66,15 @@ def _notify(url: str, number: int, statement: str, count: int, pause_s: float) -
     return times
 
 
-def _hear(listener: Any, count: int, timeout_s: float) -> dict[str, float]:
-    return {notify.payload: time.monotonic() for notify in listener.notifies(timeout=timeout_s, stop_after=count)}
+def _hear(listener: Any, count: int, sending: Sequence[Future[Any]]) -> dict[str, float]:
+    """Return for each payload when it arrived."""
+    arrivals: dict[str, float] = {}
+    is_last = False
+    while len(arrivals) < count and not is_last:
+        is_last = all(future.done() for future in sending)
+        for notify in listener.notifies(timeout=PATIENCE_S, stop_after=count - len(arrivals)):
+            arrivals[notify.payload] = time.monotonic()
+    return arrivals
 
 
 def _listeners(urls: Sequence[str], stack: contextlib.ExitStack) -> list[Any]:
@@ -83,8 +90,8 @@ def measure(urls: Sequence[str], statement: str, seconds: float, rate: float) ->
     with contextlib.ExitStack() as stack, ThreadPoolExecutor(2 * len(urls)) as pool:
         listeners = _listeners(urls, stack)
         listeners[0].execute("CREATE TABLE IF NOT EXISTS news (id TEXT PRIMARY KEY)")
-        hearing = [pool.submit(_hear, listener, count * len(urls), 2 * seconds + PATIENCE_S) for listener in listeners]
         sending = [pool.submit(_notify, url, number, statement, count, seconds / count) for number, url in enumerate(urls)]
+        hearing = [pool.submit(_hear, listener, count * len(urls), sending) for listener in listeners]
         sent, heard = [future.result() for future in sending], [future.result() for future in hearing]
     lags = [
         max(arrivals[payload] - answered, 0.0) * 1000

@@ -87,6 +87,8 @@ class ChannelCommands:
         """Remove and return the notifications, in order, to commit them."""
         found = [command for _, command in self._commands if isinstance(command, Notification)]
         self._commands = [entry for entry in self._commands if isinstance(entry[1], ListenChange)]
+        self._size_bytes = COMMAND_BYTES * len(self._commands)
+        self._notifications.clear()
         return found
 
     def changes(self) -> list[ListenChange]:

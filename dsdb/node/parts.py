@@ -539,8 +539,13 @@ class NodeParts:
                 if entry.node_id != self.identity.node_id and self.peers.is_connected(entry.node_id):
                     nursery.start_soon(ask, entry.node_id)
 
-    def _announce(self, commit: Announcement) -> None:
+    def hear_announcement(self, commit: Announcement) -> None:
+        """Let listeners expect the notifications of a commit.  Reading up to its timestamp then needs no oracle."""
+        self.oracle.observe(commit.ts)
         self.services.listeners.expect(commit.ts, commit.channels)
+
+    def _announce(self, commit: Announcement) -> None:
+        self.hear_announcement(commit)
         for entry in self.directory.entries():
             if entry.node_id != self.identity.node_id and not self.directory.is_outdated(entry.node_id):
                 with suppress(RpcError):

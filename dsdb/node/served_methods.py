@@ -44,7 +44,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(CHANGES_CALL, parts.store.serve)
     registry.serve_calls(WAITS, parts.deadlocks.serve, parts.deadlocks.try_serve)
     registry.serve_oneway(HURRY, parts.cleaner.serve_hurry)
-    registry.serve_oneway(ANNOUNCE, lambda _, commit: parts.services.listeners.expect(commit.ts, commit.channels))
+    registry.serve_oneway(ANNOUNCE, lambda _, commit: parts.hear_announcement(commit))
     registry.serve_oneway(LOCKS_GRANTED, lambda _, targets: parts.services.locks.look_at(targets))
     serve_timestamps(registry, parts.issuer)
     registry.serve_calls(SEQUENCE, parts.sequences.serve, parts.sequences.serve_nowait)

@@ -22,6 +22,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockWait, mode_of_write
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError
+from dsdb.sql.notifications import Notification
 from dsdb.sql.ports import (
     PortError,
     TransactionRetryError,
@@ -179,8 +180,7 @@ class KvTransaction(TxnReads, eq=False):
         reported as cancelled.  A wait for the lock of another transaction ends at once.
         """
         if self.channel_commands is not None and (notifications := self.channel_commands.take_notifications()):
-            await self._raise_commit_ts()
-            return await self._services.notifier.commit(self, notifications, deadline)
+            return await self._commit_notifying(notifications, deadline, may_wait)
         if not self._buffer.by_key and self._flushed is None:
             if self._locks is not None:
                 self._locks.end()
@@ -212,6 +212,21 @@ class KvTransaction(TxnReads, eq=False):
         self._sender.oracle.observe(committed_at)
         self._end_commit(True)
         return committed_at
+
+    async def _commit_notifying(self, notifications: list[Notification], deadline: Timestamp | None, may_wait: bool) -> Timestamp:
+        while True:
+            await self._raise_commit_ts()
+            before_row = self._buffer.savepoint()
+            try:
+                return await self._services.notifier.commit(self, notifications, deadline)
+            except WriteBlockedError:
+                # The key of the row has the deadline of this try, which a wait may outlast.
+                self._buffer.rollback_to(before_row)
+                if not may_wait:
+                    for notification in notifications:
+                        self.defer(notification)
+                    raise
+            await self._before_commit(self.lock_writes())
 
     async def _raise_commit_ts(self) -> None:
         """Make the commit lie above all that has ended so far, also a LISTEN or another notifier (rule 45).  Raises PortError, SqlError."""

@@ -89,7 +89,7 @@ def test_notifying_causes_no_conflict() -> None:
     simulate(body)
 
 
-@pytest.mark.parametrize("mode", ["postgres"])
+@pytest.mark.parametrize("mode", ["strict", "postgres"])
 def test_what_runs_again_notifies_once(mode: str) -> None:
     async def body(hosts: Hosts) -> None:
         (host,) = await cluster(hosts, 1)
@@ -105,6 +105,21 @@ def test_what_runs_again_notifies_once(mode: str) -> None:
         await run(bob, "UPDATE t SET n = 1 WHERE id = 2")
         assert await run(ann, "COMMIT") == ["A a first", "A a rows: 2"]
         assert not await heard(ann, 2)
+
+    simulate(body)
+
+
+def test_a_commit_that_waits_for_a_lock_is_heard_after_it() -> None:
+    async def body(hosts: Hosts) -> None:
+        (host,) = await cluster(hosts, 1)
+        ann, bob, listener = [await connect(hosts, host) for _ in range(3)]
+        await run(listener, "LISTEN a", "CREATE TABLE t (id INT PRIMARY KEY)")
+        await run(bob, "BEGIN; SELECT * FROM t WHERE id = 1 FOR UPDATE; NOTIFY a, 'holder'")
+        await ann.stream.send_all(query("INSERT INTO t VALUES (1); NOTIFY a, 'waiter'"))
+        assert not await heard(listener, sending.COMMIT_MS / 1000 + 2)
+        await run(bob, "COMMIT")
+        assert await ann.ask() == ["C INSERT 0 1", "C NOTIFY", "Z I"]
+        assert await heard(listener) == ["A a holder", "A a waiter"]
 
     simulate(body)
 

@@ -59,7 +59,7 @@ class NotificationSender:
         limit = Timestamp(now + from_milliseconds(COMMIT_MS if state.writes else ALONE_MS))
         deadline = limit if deadline is None else min(deadline, limit)
         txn.put(row_key(deadline, state.attempt), value)
-        ts = await txn.commit(deadline=deadline)
+        ts = await txn.commit(deadline=deadline, may_wait=False)
         channels = tuple(dict.fromkeys([notification.channel for notification in notifications]))
         self._announce(Announcement(ts, channels if len(channels) <= NAMED_CHANNELS_MAX else None))
         return ts

@@ -194,6 +194,10 @@ class SessionLocks:
         """
         if catalog.watches and self.missing(catalog.watches):
             raise TransactionRetryError("another transaction has begun to lock a table")
+        return await self.deadline(wanted)
+
+    async def deadline(self, wanted: Timestamp = MAX_TIMESTAMP) -> Timestamp:
+        """Do as `deadline_under` for a commit that writes to no table."""
         if self._keeper is None or not any(claim.is_granted for claim in self.claims.values()):
             return wanted
         self._deadline = await self._keeper.deadline(wanted)

@@ -59,7 +59,7 @@ async def notify_alone(session: SessionState, services: Services, reader: Transa
         for notification in notifications:
             txn.defer(notification)
         try:
-            await txn.commit()
+            await txn.commit(deadline=await session.locks.deadline())
         except PortError as error:
             if attempt == ATTEMPTS_MAX or not isinstance(error, TransactionRetryError | DeadlineExceededError):
                 raise await _sql_error(error, session, services) from error
