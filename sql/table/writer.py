@@ -4,7 +4,7 @@
 
 A statement checks unique indexes at its end, over all its rows: `UPDATE t SET id = id + 1` works.  Outside a transaction block, the commit
 checks that new keys are new.  Within one, the keys are read first, because the block goes on after the statement.  Below
-SERIALIZABLE, unique keys that come or go are locked first, so that a second writer of a key waits for the outcome of the first.
+SERIALIZABLE, these keys and removed ones are also locked, so that a second writer of a key waits for the outcome of the first.
 
 Invariants:
 - After every commit, each index that is at least WRITE_ONLY has exactly one entry for each row that was written since it became so, and
@@ -188,7 +188,7 @@ class TableWriter:
         if self.references is not None:
             self.references.note_inserted(rows, statement.changed_keys)
         txn = statement.txn
-        reads_first = reads_first or statement.is_in_block or statement.is_weak
+        reads_first = reads_first or statement.is_in_block
         if reads_first:
             await self._check_absent(rows, statement, seen, known)
         encode_key, encode_value = self.rows.key, self.rows.value

@@ -150,18 +150,18 @@ class Postgres:
             connection.close()
 
 
-async def play_all(server: Server) -> list[tuple[Script, list[list[str]]]]:
-    """Create the tables, and run all scripts.  Return each with the outcomes of its steps by level."""
+async def play_all(server: Server, chosen: Sequence[Script]) -> list[tuple[Script, list[list[str]]]]:
+    """Create the tables, and run some scripts.  Return each with the outcomes of its steps by level."""
     for text in TABLES:
         await server.run("a", text)
-    return [(script, list(map(list, zip(*[await play(script, level, server) for level in script.levels])))) for script in scripts()]
+    return [(script, list(map(list, zip(*[await play(script, level, server) for level in script.levels])))) for script in chosen]
 
 
 def on_postgres(target: str) -> list[tuple[Script, list[list[str]]]]:
-    """Do `play_all` in an empty database of PostgreSQL."""
+    """Run all scripts in an empty database of PostgreSQL."""
     server = Postgres(target)
     try:
-        return trio.run(play_all, server)
+        return trio.run(play_all, server, scripts())
     finally:
         server.close()
 

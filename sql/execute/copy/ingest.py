@@ -98,9 +98,7 @@ async def _open_index(index: IndexEntries, execution: Execution) -> AsyncIterato
     # Nothing relies yet on the entries of an unfinished index, and outdated ones may be in the way of new ones.
     is_finished = index.index.state is IndexState.PUBLIC or index.is_unique
     reads_keys_first = index.is_unique and _has_savepoint(index.rows, execution)
-    one_by_one = RowIngest(
-        index.rows, execution, reads_keys_first=reads_keys_first, is_replacing=not is_finished, is_unique=index.is_unique
-    )
+    one_by_one = RowIngest(index.rows, execution, reads_keys_first=reads_keys_first, is_replacing=not is_finished)
     block_writer = execution.txn.block_writer(index.rows.layout) if is_finished else None
     if block_writer is None:
         yield one_by_one
@@ -221,13 +219,10 @@ class RowIngest:
     is_replacing: the keys may exist, and then get these rows.
     """
 
-    def __init__(
-        self, rows: TableRows, execution: Execution, *, reads_keys_first: bool, is_replacing: bool = False, is_unique: bool = False
-    ) -> None:
+    def __init__(self, rows: TableRows, execution: Execution, *, reads_keys_first: bool, is_replacing: bool = False) -> None:
         self._rows = rows
         self._reads_keys_first = reads_keys_first
         self._is_replacing = is_replacing
-        self._is_locking = is_unique and execution.is_weak
         self._execution = execution
         self._count = 0
         # Keys since the last flush.  The ranges find duplicates of earlier ones.
@@ -246,8 +241,7 @@ class RowIngest:
     async def _write_slice(self, part: pa.RecordBatch) -> None:
         txn, buffered = self._execution.txn, self._buffered
         keys, values = keys_of(self._rows, part.columns), values_of(self._rows, part)
-        # Locks on the first keys make a small load wait for other inserts.  For a large one they would cost too much.
-        if self._reads_keys_first or (self._is_locking and self._count < SLICE_ROWS):
+        if self._reads_keys_first:
             existing = next((at for at, value in enumerate(await self._execution.get_unique(keys)) if value is not None), None)
             if existing is not None:
                 raise duplicate(self._rows, part.columns, existing)
