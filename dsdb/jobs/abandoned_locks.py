@@ -22,7 +22,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.locks.keeper import HOLD_S, POLL_S, ROUND_TARGETS_MAX
 from dsdb.sql.execute.locks.lock_rows import (
     LeaseId,
-    LeaseRow,
+    LockLease,
     Target,
     decode_lease,
     decode_queue,
@@ -69,7 +69,7 @@ class AbandonedLocks:
             if row.is_revoked or (row.lease_id in silent and await self._revoke(row)):
                 await self._remove(row.lease_id)
 
-    async def _revoke(self, row: LeaseRow) -> bool:
+    async def _revoke(self, row: LockLease) -> bool:
         txn = self._services.begin()
         [stored] = await txn.get([row.lease_id.key])
         if decode_lease(stored) != row or await txn.read_timestamp() <= row.expiration:

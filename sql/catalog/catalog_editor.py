@@ -188,11 +188,11 @@ class CatalogEditor:
             write_mark(txn, sequence.sequence_id, sequence.increment, Mark(Position(first, False)))
         marks: dict[tuple[str, int], object] = {("fence", table_id): fence for table_id, fence in self.fences.items()}
         marks |= {("watch", table_id): watch for table_id, watch in self.watches.items()}
-        for key, mark in marks.items():
+        for place, mark in marks.items():
             if mark is None:
-                txn.delete(system_key(*key))
+                txn.delete(system_key(*place))
             else:
-                txn.put(system_key(*key), msgspec.msgpack.encode(mark))
+                txn.put(system_key(*place), msgspec.msgpack.encode(mark))
         return write_changes(txn, self.catalog, self.changes, self.discarded, marks=marks)
 
     def _discard_indexes(self, old: TableDescriptor, new: TableDescriptor | None) -> None:

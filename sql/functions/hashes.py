@@ -36,7 +36,7 @@ def _hash(data: bytes, seed: int) -> int:
     changed, following, last = (c + (z << 8)) & _WORD, (a + x) & _WORD, (b + y) & _WORD
     for bits in _FINAL:
         changed, following, last = following, last, ((changed ^ last) - _rotated(last, bits)) & _WORD
-    return following << 32 | last
+    return int(following << 32 | last)
 
 
 def _signed(number: int, bits: int) -> int:

@@ -1,4 +1,4 @@
-"""Advisory locks across nodes: waits, their order, deadlocks, and the end of a node.  `tests/sim/test_lock_sim.py` adds random faults."""
+"""Advisory locks across nodes: waits, their order, deadlocks, and the end of a node.  `tests/sim/advisory_sim.py` adds faults."""
 
 from collections.abc import Awaitable
 
@@ -10,7 +10,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.locks.keeper import HOLD_S
 from dsdb.sql.execute.locks.lock_rows import read_leases
 from tests.node.hosts import Host, Hosts, simulate
-from tests.sim.lock_clients import LockSession, open_session
+from tests.sim.advisory_sessions import LockSession, open_session
 
 SOON_S = 0.1
 """Long enough for a wake-up, and too short for a poll."""
@@ -82,8 +82,10 @@ def test_waiters_go_in_order_and_shared_ones_together() -> None:
     simulate(body)
 
 
-def test_workers_under_a_lock_never_conflict() -> None:
+@pytest.mark.parametrize("mode", ["strict", "postgres"])
+def test_workers_under_a_lock_never_conflict(mode: str) -> None:
     async def work(session: LockSession) -> None:
+        await session.run(f"SET isolation_mode = {mode}")
         for _ in range(4):
             await session.all("BEGIN; SELECT n FROM t WHERE id = 2; SELECT pg_advisory_xact_lock(7, 7)")
             await session.run("UPDATE t SET n = $1 WHERE id = 1", await session.value("SELECT n FROM t WHERE id = 1") + 1)
@@ -115,11 +117,28 @@ def test_a_statement_that_runs_again_after_its_wait_counts_once_and_sees_new_tab
     simulate(body)
 
 
+def test_a_replay_keeps_the_locks_and_counts_them_once() -> None:
+    async def body(hosts: Hosts) -> None:
+        a, b = [await open_session(host.node) for host in await two_nodes(hosts)]
+        await a.all("BEGIN; SELECT pg_advisory_lock(id) FROM t WHERE id = 1; LOCK t IN ROW EXCLUSIVE MODE")
+        await b.run("UPDATE t SET n = 5 WHERE id = 1")
+        await a.run("SELECT pg_advisory_xact_lock(2)")
+        assert await a.value("SELECT n FROM t WHERE id = 1") == 5
+        await a.run("COMMIT")
+        assert await a.run("SELECT pg_advisory_unlock(1), pg_advisory_unlock(1)") == [(True, False)]
+        # The client has seen the value, so this transaction cannot go on.
+        await a.all("BEGIN; SELECT n FROM t WHERE id = 1")
+        await b.run("UPDATE t SET n = 6 WHERE id = 1")
+        assert await state_of(a.all("SELECT pg_advisory_xact_lock(2); SELECT n FROM t WHERE id = 1")) == "40001"
+
+    simulate(body)
+
+
 def test_deadlocks_also_with_row_locks() -> None:
     async def body(hosts: Hosts) -> None:
         one, two = await two_nodes(hosts)
         a, b, c = [await open_session(host.node) for host in (one, two, two)]
-        for first in ("SELECT pg_advisory_xact_lock(1)",):
+        for first in ("SELECT pg_advisory_xact_lock(1)", "SELECT 1 FROM t WHERE id = 1 FOR UPDATE"):
             await a.all(f"BEGIN; {first}")
             await b.all("BEGIN; SELECT pg_advisory_xact_lock(2)")
             async with trio.open_nursery() as nursery:

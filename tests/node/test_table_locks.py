@@ -6,7 +6,7 @@ from dsdb.jobs.idle_watches import IDLE_S
 from dsdb.sql.lock_modes import LockMode
 from tests.node.hosts import Hosts, simulate
 from tests.node.test_advisory_locks import Background, state_of, two_nodes
-from tests.sim.lock_clients import open_session
+from tests.sim.advisory_sessions import open_session
 
 MODES = [mode.name.replace("_", " ") for mode in LockMode]
 CONFLICTS = (".......#", "......##", "....####", "...#####", "..##.###", "..######", ".#######", "########")

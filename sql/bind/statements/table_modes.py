@@ -52,7 +52,7 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
                 if (table.schema_id or table.database_id) in ids:
                     yield table, LockMode.ACCESS_EXCLUSIVE
         case TruncateStatement(cascade=True):
-            rest, seen = [table for name in bound.tables if (table := _table_of(name, names)) is not None], set[int]()
+            rest, seen = [each for name in bound.tables if (each := _table_of(name, names)) is not None], set[int]()
             while rest:
                 seen.add((table := rest.pop()).table_id)
                 yield table, LockMode.ACCESS_EXCLUSIVE
@@ -60,7 +60,7 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
                 rest += [child for child in children if child is not None and child.table_id not in seen]
         case _:
             mode, named = _of_command(bound)
-            yield from [(table, mode) for name in named if (table := _table_of(name, names)) is not None]
+            yield from [(each, mode) for name in named if (each := _table_of(name, names)) is not None]
 
 
 def _of_query(query: WholeQuery, names: Names) -> Iterator[TableMode]:

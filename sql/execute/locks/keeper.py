@@ -25,7 +25,7 @@ import msgspec
 import trio
 
 from dsdb.sql.errors import OutOfMemoryError, SqlError
-from dsdb.sql.execute.locks.lock_rows import LeaseId, LeaseRow, Lock, Queue, Target, decode_lease, decode_queue, put_lease, put_queue
+from dsdb.sql.execute.locks.lock_rows import LeaseId, Lock, LockLease, Queue, Target, decode_lease, decode_queue, put_lease, put_queue
 from dsdb.sql.execute.locks.own_claims import Holder, OwnClaim, note_stored, reconciled
 from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, RowLockedError, Transaction, TransactionRetryError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
@@ -271,7 +271,7 @@ class LockKeeper:
             self._lease = None
             txn.delete(lease.lease_id.key)
         elif renews:
-            put_lease(txn, LeaseRow(lease.lease_id, expiration := Timestamp(now + from_milliseconds(LEASE_MS))))
+            put_lease(txn, LockLease(lease.lease_id, expiration := Timestamp(now + from_milliseconds(LEASE_MS))))
         if changed or renews:
             await txn.commit()
         self.wake_granted(olds, news)

@@ -69,7 +69,7 @@ class LeaseId(NamedTuple):
         return system_key("lock_lease", *self)
 
 
-class LeaseRow(msgspec.Struct, frozen=True, array_like=True):
+class LockLease(msgspec.Struct, frozen=True, array_like=True):
     """A stored lease.  expiration: the deadline of the commits of sessions with locks; is_revoked: its claims are being removed."""
 
     lease_id: LeaseId
@@ -108,7 +108,7 @@ class _QueueRow(msgspec.Struct, frozen=True, array_like=True):
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode_queue = msgspec.msgpack.Decoder(_QueueRow).decode
-_decode_lease = msgspec.msgpack.Decoder(LeaseRow).decode
+_decode_lease = msgspec.msgpack.Decoder(LockLease).decode
 
 
 def with_claim(queue: Queue, claim: Claim) -> Queue:
@@ -155,16 +155,16 @@ async def read_queues(txn: Transaction) -> dict[Target, Queue]:
     return {row.target: row.claims for row in rows}
 
 
-def decode_lease(stored: bytes | None) -> LeaseRow | None:
+def decode_lease(stored: bytes | None) -> LockLease | None:
     """Decode the row of a lease, or its absence."""
     return None if stored is None else _decode_lease(stored)
 
 
-def put_lease(txn: Transaction, row: LeaseRow) -> None:
+def put_lease(txn: Transaction, row: LockLease) -> None:
     """Write a lease."""
     txn.put(row.lease_id.key, _encode(row))
 
 
-async def read_leases(txn: Transaction) -> list[LeaseRow]:
+async def read_leases(txn: Transaction) -> list[LockLease]:
     """Read all leases."""
     return [_decode_lease(value) for _, value in await txn.scan(prefix_span(system_key("lock_lease")))]

@@ -13,8 +13,10 @@ from dsdb.sql.catalog.draft import changed_by_others
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_INVOKER, is_on
 from dsdb.sql.catalog.rights import Access, denied
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import (
     CannotConnectNowError,
+    FeatureNotSupportedError,
     LockNotAvailableError,
     NoActiveTransactionError,
     UnknownOutcomeError,
@@ -68,7 +70,12 @@ class LockPlan:
     def _tables_of(self, name: TableName, execution: Execution) -> Iterator[TableDescriptor]:
         """Yield a table, or a view and all that it reads.  Raises UndefinedTableError, WrongObjectTypeError, InsufficientPrivilegeError."""
         names = self._binder.for_catalog(execution.catalog).names
-        found = names.relation(name) or names.table(name)
+        found = names.relation(name)
+        schema = name[-2] if len(name) > 1 else "pg_catalog" if name[0].startswith("pg_") else ""
+        if found is None and schema in VIRTUAL_SCHEMAS:
+            virtual_table(schema, name[-1])
+            raise FeatureNotSupportedError(f'LOCK TABLE is not supported for the virtual table "{name[-1]}"')
+        found = found or names.table(name)
         if isinstance(found, SequenceDescriptor) or found.is_materialized:
             kind = "sequences" if isinstance(found, SequenceDescriptor) else "materialized views"
             raise WrongObjectTypeError(f'cannot lock relation "{found.name}"', detail=f"This operation is not supported for {kind}.")

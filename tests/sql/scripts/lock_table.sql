@@ -65,6 +65,10 @@ BEGIN; LOCK nope;
 ---
 42P01 relation "nope" does not exist
 
+ROLLBACK; BEGIN; LOCK pg_class;
+---
+0A000 LOCK TABLE is not supported for the virtual table "pg_class"
+
 ROLLBACK; BEGIN; LOCK s;
 ---
 42809 cannot lock relation "s"

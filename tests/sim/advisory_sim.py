@@ -1,6 +1,6 @@
 """Advisory locks and LOCK TABLE in the simulation of whole nodes, with its faults, and with outages that outlast a lease on locks.
 
-    python -m tests.sim.lock_sim FIRST_SEED LAST_SEED
+    python -m tests.sim.advisory_sim FIRST_SEED LAST_SEED
 
 Invariants:
 - No two sessions that are alive believe that they hold conflicting advisory locks, unless the clock of one's node stands still.
@@ -21,7 +21,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.locks.lock_rows import read_leases, read_queues
 from tests.checkers.history import Violation
 from tests.sim import node_sim
-from tests.sim.lock_clients import LockSession, open_session
+from tests.sim.advisory_sessions import LockSession, open_session
 from tests.sim.node_clients import Model
 from tests.sim.node_faults import Faults
 from tests.sim.node_sim import Host, Simulation

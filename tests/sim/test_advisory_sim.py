@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 
-from tests.sim.lock_sim import simulate
+from tests.sim.advisory_sim import simulate
 
 WANTED = {"turns": 30, "tables locked": 2, "session ended by its node": 1, "outage: power": 1, "outage: stopped clock": 1}
 

@@ -1,0 +1,77 @@
+"""Planted faults in advisory locks and table locks (rules 43 and 44), which `advisory_sim` must find: `make mutants`."""
+
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+
+from dsdb.jobs import abandoned_locks
+from dsdb.sql.execute.locks.keeper import LockKeeper
+from dsdb.sql.execute.locks.session_locks import SessionLocks
+from dsdb.sql.execute.locks.watches import Watches
+from dsdb.sql.execute.transactions import session_transaction
+from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+from tests.sim import advisory_sim, node_mutants
+
+
+async def _nothing(*_: object) -> None:
+    """Stand in for a step."""
+
+
+async def _as_wanted(_locks: SessionLocks, _catalog: object, wanted: Timestamp = MAX_TIMESTAMP) -> Timestamp:
+    return wanted
+
+
+def sessions_outlive_their_lease(patch: pytest.MonkeyPatch) -> None:
+    """A node that cannot renew its lease on locks does not end its sessions."""
+    patch.setattr(LockKeeper, "check", lambda _: None)
+
+
+def leases_are_revoked_by_timestamps_alone(patch: pytest.MonkeyPatch) -> None:
+    """A lease on locks is revoked as soon as it has expired, however fast the oracle's time runs."""
+
+    class AllSilent(abandoned_locks.LastBeats[Any]):
+        def __class_getitem__(cls, _: object) -> Any:
+            return cls
+
+        def silent(self, beats: Any, now: float) -> Any:
+            return set(beats)
+
+    patch.setattr(abandoned_locks, "LastBeats", AllSilent)
+
+
+def holders_commit_without_a_deadline(patch: pytest.MonkeyPatch) -> None:
+    """A session commits after its node's lease on locks has expired."""
+    patch.setattr(SessionLocks, "deadline_under", _as_wanted)
+
+
+def claims_of_dead_nodes_stay(patch: pytest.MonkeyPatch) -> None:
+    """A revoked lease is deleted without its claims."""
+    patch.setattr(abandoned_locks.AbandonedLocks, "_remove_claims", _nothing)
+
+
+def open_transactions_ignore_watches(patch: pytest.MonkeyPatch) -> None:
+    """A transaction that wrote a table before its watch stores no lock, and commits without one."""
+    patch.setattr(Watches, "sessions", property(lambda _: tuple, lambda *_: None), raising=False)
+    patch.setattr(session_transaction, "take_implicit", _nothing)
+    patch.setattr(SessionLocks, "deadline_under", _as_wanted)
+
+
+@dataclass(frozen=True)
+class LockMutant(node_mutants.Mutant):
+    """A fault that the clients of `advisory_sim` show."""
+
+    def run(self, seed: int) -> None:
+        advisory_sim.simulate(seed, faults=self.faults)
+
+
+MUTANTS = tuple(
+    LockMutant(plant, ("transfer",), seeds=40)
+    for plant in (
+        sessions_outlive_their_lease,
+        leases_are_revoked_by_timestamps_alone,
+        holders_commit_without_a_deadline,
+        claims_of_dead_nodes_stay,
+        open_transactions_ignore_watches,
+    )
+)
