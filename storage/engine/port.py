@@ -41,6 +41,11 @@ KeysAndValues: TypeAlias = tuple[list[bytes], list[bytes]]
 
 SCAN_CHUNK_ROWS = 2048
 """Rows in a chunk of a scan.  The caller needs about 2 ms for them, and nothing may hold the GIL for more than 20 ms."""
+SINGLE_ROWS = 32
+"""Number of rows that a scan of RocksDB reads one by one.  For more rows its fast iterator is cheaper, with the check at its end.
+
+A reader that asks for chunks of at most so many rows will probably stop early, so its scan has no fast iterator.
+"""
 SCAN_CHUNK_BYTES = 1 << 20
 """Approximate bytes of values in a chunk.  Chunks of large rows have fewer rows."""
 

@@ -18,14 +18,9 @@ from typing import Final, cast
 import rocksdict
 from rocksdict import Rdict, ReadOptions
 
-from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, KeysAndValues
+from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SINGLE_ROWS, KeysAndValues
 from dsdb.storage.errors import CorruptionError
 
-SINGLE_ROWS = 32
-"""Number of rows that a scan reads one by one.  For more rows the fast iterator is cheaper, with the check at its end.
-
-A reader that asks for chunks of at most so many rows will probably stop early, so its scan has no fast iterator.
-"""
 SLICE_ROWS = 512
 """Rows that are read at once, before their size is checked."""
 
@@ -110,6 +105,9 @@ def read_singly(
         value: bytes = iterator.value()
         values.append(value)
         size += len(value)
+        if reverse and key == start:
+            # The iterator has no lower bound, so it would step over all deleted entries below.
+            return keys, values, True
         move()
     iterator.status()
     return keys, values, True

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import hypothesis.strategies as st
 import pytest
+import rocksdict
 from hypothesis import HealthCheck, Phase, given, settings
 
 from dsdb.storage import mvcc
@@ -23,6 +24,7 @@ from dsdb.storage.columnar.scans.regions import NO_WRITES
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
+from dsdb.storage.engine import rocksdb_reads
 from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Engine, Family, KeysAndValues, Reader, WriteBatch
@@ -408,6 +410,27 @@ def test_a_scan_seeks_over_the_old_versions_of_a_key(read: Callable[[Table, Coun
     newest = codec.encode((versions - 1,))
     assert read(table, counter) == {all_rows: [newest] * 2, refresh: None}.get(read, [newest])
     assert counter.entries < FEW + (2048 if read in (all_rows, refresh) else 0)
+    engine.close()
+
+
+def test_a_scan_backwards_stops_before_the_entries_that_rocksdb_has_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def limited() -> rocksdict.ReadOptions:
+        options = total_order()
+        options.set_max_skippable_internal_keys(FEW)
+        return options
+
+    total_order = rocksdb_reads.total_order
+    engine = RocksEngine.open(tmp_path / "store", create=True)
+    table = Table(engine)
+    table.put(range(1000), deletes=True)
+    table.fold()
+    table.put(range(1000, 1100), deletes=True)
+    table.put(range(1100, 1150))
+    rows = values_of(table.rows().scan(ALL, View(table.clock)))
+    table.write(lambda _, batch: mvcc.collect_garbage(engine, batch, ALL, table.clock, versions_max=1000), [engine])
+    # From now on, an iterator fails if it steps over many deleted entries.
+    monkeypatch.setattr(rocksdb_reads, "total_order", limited)
+    assert values_of(table.rows().scan(ALL, View(table.clock), reverse=True)) == rows[::-1]
     engine.close()
 
 

@@ -84,12 +84,15 @@ class KnownDeadSpans(NamedTuple):
         if start < end:
             yield Span(start, end)
 
-    def is_hole(self, span: Span) -> bool:
-        """Return whether dead spans touch a span at both ends."""
-        places = _overlapping(self.spans, *span)
-        if places.start == 0 or places.stop == len(self.spans):
-            return False
-        return self.spans[places.start - 1].end == span.start and self.spans[places.stop].start == span.end
+    def starts_at(self, key: bytes) -> bool:
+        """Return whether a dead span starts at a key."""
+        at = bisect_left(self.spans, key, key=_start_of)
+        return at < len(self.spans) and self.spans[at].start == key
+
+    def ends_at(self, key: bytes) -> bool:
+        """Return whether a dead span ends at a key."""
+        at = bisect_left(self.spans, key, key=_end_of)
+        return at < len(self.spans) and self.spans[at].end == key
 
 
 class DeadSpans:

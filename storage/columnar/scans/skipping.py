@@ -13,6 +13,8 @@ Not here: keeping dead spans valid (`caches.dead_spans`).
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import compress
+from operator import ne
 
 import numpy as np
 
@@ -20,10 +22,10 @@ from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
 from dsdb.storage.columnar.caches.dead_spans import DeadSpan, KnownDeadSpans
-from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, KeysAndValues, Reader
+from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, SINGLE_ROWS, KeysAndValues, Reader
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
-from dsdb.storage.versions import DELTA, INTENT, NO_USER_KEY, SUFFIX_BYTES, SUFFIXES_END, TOMBSTONE, suffix_ts, version_suffix
+from dsdb.storage.versions import DELTA, INTENT, NO_USER_KEY, SUFFIX_BYTES, SUFFIXES_END, TOMBSTONE, suffix_ts, user_key_of, version_suffix
 
 GROWTH = 8
 """After this number of chunks, a scan goes on with chunks that are this many times as large."""
@@ -41,7 +43,12 @@ class Skipping:
     def entries(self, reader: Reader, span: Span, *, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
         """Implement `mvcc.EntrySource`.  Chunks without intents may grow beyond `chunk_rows`."""
         finder = _RunFinder(self._known, self._blocks, span, self._oldest_visible, reverse=reverse)
-        for engine_keys, stored in self._chunks(reader, mvcc.engine_span(reader, span), reverse, chunk_rows):
+        rest, first_rows = mvcc.engine_span(reader, span), chunk_rows
+        if reverse and self._known.ends_at(span.start):
+            # The engine may have many deleted entries below.  It steps over them unless the scan starts at a key and reads small chunks.
+            lowest = reader.first(DELTA, *rest)
+            rest, first_rows = Span(rest.end if lowest is None else lowest[0], rest.end), min(chunk_rows, SINGLE_ROWS)
+        for engine_keys, stored in self._chunks(reader, rest, reverse, first_rows):
             if len(stored) <= chunk_rows or max(stored) < INTENT:
                 yield engine_keys, stored
             else:
@@ -96,7 +103,7 @@ class _RunFinder:
         """The least suffix of their tombstones."""
         self._continues = False
         """The run continues one that was added, so it is added however short it is."""
-        self._is_hole = bool(known.spans) and known.is_hole(span)
+        self._is_hole = bool(known.spans) and known.ends_at(span.start) and known.starts_at(span.end)
         """The run may still fill the gap between two dead spans, which saves a seek however short it is."""
         self._key = NO_USER_KEY
         """The key of the last entry."""
@@ -105,9 +112,8 @@ class _RunFinder:
 
     def take(self, engine_keys: Sequence[bytes], stored: Sequence[bytes]) -> None:
         """Examine the next chunk."""
-        is_open = self._deleted or self._continues or self._is_hole
-        if not is_open and len(stored) > self._keys_min and stored.count(TOMBSTONE) < self._keys_min // 4:
-            # Nearly always there are few tombstones, which one pass in C finds.
+        is_open = self._deleted or self._continues or self._is_hole or (self._reverse and self._last[1] == TOMBSTONE)
+        if not is_open and not self._may_have_run(engine_keys, stored):
             self._key, self._last = engine_keys[-1][:-SUFFIX_BYTES], (engine_keys[-1], stored[-1])
             self._edge = key_after(self._key)
             return
@@ -127,6 +133,16 @@ class _RunFinder:
             bound = self._deleted[-1] if reverse else key_after(self._deleted[-1])
             self._add(bound)
             self._edge, self._deleted, self._newest, self._continues = bound, [], SUFFIXES_END, True
+
+    def _may_have_run(self, engine_keys: Sequence[bytes], stored: Sequence[bytes]) -> bool:
+        """Return whether a chunk may have a run, or begin one.  This takes passes in C, and nearly always only the first."""
+        tombstones = stored.count(TOMBSTONE)
+        if tombstones < self._keys_min:
+            # A run may need many small chunks.
+            return tombstones > 0 and len(stored) < GROWTH * self._keys_min
+        keys = list(map(user_key_of, engine_keys))
+        is_first = map(ne, keys, [*keys[1:], NO_USER_KEY] if self._reverse else [NO_USER_KEY, *keys])
+        return b"\x01" * self._keys_min in bytes(map(TOMBSTONE.__eq__, compress(stored, is_first)))
 
     def finish(self) -> None:
         """End the last run at the end of the span."""
