@@ -14,6 +14,7 @@ from pathlib import Path
 import click
 
 import dsdb
+from bench.sides.port import end_servers_on_sigterm
 from dsdb.cli.processes import ProcessCluster
 from dsdb.driver.connection import Connection
 
@@ -53,6 +54,7 @@ def measure(cluster: ProcessCluster, connections: Sequence[Connection], turns: i
 @click.option("--clients", type=click.IntRange(min=1), multiple=True, default=(1, 8), show_default=True)
 def main(turns: int, clients: Sequence[int]) -> None:
     """Compare the tables on each node."""
+    end_servers_on_sigterm()
     with tempfile.TemporaryDirectory(prefix="dsdb-bench-") as directory, ProcessCluster(Path(directory)) as cluster:
         cluster.wait_replicated(3)
         with dsdb.connect(cluster.url, autocommit=True) as connection:

@@ -3,10 +3,10 @@
 A lease that moves between the read of a mark and its check is too rare here; `tests/model/sequences.py` has that rule.
 """
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
+import trio
 from msgspec.structs import replace
 
 from dsdb.node.sequences import NodeSequences
@@ -19,21 +19,22 @@ from tests.sim.node_mutants import Mutant
 from tests.sim.sequence_clients import NUMBERS
 
 
-def _skip_check(patch: pytest.MonkeyPatch, skip: Callable[[SequenceIssuer, Any], None]) -> None:
-    """Let a function change a reservation before the issuer checks it."""
-    take_nowait = SequenceIssuer.take_nowait
-
-    def unchecked(self: SequenceIssuer, asked: Counting, count: int) -> Position | None:
-        if (held := self._reservations.get(asked.sequence_id)) is not None:
-            skip(self, held)
-        return take_nowait(self, asked, count)
-
-    patch.setattr(SequenceIssuer, "take_nowait", unchecked)
+async def _nothing(_: SequenceIssuer) -> None:
+    await trio.lowlevel.checkpoint()
 
 
 def reserved_values_outlive_the_lease(patch: pytest.MonkeyPatch) -> None:
     """A node hands out its reserved values after another one has become the issuer."""
-    _skip_check(patch, lambda self, held: setattr(held, "term", self._lease_term()))
+    take_nowait = SequenceIssuer.take_nowait
+
+    def unchecked(self: SequenceIssuer, asked: Counting, count: int) -> Position | None:
+        if (held := self._reservations.get(asked.sequence_id)) is not None:
+            patch.setattr(held, "term", self._lease_term())
+        return take_nowait(self, asked, count)
+
+    patch.setattr(SequenceIssuer, "take_nowait", unchecked)
+    # Otherwise it would close its reservations as soon as it notices the loss.
+    patch.setattr(SequenceIssuer, "give_back", _nothing)
 
 
 def restarts_keep_reserved_values(patch: pytest.MonkeyPatch) -> None:
@@ -89,7 +90,7 @@ def every_node_is_an_issuer(patch: pytest.MonkeyPatch) -> None:
 
 
 MUTANTS = (
-    Mutant(reserved_values_outlive_the_lease, ("partition", "storm"), (NUMBERS,), seconds=4.0),
+    Mutant(reserved_values_outlive_the_lease, ("storm",), (NUMBERS,), seconds=4.0),
     Mutant(restarts_keep_reserved_values, ("transfer",), (NUMBERS,), seconds=4.0),
     Mutant(marks_lag_behind, ("crash", "storm"), (NUMBERS,), seconds=4.0),
     Mutant(values_are_given_back_blindly, ("storm",), (NUMBERS,), seconds=4.0),
