@@ -24,6 +24,7 @@ from dsdb.kv.lock_requests import LockWait, mode_of_write
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTransactionStateError
 from dsdb.sql.notifications import Notification
 from dsdb.sql.ports import (
+    DeadlineExceededError,
     PortError,
     TransactionRetryError,
     TransactionState,
@@ -39,6 +40,7 @@ from dsdb.txn.flushing import BLOCKED_MAX, FlushedWrites
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.marked_reader import MarkedReader
+from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
 from dsdb.txn.port_errors import (
     deadline_exceeded,
 )
@@ -214,11 +216,19 @@ class KvTransaction(TxnReads, eq=False):
         return committed_at
 
     async def _commit_notifying(self, notifications: list[Notification], deadline: Timestamp | None, may_wait: bool) -> Timestamp:
+        limit_ms = FIRST_TRY_MS if self._flushed is None else COMMIT_MS
         while True:
             await self._raise_commit_ts()
             before_row = self._buffer.savepoint()
             try:
-                return await self._services.notifier.commit(self, notifications, deadline)
+                return await self._services.notifier.commit(self, notifications, deadline, limit_ms)
+            except DeadlineExceededError:
+                if limit_ms == COMMIT_MS:
+                    raise
+                # The attempt has ended without effect.  Another one takes over its reads and writes (rule 41).
+                self._buffer.rollback_to(before_row)
+                self._start_ts, limit_ms = self.start_ts, COMMIT_MS
+                self.attempt, self._locks, self._is_committing = self._services.new_attempt(), None, False
             except WriteBlockedError:
                 # The key of the row has the deadline of this try, which a wait may outlast.
                 self._buffer.rollback_to(before_row)
@@ -226,7 +236,7 @@ class KvTransaction(TxnReads, eq=False):
                     for notification in notifications:
                         self.defer(notification)
                     raise
-            await self._before_commit(self.lock_writes())
+                await self._before_commit(self.lock_writes())
 
     async def _raise_commit_ts(self) -> None:
         """Make the commit lie above all that has ended so far, also a LISTEN or another notifier (rule 45).  Raises PortError, SqlError."""

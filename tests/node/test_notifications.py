@@ -6,6 +6,7 @@ import trio
 from dsdb.env import Address
 from dsdb.sql.execute.notifications import listeners
 from dsdb.storage.timestamp import MIN_TIMESTAMP
+from dsdb.txn import transaction
 from dsdb.txn.notifications import delivery, removal, rows, sending
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.session.postgres_client import SYNC, Client, bind, execute, parse, query, shown
@@ -105,6 +106,21 @@ def test_what_runs_again_notifies_once(mode: str) -> None:
         await run(bob, "UPDATE t SET n = 1 WHERE id = 2")
         assert await run(ann, "COMMIT") == ["A a first", "A a rows: 2"]
         assert not await heard(ann, 2)
+
+    simulate(body)
+
+
+def test_a_commit_that_misses_its_first_deadline_is_repeated(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transaction, "FIRST_TRY_MS", -1)
+
+    async def body(hosts: Hosts) -> None:
+        (host,) = await cluster(hosts, 1)
+        ann = await connect(hosts, host)
+        await run(ann, "LISTEN a", "CREATE TABLE t (id INT PRIMARY KEY, n INT)", "INSERT INTO t VALUES (1, 0)")
+        for text in ("UPDATE t SET n = n + 1", "CREATE TABLE u ()", "SELECT FROM t WHERE false"):
+            assert await run(ann, f"BEGIN; {text}; NOTIFY a; COMMIT") == ["A a"]
+        assert await run(ann, "SELECT n FROM t") == ["D 1"]
+        assert len(await host.parts.transactions.begin().scan(rows.rows_after(MIN_TIMESTAMP))) == 3
 
     simulate(body)
 

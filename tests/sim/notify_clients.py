@@ -21,6 +21,7 @@ import trio
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import SqlError, UnknownOutcomeError
+from dsdb.txn import transaction
 from dsdb.txn.notifications import delivery, removal, rows
 from tests.checkers.history import Violation
 from tests.sim.rare_events import Hooks
@@ -42,7 +43,8 @@ def split_tallies(chance: random.Random) -> str:
 
 
 def remove_rows_soon(hooks: Hooks) -> None:
-    """Keep the rows of notifications so briefly that faults outlast them."""
+    """Keep the rows of notifications so briefly that faults outlast them, and let many first tries of commits be late."""
+    hooks.wrap(transaction, "FIRST_TRY_MS", lambda _: 40)
     hooks.wrap(rows, "KEPT_MS", lambda _: 2_500)
     hooks.wrap(removal, "INTERVAL_S", lambda _: 0.3)
     hooks.wrap(delivery, "POLL_S", lambda _: 0.5)

@@ -26,7 +26,7 @@ def notification_keys_precede_their_commit(patch: pytest.MonkeyPatch) -> None:
     """The key of a row has the time at which the commit began, so listeners may have passed it."""
 
     def key(deadline: Timestamp, attempt: bytes) -> bytes:
-        return rows.row_key(Timestamp(deadline - from_milliseconds(sending.ALONE_MS)), attempt)
+        return rows.row_key(Timestamp(deadline - from_milliseconds(sending.FIRST_TRY_MS)), attempt)
 
     patch.setattr(sending, "row_key", key)
 

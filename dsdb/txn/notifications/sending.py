@@ -18,9 +18,9 @@ from dsdb.storage.timestamp import Timestamp, from_milliseconds, to_milliseconds
 from dsdb.txn.notifications.rows import KEPT_MS, encode_row, kept_from, row_key
 
 COMMIT_MS = 10_000
-"""Time limit of a commit with other writes: that of a catalogue's lease."""
-ALONE_MS = 2_000
-"""Time limit of a commit without other writes, which can be repeated.  Each read passes its row for so long."""
+"""Time limit of a commit that cannot be repeated: that of a catalogue's lease."""
+FIRST_TRY_MS = 1_000
+"""Time limit of a commit that can be repeated.  Each read passes its row for so long."""
 STORED_BYTES_MAX = 128 << 20
 """Size of the rows that a gateway may write within `KEPT_MS`."""
 NAMED_CHANNELS_MAX = 16
@@ -52,13 +52,13 @@ class NotificationSender:
         oldest = to_milliseconds(kept_from(self._latest())) // 1000
         return sum([size for second, size in list(self._written) if second >= oldest]) / STORED_BYTES_MAX
 
-    async def commit(self, txn: Transaction, notifications: Sequence[Notification], deadline: Timestamp | None) -> Timestamp:
+    async def commit(self, txn: Transaction, notifications: Sequence[Notification], deadline: Timestamp | None, limit_ms: int) -> Timestamp:
         """Commit a transaction that has just taken a timestamp, with notifications.  Raises as its `commit` does, and ProgramLimitError."""
-        value, now, state = encode_row(notifications), self._latest(), txn.describe()
+        value, now = encode_row(notifications), self._latest()
         self._count(len(value) + COMMAND_BYTES, now)
-        limit = Timestamp(now + from_milliseconds(COMMIT_MS if state.writes else ALONE_MS))
+        limit = Timestamp(now + from_milliseconds(limit_ms))
         deadline = limit if deadline is None else min(deadline, limit)
-        txn.put(row_key(deadline, state.attempt), value)
+        txn.put(row_key(deadline, txn.describe().attempt), value)
         ts = await txn.commit(deadline=deadline, may_wait=False)
         channels = tuple(dict.fromkeys([notification.channel for notification in notifications]))
         self._announce(Announcement(ts, channels if len(channels) <= NAMED_CHANNELS_MAX else None))
