@@ -63,7 +63,7 @@ class LockClients(LevelClients):
 
         async def act(txn: KvTransaction) -> None:
             await txn.get_locked([gate], strength=LockStrength.SHARE)
-            await self._try_signs(txn, signs, timeout_s)
+            await self._try_signs(txn, signs, timeout_s, pause_s)
             for number, strength, is_appended in steps:
                 key = LIST_KEYS[number]
                 found = decode_list((await txn.get_locked([key], strength=strength))[0][1])
@@ -86,14 +86,18 @@ class LockClients(LevelClients):
                     raise Violation(f"a transaction with all its locks restarts without a deadlock: {error}") from error
                 raise
 
-        await self._transact("lists", client, record, judged, 3 * pause_s)
+        await self._transact("lists", client, record, judged, 6 * pause_s)
 
-    async def _try_signs(self, txn: KvTransaction, signs: list[tuple[bytes, LockStrength]], timeout_s: float | None) -> None:
+    async def _try_signs(
+        self, txn: KvTransaction, signs: list[tuple[bytes, LockStrength]], timeout_s: float | None, pause_s: float
+    ) -> None:
         """Lock keys and release them again, so that waits end although nobody commits."""
         savepoint = txn.savepoint()
         with suppress(RowLockedError):
             for sign, strength in signs:
                 await txn.get_locked([sign], strength=strength, timeout_s=timeout_s)
+                await trio.sleep(pause_s)
+        await trio.sleep(pause_s)
         txn.rollback_to(savepoint)
         txn.unlock_after(savepoint)
 

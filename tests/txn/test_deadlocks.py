@@ -1,0 +1,133 @@
+"""The search for deadlocks across three nodes whose messages take 1 ms (rule 30)."""
+
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
+from typing import Any, cast
+
+import pytest
+import trio
+import trio.testing
+
+from dsdb.kv.ids import NodeId
+from dsdb.rpc import Peers
+from dsdb.storage.timestamp import Timestamp
+from dsdb.store.concurrency.wait_graph import Blockers, WaitGraph, session_party
+from dsdb.txn.locking.deadlocks import DeadlockDetector, WaitsRequest
+
+NODES = [NodeId(number) for number in (1, 2, 3)]
+
+
+def attempt(age: int) -> bytes:
+    return b"%016d" % age
+
+
+class Nodes:
+    """The graphs and detectors of all nodes, and the network between them."""
+
+    def __init__(self) -> None:
+        self.graphs = {node: WaitGraph() for node in NODES}
+        self.sessions: list[tuple[bytes, bytes]] = []
+        self.has_older_nodes = False
+        self.detectors = {
+            node: DeadlockDetector(
+                self.graphs[node],
+                node,
+                cast(Peers, self),
+                nodes=lambda: NODES,
+                has_older_nodes=lambda: self.has_older_nodes,
+                sessions=lambda: self.sessions,
+            )
+            for node in NODES
+        }
+        self.calls = 0
+        self.before_answer: Callable[[], None] = lambda: None
+        self.victims: list[bytes] = []
+
+    def connect_nowait(self, _: NodeId) -> None:
+        pass
+
+    def is_connected(self, _: NodeId) -> bool:
+        return True
+
+    async def call(self, node: NodeId, _: object, request: WaitsRequest, *, timeout_s: float) -> Any:
+        self.calls += 1
+        await trio.sleep(0.001)
+        self.before_answer()
+        reply = await self.detectors[node].serve(request)
+        await trio.sleep(0.001)
+        return reply
+
+    def wait(self, node: int, waiter: bytes, age: int, blocker: bytes, *, is_soft: bool = False) -> ExitStack:
+        """Begin a wait, which ends when the result is closed."""
+        stack, graph = ExitStack(), self.graphs[NodeId(node)]
+        blockers = Blockers((blocker,), is_soft)
+        stack.enter_context(graph.waiting(waiter, Timestamp(age), "tuple", lambda: blockers, lambda: self.victims.append(waiter)))
+        return stack
+
+
+def on_nodes(body: Callable[[Nodes], Awaitable[None]]) -> None:
+    async def run() -> None:
+        nodes = Nodes()
+        async with trio.open_nursery() as nursery:
+            for detector in nodes.detectors.values():
+                await nursery.start(detector.run)
+            await body(nodes)
+            nursery.cancel_scope.cancel()
+
+    trio.run(run, clock=trio.testing.MockClock(autojump_threshold=0))
+
+
+@pytest.mark.parametrize(("soft", "victim"), [(None, 3), (1, 1)])
+def test_a_cycle_over_three_nodes_loses_its_soft_wait_or_its_youngest_and_no_other(soft: int | None, victim: int) -> None:
+    async def body(nodes: Nodes) -> None:
+        with nodes.wait(1, attempt(9), 9, attempt(1)), ExitStack() as waits:
+            for age in (3, 1, 2):
+                await trio.sleep(2)
+                waits.enter_context(nodes.wait(age, attempt(age), age, attempt(age % 3 + 1), is_soft=age == soft))
+            await trio.sleep(0.05)
+            assert nodes.victims == [attempt(victim)]
+            await trio.sleep(2)
+            assert nodes.victims == [attempt(victim)]
+
+    on_nodes(body)
+
+
+def test_waits_that_never_existed_together_have_no_victim() -> None:
+    async def body(nodes: Nodes) -> None:
+        with nodes.wait(1, attempt(1), 1, attempt(2)) as first, ExitStack() as second:
+
+            def turn_around() -> None:
+                # Node 1 has noted its own wait, and no other node has answered yet.
+                nodes.before_answer = lambda: None
+                first.close()
+                second.enter_context(nodes.wait(2, attempt(2), 2, attempt(1)))
+
+            nodes.before_answer = turn_around
+            await trio.sleep(2)
+            assert (len(nodes.graphs[NODES[1]]), nodes.victims) == (1, [])
+
+    on_nodes(body)
+
+
+def test_a_session_and_its_attempt_are_one_party() -> None:
+    async def body(nodes: Nodes) -> None:
+        one, two = session_party(1), session_party(2)
+        nodes.sessions = [(attempt(1), one), (attempt(2), two)]
+        with nodes.wait(1, one, 1, two), nodes.wait(2, attempt(2), 2, attempt(1)):
+            await trio.sleep(0.05)
+            assert nodes.victims == [attempt(2)]
+
+    on_nodes(body)
+
+
+def test_a_busy_queue_costs_few_messages_and_older_nodes_get_none() -> None:
+    async def body(nodes: Nodes) -> None:
+        for has_older_nodes, calls_max in ((False, 60), (True, 0)):
+            nodes.has_older_nodes, nodes.calls = has_older_nodes, 0
+            for age in range(1, 500):
+                with nodes.wait(1, attempt(age), age, attempt(age - 1)):
+                    await trio.sleep(0.002)
+            await trio.sleep(1)
+            assert nodes.calls <= calls_max
+
+    on_nodes(body)
