@@ -45,10 +45,15 @@ class LockClients(LevelClients):
 
     async def _write_gates(self, client: int) -> None:
         gates = self._chance.sample(GATES, self._chance.choice((1, 1, 2)))
+        locked = self._chance.sample(LIST_KEYS[:LOCKED_LISTS], self._chance.choice((0, 0, 2)))
 
         async def act(txn: KvTransaction) -> None:
             for gate in gates:
                 txn.put(gate, ROW)
+            for key in locked:
+                # Others wait for these intents, which have no locks, while it waits for them.
+                await txn.flush()
+                await txn.get_locked([key])
 
         await self._transact("lockers", client, self.records["lockers"].begin(client), act, 0.0)
 
@@ -56,7 +61,7 @@ class LockClients(LevelClients):
         chance = self._chance
         numbers = chance.sample(range(LOCKED_LISTS), chance.choice((1, 2, 2, 3)))
         steps = [(number, LockStrength(chance.randint(1, 3)), chance.random() < 0.6) for number in numbers]
-        gate, pause_s = chance.choice(GATES), chance.choice((0, 0.002, 0.02, 0.08))
+        (gate, last_gate), pause_s = chance.sample(GATES, 2), chance.choice((0, 0.002, 0.02, 0.08))
         signs = [(sign, LockStrength(chance.randint(0, 3))) for sign in chance.sample(SIGNS, chance.choice((0, 2, 2)))]
         timeout_s = chance.choice((None, 0.003, 0.02))
         record = self.records["lists"].begin(client)
@@ -75,6 +80,7 @@ class LockClients(LevelClients):
                     txn.put(key, encode((*found, record.number)))
                     if txn.is_full:
                         await txn.flush()
+            await txn.get_locked([last_gate], strength=LockStrength.SHARE)
 
         async def judged(txn: KvTransaction) -> None:
             try:

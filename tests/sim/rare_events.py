@@ -19,7 +19,7 @@ import trio
 from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.intent_requests import RecordReply, TxnStatus
 from dsdb.kv.requests import BumpReply
-from dsdb.node import parts
+from dsdb.node import parts, served_methods
 from dsdb.sql.bind.writes import actions
 from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState
@@ -227,7 +227,7 @@ class Hooks:
 
             return wrapped
 
-        self.wrap(parts, "serve_catalog_renew", renew_catalog)
+        self.wrap(served_methods, "serve_catalog_renew", renew_catalog)
 
     def _count(self, name: str, is_so: bool = True) -> None:
         if is_so:
