@@ -55,6 +55,10 @@ class CallRecord(msgspec.Struct, eq=False):
                 self._earlier.setdefault(call, deque()).extendleft(reversed(results))
         self._made, self.results = {}, 0
 
+    def restart_transaction(self) -> None:
+        """Prepare the next run of a statement in a new transaction, which makes all calls again except those of sequences."""
+        self.restart({call[0] for call in self._made} - {"nextval", "setval"})
+
     def has_unused_effects(self) -> bool:
         """Tell whether an earlier run had an effect that this one lacks."""
         return any(results and call[0] not in _VOLATILE for call, results in self._earlier.items())

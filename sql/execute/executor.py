@@ -24,6 +24,7 @@ import trio
 
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.effects import ROW_STATEMENTS, check_reads_only, is_always_serializable, runs_in_block, writes_rows
+from dsdb.sql.call_record import CallRecord
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
     CannotConnectNowError,
@@ -152,6 +153,7 @@ class StatementExecutor:
         """Run a statement in transactions of its own until one succeeds."""
         past = None if statement.as_of is None else await self._past(session, statement.as_of)
         start_ts: Timestamp | None = None
+        calls = CallRecord()
         services, attempt, spent_s, needs_block = self._services, 0, 0.0, False
         while attempt < ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX:
             began = services.clock()
@@ -162,6 +164,7 @@ class StatementExecutor:
             try:
                 catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
                 session.statement_txn, execution = txn, Execution(services, session, catalog, catalog, txn)
+                execution.calls = calls
                 try:
                     return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
                 except (TransactionRetryError, DeadlineExceededError):
@@ -185,6 +188,7 @@ class StatementExecutor:
             if needs_block:
                 return await self._transactions.run_alone(session, statement, parameters)
             start_ts = txn.start_ts
+            calls.restart_transaction()
         raise SerializationError(
             f"could not serialize access: {tables_in([statement])} changed by others at each of {attempt} attempts",
             hint="Run the statement again.",

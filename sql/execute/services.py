@@ -273,7 +273,7 @@ class Execution(msgspec.Struct, eq=False):
     """Schema changes of the open transaction, including those of this statement."""
     own_sequences: OwnSequences | None = None
     calls: CallRecord | None = None
-    """In a block: answers the calls that an earlier run of the statement has made."""
+    """Answers the calls that an earlier run of the statement has made."""
     notices: list[Notice] = []
     """Messages for the client."""
     unchecked_keys: ChangedKeys | None = None
@@ -448,7 +448,7 @@ class Execution(msgspec.Struct, eq=False):
         """Return a sequence with its latest committed generation, because a restart acts at once, also on open transactions."""
         catalogs = self.services.catalogs
         if catalogs.is_old:
-            # After an idle time the statement would also run again for its expired lease, and lose these values.
+            # An idle node may have missed a restart.
             await catalogs.renew()
         change = None if self.draft is None else self.draft.changes.get(("sequence", sequence.sequence_id))
         if change is not None and isinstance(change[0], SequenceDescriptor):

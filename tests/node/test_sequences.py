@@ -17,6 +17,7 @@ from dsdb.sql.execute.sequences.counting import Counting, SequenceLimitError
 from dsdb.sql.execute.sequences.issuer import AHEAD_MIN, SequenceRequest
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.ports import AmbiguousCommitError
+from dsdb.storage.timestamp import MIN_TIMESTAMP
 from tests.node.hosts import Host, Hosts, copied, has_replicas, simulate, until
 from tests.sim.node_clients import all_rows
 
@@ -51,7 +52,11 @@ def test_only_a_crash_leaves_a_gap() -> None:
         one, two, three = nodes = await three_nodes(hosts)
         assert await each(nodes * 2, INSERT) == [1, 2, 3, 4, 5, 6]
         await trio.sleep(12)  # the leases of the catalogue expire
-        assert await each(nodes, INSERT) == [7, 8, 9]
+        assert await each([one, two], INSERT) == [7, 8]
+        # A statement that runs again, here because its lease has ended early, keeps its value.
+        assert two.parts.leases.newest is not None
+        two.parts.leases.newest.lease_expiration = MIN_TIMESTAMP
+        assert await run(two, INSERT) == 9
         await one.parts.store.serve(TransferLeaseRequest(SYSTEM_RANGE, two.parts.identity.store_id))
         await trio.sleep(1)
         assert await each(nodes, INSERT) == [10, 11, 12]
