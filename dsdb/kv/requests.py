@@ -140,6 +140,8 @@ class CommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The first timestamp of the transaction's first attempt, or None if this is the first."""
     holds_locks: bool = False
     """Other transactions may be waiting for this one (rule 30)."""
+    lows: tuple[tuple[bytes, Timestamp], ...] = ()
+    """Written keys that must have no version above a timestamp before `read_ts` (rule 36).  Older nodes would ignore this."""
 
 
 class CommitReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

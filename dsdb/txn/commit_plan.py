@@ -1,10 +1,12 @@
 """The input of a commit: the writes and reads of one attempt, fixed when the client asks for the commit; and the refresh of its reads."""
 
+from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 import msgspec
 
+from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.requests import ReadReply, ReadRequest, RefreshRequest, Write
@@ -38,6 +40,8 @@ class CommitPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Other transactions may be waiting for this one."""
     present: tuple[bytes, ...] = ()
     """Keys that had rows at read_ts, and must have rows at the commit timestamp (rule 38).  Ascending; none of them is written."""
+    lows: tuple[tuple[bytes, Timestamp], ...] = ()
+    """Written keys, ascending, that are yet to be refreshed from an earlier timestamp up to read_ts (rule 36)."""
 
 
 async def refresh(sender: Sender, counters: TxnCounters, plan: CommitPlan, spans: tuple[Span, ...] | list[Span], high: Timestamp) -> None:
@@ -61,6 +65,19 @@ async def refresh(sender: Sender, counters: TxnCounters, plan: CommitPlan, spans
         await all_hold(sender, [partial(refresh_present, sender, plan.attempt, plan.present, high), *([refresh_spans] if spans else [])])
     else:
         await refresh_spans()
+
+
+async def refresh_from_lows(sender: Sender, attempt: AttemptId, checks: Sequence[tuple[Span, Timestamp]], high: Timestamp) -> None:
+    """Refresh disjoint, ascending spans, each from its own low (rule 36).  Raises KvError, such as Conflict."""
+    starts = [span.start for span, _ in checks]
+
+    def make(desc: RangeDescriptor, group: tuple[Span, ...]) -> RefreshRequest:
+        # The spans of a group are cut at the bounds of ranges.
+        lows = tuple([checks[bisect_right(starts, span.start) - 1][1] for span in group])
+        return RefreshRequest(desc.range_id, attempt, group, min(lows), high, lows)
+
+    spans = [span for span, _ in checks]
+    await sender.send_by_range(spans, sender.router.group_spans_by_range, make, items_max=REFRESH_SPANS_MAX, is_reading=True)
 
 
 async def refresh_present(sender: Sender, attempt: AttemptId, keys: Sequence[bytes], high: Timestamp) -> None:

@@ -429,6 +429,7 @@ class TxnReads(TxnWrites, eq=False):
             read_age_s=0.0 if snapshot.ts is None else self._sender.now() - snapshot.taken_at_s,
             reads=reads.merged(),
             present=tuple(sorted(reads.present)) if reads.present else (),
+            lows=snapshot.lows,
             deadline=deadline,
             start_ts=self.start_ts,
             holds_locks=self._locks is not None and self._locks.holds_any,

@@ -280,7 +280,7 @@ class KvTransaction(TxnReads, eq=False):
     async def _settle(self, weak: WeakLevel) -> ReadSnapshot:
         """Return the reads that the commit must refresh, all at one timestamp.  Raises PortError, SqlError."""
         try:
-            return await weak.settle(self._sender, self._services.counters, self.attempt)
+            return await weak.settle(self._sender, self._services.counters, self.attempt, may_carry=not self._services.has_older_nodes())
         except KvError as error:
             raise self.port_error(error) from error
 

@@ -36,7 +36,7 @@ class Attempt:
     __slots__ = (
         *("anchor", "client", "commit_ts", "first_ts", "id", "ignored", "laid", "may_be_staged", "misread", "read_ts", "reads", "seq"),
         *("mark", "spans", "statements", "was_one", "writes"),
-        *("checked", "checks", "latest", "level", "present", "savepoint", "since", "snapshots"),
+        *("checked", "checks", "latest", "level", "lows", "present", "savepoint", "since", "snapshots"),
     )
 
     def __init__(self, attempt: AttemptId, client: Any) -> None:
@@ -72,6 +72,8 @@ class Attempt:
         """key → (low, sequence) of an existence check that found a row."""
         self.checks: dict[str, tuple[int, int]] = {}
         """key → (low, sequence) of a key that must stay unchanged, below SERIALIZABLE."""
+        self.lows: dict[str, int] = {}
+        """key → low of the checks of written keys that a one-range commit carries."""
         self.latest = self.savepoint = 0
         """The highest timestamp of its reads; the sequence at its savepoint."""
         self.since: int | None = None

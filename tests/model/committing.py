@@ -83,7 +83,7 @@ class Committing(Anyone):
             all_local = len(local) == len(attempt.spans) and (not attempt.present or "exist_gateway" in self.off)
             if ts > attempt.read_ts and not all_local and not (yield from self.refresh(attempt, ts, tuple(local))):
                 break
-            args = (attempt.id, attempt.first_ts, attempt.ignored, attempt.writes, local, attempt.read_ts, ts, all_local)
+            args = (attempt.id, attempt.first_ts, attempt.ignored, attempt.writes, local, attempt.read_ts, ts, all_local, attempt.lows)
             reply = yield from self.call(rg, Range.commit_one, *args)
             if reply is TIMEOUT:
                 if self.is_one(attempt):

@@ -166,8 +166,9 @@ class Range(Splitting):
         read_ts: int,
         ts: int,
         all_local: bool,
+        lows: dict[str, int] | None = None,
     ) -> object:
-        """Check and commit in one command.  ts: the proposed commit timestamp; spans: the reads in this range."""
+        """Check and commit in one command.  ts: the proposed commit timestamp; spans: the reads in this range; lows: checks."""
         if self.lacks(writes) or (self.lacks(spans) and "split_spans_checked" not in self.off):
             return MISMATCH
         if self.latched([*writes, *spans]):
@@ -189,6 +190,9 @@ class Range(Splitting):
             ts = bound + 1 if "bump_oracle" in self.off else self.world.issue()
             if max(self.bump(k, ts, attempt) for k in writes):
                 return "bump", ts
+        for k, low in (lows or {}).items():
+            if "level_carried" not in self.off and (found := self.conflict(attempt, ignored, {k: True}, low, ts)):
+                return found
         if ts > read_ts:
             found = self.conflict(attempt, ignored, spans, read_ts, ts)
             if found:

@@ -202,9 +202,19 @@ class MixedGateway(Gateway):
         ts = (yield "oracle") if self.world.chance(0.3) else attempt.latest
         if "level_commit_latest" in self.off:
             ts = max([low for low, _ in (*attempt.checks.values(), *attempt.present.values())], default=ts)
-        if not (yield from self.refresh_checks(attempt, sorted({*attempt.checks, *attempt.present}), ts)):
+        if not attempt.laid and self.is_one(attempt) and self.world.chance(0.7):
+            attempt.lows = {k: low for k, (low, _) in attempt.checks.items() if k in attempt.writes and k not in attempt.present}
+        if not (yield from self.refresh_checks(attempt, sorted({*attempt.checks, *attempt.present} - attempt.lows.keys()), ts)):
             return False
         self.world.seen["checks settled"] += 1
         attempt.read_ts, attempt.spans = ts, dict.fromkeys(attempt.checks, True)
         attempt.present = {k: check for k, check in attempt.present.items() if k not in attempt.checks}
         return True
+
+    def commit_many(self, attempt: Attempt) -> Steps:
+        """Refresh the checks that a one-range commit should have carried, and commit in parallel."""
+        carried = list(attempt.lows) if "level_carried_split" not in self.off else []
+        if carried and not (yield from self.refresh_checks(attempt, carried, attempt.read_ts)):
+            attempt.anchor = next(iter(attempt.writes))
+            return (yield from self.abort_many(attempt))
+        return (yield from super().commit_many(attempt))

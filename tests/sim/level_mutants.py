@@ -3,8 +3,10 @@
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from dsdb.sql.ports import Isolation
+from dsdb.store.requests import evaluate
 from dsdb.store.transactions import intents
 from dsdb.txn import commit_plan
 from dsdb.txn.isolation import checks
@@ -26,6 +28,12 @@ def written_keys_are_not_checked(patch: pytest.MonkeyPatch) -> None:
 def checks_begin_at_the_last_statement(patch: pytest.MonkeyPatch) -> None:
     """All keys are checked from the latest read timestamp, not from their own (rule 36)."""
     patch.setattr(Checks, "has_any_below", lambda self, ts: False)
+
+
+def commits_ignore_the_checks_they_carry(patch: pytest.MonkeyPatch) -> None:
+    """A leaseholder does not make the checks that a one-range commit carries (rule 36)."""
+    evaluate_commit = evaluate.evaluate_commit
+    patch.setattr(evaluate, "evaluate_commit", lambda replica, request, *args: evaluate_commit(replica, replace(request, lows=()), *args))
 
 
 def checked_reads_are_forgotten(patch: pytest.MonkeyPatch) -> None:
@@ -77,6 +85,7 @@ FAULTS = ("storm", "split", "crash")
 MUTANTS = (
     Mutant(written_keys_are_not_checked, FAULTS, ("levels",)),
     Mutant(checks_begin_at_the_last_statement, FAULTS, ("levels",)),
+    Mutant(commits_ignore_the_checks_they_carry, FAULTS, ("levels",)),
     Mutant(rollbacks_forget_earlier_checks, FAULTS, ("levels",)),
     Mutant(repeatable_reads_take_new_snapshots, FAULTS, ("levels",)),
     Mutant(flushes_do_not_check, FAULTS, ("levels",)),

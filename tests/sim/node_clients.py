@@ -21,6 +21,7 @@ import trio
 
 from dsdb.node.node import Node
 from dsdb.sql.errors import CannotConnectNowError, LockNotAvailableError, SerializationError, SqlError, UnknownOutcomeError
+from dsdb.sql.execute.port_failures import DeadlockDetectedError
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, TransactionRetryError
@@ -46,7 +47,14 @@ PAST = "past"
 """Kind of client that needs other kinds beside it (`past_clients`)."""
 COUNTERS = 3
 LISTS = 6
-EXPECTED = (CannotConnectNowError, SerializationError, LockNotAvailableError, RangeUnavailableError, TransactionRetryError)
+EXPECTED = (
+    CannotConnectNowError,
+    SerializationError,
+    LockNotAvailableError,
+    DeadlockDetectedError,
+    RangeUnavailableError,
+    TransactionRetryError,
+)
 """Errors that faults or conflicts may cause."""
 STATEMENT_S = 15.0
 """Time limit of a statement, for rows or an error: the time limit of a transaction, plus some for its last calls."""

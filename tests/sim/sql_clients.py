@@ -7,6 +7,7 @@ Each kind of client has its own checkers (`tests.checkers`):
     pairs      insert a row into a group only if a read found the group empty         `predicate`, `phantom`
     rows       insert rows in several places, and scan spans of keys                  `phantom`, `sets`
 
+In every fourth seed, transactions on lists choose their isolation levels.
 Some transactions roll back, return to a savepoint, or stay idle until their session ends.
 
 Invariants:
@@ -34,6 +35,7 @@ from tests.checkers.history import (
     Append,
     History,
     Insert,
+    Level,
     Pending,
     Read,
     ReadList,
@@ -142,6 +144,8 @@ class SqlClients:
         self._chance = chance
         self._on_some_host = on_some_host
         self._about = f"seed {seed}"
+        self._levels = random.Random(f"levels {seed}") if seed % 4 == 3 else None
+        """Draws isolation levels, without changing the other choices of the seed."""
         self.recorders = {kind: Recorder() for kind in TABLES}
         self._unused = chance.sample(range(ROWS), ROWS)
         """Keys that no client has inserted yet."""
@@ -304,13 +308,17 @@ class SqlClients:
         """Run a transaction on a random host, and record its outcome."""
         recorder, chance = self.recorders[kind], self._chance
         record = recorder.begin(client)
+        if kind == "lists" and self._levels is not None:
+            record.level = self._levels.choice(tuple(Level))
         pause_s = chance.choice((0, 0, 0, 0.01, 0.5))
         end = chance.choice(("COMMIT",) * 12 + ("ROLLBACK", "nothing"))
 
         async def transact(node: Node) -> None:
             session = Session(node)
             try:
-                await session.run("BEGIN")
+                if record.level is not Level.SERIALIZABLE:
+                    await session.run("SET isolation_mode = 'postgres'")
+                await session.run("BEGIN" if record.level is Level.SERIALIZABLE else f"BEGIN ISOLATION LEVEL {record.level}")
                 await body(session, record)
                 await trio.sleep(pause_s)
                 if end == "nothing":

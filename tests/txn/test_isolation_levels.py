@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Iterable
 import msgspec
 import pytest
 
+from dsdb.kv.ids import RangeId
+from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports import ConcurrentUpdateError, Isolation, LockStrength, StatementRetryError, TransactionRetryError
 from dsdb.storage.keys import Span
@@ -184,6 +186,29 @@ async def key_share(cluster: Cluster) -> None:
             assert await commits(cluster, txn)
 
 
+async def carried_checks(cluster: Cluster) -> None:
+    """A commit in one range needs no round of refreshes, unless it finds the range split."""
+    counters, router = cluster.of(cluster.hosts[0]).txn_counters, cluster.of(cluster.hosts[1]).router
+    for is_split in (False, True):
+        async with fresh(cluster, READ_COMMITTED) as txn:
+            for key in (A, NEAR_A):
+                txn.begin_statement()
+                await txn.get([key])
+                txn.put(key, b"mine")
+                if is_split and key == A:
+                    await change(cluster, [A])
+            refreshes = counters.refreshes
+            if is_split:
+                snapshot = await txn._settle(txn._weak)
+                await router.send(NEAR_A, lambda desc: SplitRequest(desc.range_id, NEAR_A, RangeId(600)))
+                assert snapshot.lows
+                with pytest.raises(TransactionRetryError):
+                    await txn._begin_commit(snapshot, None).finish()
+            else:
+                await txn.commit()
+                assert counters.refreshes == refreshes
+
+
 async def old_versions(cluster: Cluster) -> None:
     async with fresh(cluster, READ_COMMITTED) as txn:
         first = await txn.read_timestamp()
@@ -199,7 +224,7 @@ async def old_versions(cluster: Cluster) -> None:
 def test_each_level_reads_and_checks_what_it_promises() -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()
-        for part in (snapshots, lost_updates, locked_reads, checked_reads, existence, key_share, old_versions):
+        for part in (snapshots, lost_updates, locked_reads, checked_reads, existence, key_share, old_versions, carried_checks):
             await part(cluster)
 
     on_nodes(body)

@@ -35,7 +35,7 @@ from dsdb.kv.requests import (
     Write,
 )
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
-from dsdb.storage.keys import Span, key_after
+from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import View
@@ -327,6 +327,9 @@ def evaluate_commit(
     least = max(cache.low, replica.machine.state.threshold)
     if bound or ts <= least:
         return BumpReply(max(bound, least))
+    if request.lows:
+        checks = [(point_span(key), low) for key, low in request.lows]
+        _refresh(replica, (), min([low for _, low in checks]), ts, attempt, searched=checks)
     if request.reads and request.read_ts is not None and ts > request.read_ts:
         # Rule 8d.  Most reads are of the keys that are written, whose newest versions have just been looked up.
         searched: Sequence[Span] = request.reads

@@ -8,17 +8,14 @@ Invariants:
 - Their number is limited.  If there are too many, they are joined, which may cause a needless conflict, never a missed one.
 """
 
-from bisect import bisect_right
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Container, Iterable
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.requests import RefreshRequest
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from dsdb.txn.commit_plan import REFRESH_SPANS_MAX, all_hold, refresh_present
+from dsdb.txn.commit_plan import all_hold, refresh_from_lows, refresh_present
 from dsdb.txn.read_spans import SPANS_MAX, ReadSpans, condense, spans_of_keys
 from dsdb.txn.sender import Sender
 
@@ -115,12 +112,15 @@ class Checks:
         reads.add_present([key for key in self.present if key not in self.keys])
         return reads
 
-    async def refresh(self, sender: Sender, attempt: AttemptId, high: Timestamp) -> None:
-        """Refresh the checks from their lows up to `high`, in one round.  Raises KvError, such as Conflict."""
-        points = [(point_span(key), check.low) for key, check in sorted(self.keys.items()) if check.low < high]
+    async def refresh(self, sender: Sender, attempt: AttemptId, high: Timestamp, skipped: Container[bytes] = ()) -> bool:
+        """Refresh the checks from their lows up to `high`, in one round.  Return whether that has needed a request.
+
+        skipped: keys whose checks the commit makes.  Raises KvError, such as Conflict.
+        """
+        points = [(point_span(key), check.low) for key, check in sorted(self.keys.items()) if check.low < high and key not in skipped]
         spans = _disjoint([(span, check.low) for span, check in self.spans.items() if check.low < high])
         refreshes: list[Callable[[], Awaitable[object]]] = [
-            partial(_refresh_spans, sender, attempt, some, high) for some in (points, spans) if some
+            partial(refresh_from_lows, sender, attempt, some, high) for some in (points, spans) if some
         ]
         # A key that is unchanged since a read that found its row still has it.
         present = [
@@ -130,6 +130,7 @@ class Checks:
             refreshes.append(partial(refresh_present, sender, attempt, sorted(present), high))
         if refreshes:
             await all_hold(sender, refreshes)
+        return bool(refreshes)
 
 
 def _disjoint(spans: Iterable[tuple[Span, Timestamp]]) -> list[tuple[Span, Timestamp]]:
@@ -141,16 +142,3 @@ def _disjoint(spans: Iterable[tuple[Span, Timestamp]]) -> list[tuple[Span, Times
             span, low = Span(last.start, max(last.end, span.end)), min(low, last_low)
         found.append((span, low))
     return found
-
-
-async def _refresh_spans(sender: Sender, attempt: AttemptId, checks: Sequence[tuple[Span, Timestamp]], high: Timestamp) -> None:
-    """Refresh disjoint, ascending spans, each from its low."""
-    starts = [span.start for span, _ in checks]
-
-    def make(desc: RangeDescriptor, group: tuple[Span, ...]) -> RefreshRequest:
-        # The spans of a group are cut at the bounds of ranges.
-        lows = tuple([checks[bisect_right(starts, span.start) - 1][1] for span in group])
-        return RefreshRequest(desc.range_id, attempt, group, min(lows), high, lows)
-
-    spans = [span for span, _ in checks]
-    await sender.send_by_range(spans, sender.router.group_spans_by_range, make, items_max=REFRESH_SPANS_MAX, is_reading=True)

@@ -19,7 +19,7 @@ from dsdb.txn.buffer import WriteBuffer
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.isolation.checks import Check, Checks
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
-from dsdb.txn.sender import Sender
+from dsdb.txn.sender import FEW_ITEMS, Sender
 
 LATEST_AGE_MAX_S = 0.1
 """If the last read is older, checks are refreshed up to a fresh timestamp, at which the commit is less likely to be bumped."""
@@ -106,8 +106,11 @@ class WeakLevel:
         if may_be_unchecked:
             self.checks.add_keys(self._buffer.by_key, Check(ts, 0))
 
-    async def settle(self, sender: Sender, counters: TxnCounters, attempt: AttemptId) -> ReadSnapshot:
-        """Refresh all checks up to one timestamp, and return them as the reads of a serializable transaction.  Raises KvError."""
+    async def settle(self, sender: Sender, counters: TxnCounters, attempt: AttemptId, *, may_carry: bool) -> ReadSnapshot:
+        """Refresh all checks up to one timestamp, and return them as the reads of a serializable transaction.  Raises KvError.
+
+        may_carry: a commit in one range may make the checks of its written keys itself, which saves a round.
+        """
         self.note_writes()
         for checked in self.checked:
             self.close(checked)
@@ -117,7 +120,11 @@ class WeakLevel:
         # Keys that must be absent are read at this timestamp, so it must not precede the last statement.
         if self.statement.ts is None or (sender.now() - taken_at_s > LATEST_AGE_MAX_S and checks.has_any_below(ts)):
             ts, taken_at_s = await sender.fresh(), sender.now()
+        carried: dict[bytes, Timestamp] = {}
         if checks.has_any_below(ts):
-            counters.refreshes += 1
-            await checks.refresh(sender, attempt, ts)
-        return ReadSnapshot(ts, taken_at_s, checks.as_reads())
+            written = sorted(self._buffer.by_key) if may_carry and len(self._buffer.by_key) <= FEW_ITEMS else []
+            if written and len(sender.router.cached_groups(written) or ()) == 1:
+                carried = {key: check.low for key in written if (check := checks.keys.get(key)) is not None and check.low < ts}
+            if await checks.refresh(sender, attempt, ts, carried):
+                counters.refreshes += 1
+        return ReadSnapshot(ts, taken_at_s, checks.as_reads(), lows=tuple(carried.items()))
