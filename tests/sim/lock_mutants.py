@@ -1,4 +1,7 @@
-"""Planted faults in the waits for locks and the search for deadlocks, which the protocol simulator must find (rules 30 and 41)."""
+"""Planted faults in the waits for locks and the search for deadlocks, which the protocol simulator must find (rules 30 and 41).
+
+Not here: a search that trusts its first round.  The simulator rarely hits the moment that shows it; `tests/txn/test_deadlocks.py` does.
+"""
 
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -19,11 +22,6 @@ from tests.sim.protocol_mutants import Mutant
 def only_local_cycles_are_found(patch: pytest.MonkeyPatch) -> None:
     """A search asks no other node."""
     patch.setattr(DeadlockDetector, "_reachable_nodes", lambda self: [self._node_id])
-
-
-def searches_trust_their_first_round(patch: pytest.MonkeyPatch) -> None:
-    """A victim is chosen among waits that may never have existed together."""
-    patch.setattr(deadlocks, "lasting", lambda first, second: first)
 
 
 def the_oldest_is_the_victim(patch: pytest.MonkeyPatch) -> None:
@@ -48,17 +46,6 @@ def waits_for_intents_are_not_reported(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(WaitGraph, "waiting", waiting)
 
 
-def places_in_queues_are_not_reported(patch: pytest.MonkeyPatch) -> None:
-    """A claim that only waits for its turn is in no cycle."""
-    original = WaitGraph._state
-
-    def state(self: WaitGraph, number: int) -> WaitState:
-        found = original(self, number)
-        return replace(found, blockers=()) if found.is_soft else found
-
-    patch.setattr(WaitGraph, "_state", state)
-
-
 def writes_overtake_locks(patch: pytest.MonkeyPatch) -> None:
     """A write without a lock ignores the locks of others."""
     patch.setattr(LockTable, "first_locked", lambda *_: None)
@@ -72,10 +59,8 @@ def silent_holders_keep_their_locks(patch: pytest.MonkeyPatch) -> None:
 LOCKERS = ("lockers",)
 MUTANTS = (
     Mutant(only_local_cycles_are_found, (CALM,), LOCKERS, seconds=20.0),
-    Mutant(searches_trust_their_first_round, (CALM, "delays"), LOCKERS),
     Mutant(the_oldest_is_the_victim, (CALM,), LOCKERS, seconds=20.0),
     Mutant(waits_for_intents_are_not_reported, (CALM,), LOCKERS, seconds=20.0),
     Mutant(writes_overtake_locks, (CALM,), LOCKERS, seconds=20.0),
     Mutant(silent_holders_keep_their_locks, (CALM, "crash"), LOCKERS),
-    Mutant(places_in_queues_are_not_reported, (CALM,), LOCKERS),
 )

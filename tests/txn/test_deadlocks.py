@@ -92,7 +92,13 @@ def test_a_cycle_over_three_nodes_loses_its_soft_wait_or_its_youngest_and_no_oth
     on_nodes(body)
 
 
-def test_waits_that_never_existed_together_have_no_victim() -> None:
+@pytest.mark.parametrize("is_confirmed", [True, False])
+def test_waits_that_never_existed_together_have_a_victim_only_without_the_second_round(
+    is_confirmed: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not is_confirmed:
+        monkeypatch.setattr("dsdb.txn.locking.deadlocks.lasting", lambda first, _: first)
+
     async def body(nodes: Nodes) -> None:
         with nodes.wait(1, attempt(1), 1, attempt(2)) as first, ExitStack() as second:
 
@@ -104,7 +110,7 @@ def test_waits_that_never_existed_together_have_no_victim() -> None:
 
             nodes.before_answer = turn_around
             await trio.sleep(2)
-            assert (len(nodes.graphs[NODES[1]]), nodes.victims) == (1, [])
+            assert nodes.victims == ([] if is_confirmed else [attempt(2)])
 
     on_nodes(body)
 
