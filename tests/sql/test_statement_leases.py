@@ -31,6 +31,19 @@ def test_a_node_with_an_expired_lease_sees_a_new_table() -> None:
     trio.run(scenario)
 
 
+def test_a_cursor_is_declared_once_if_read_committed_must_renew_the_lease() -> None:
+    async def scenario() -> None:
+        idle, session = LocalDatabase(), SessionState()
+        await idle.found()
+        await idle.run(session, "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1); SET isolation_mode = postgres")
+        idle.store.clock = Timestamp(idle.store.clock + from_milliseconds(7_200_000))
+        results = await idle.run(session, "BEGIN; DECLARE c CURSOR FOR SELECT id FROM t WHERE id = 1; FETCH ALL FROM c")
+        assert results[-1][1] == [(1,)]
+        idle.close()
+
+    trio.run(scenario)
+
+
 def test_a_node_with_an_expired_lease_reads_rows_of_new_columns() -> None:
     async def scenario() -> None:
         idle, session = LocalDatabase(), SessionState()

@@ -7,7 +7,7 @@
 The locks stay, so each run can lose only to rows that no earlier one has met.
 
 Invariants:
-- A run that is repeated has sent nothing to the client, and leaves no write, notice or setting.
+- A run that is repeated has sent nothing to the client, and leaves no write, notice, setting, cursor or advisory lock.
 - A transaction moves to a later catalogue only if the tables that it has written or locked allow it (`check_used`).
 
 Not here: which rows a statement locks (`dml`), and what the commit checks (`dsdb.txn`).
@@ -42,6 +42,7 @@ async def run_at_own_snapshot(
     held: the present catalogue, if the caller holds it; run: runs the statement once, and releases the catalogue that it is given.
     """
     txn, settings, runs = transaction.txn, session.settings, 0
+    cursors, sequences = session.cursors.opened, (session.sequence_values.copy(), session.last_sequence)
     # A kept savepoint can also undo writes that were flushed.
     mark = txn.savepoint()
     try:
@@ -57,6 +58,8 @@ async def run_at_own_snapshot(
                     raise
                 txn.rollback_to(mark)
                 session.restore_settings(settings)
+                session.sequence_values, session.last_sequence = sequences[0].copy(), sequences[1]
+                await session.cursors.close_after(cursors)
                 session.locks.undo_attempt()
                 if isinstance(error, FencedTableError):
                     await catalogs.wait_unfenced(error.table_id)
