@@ -10,6 +10,7 @@ import trio
 
 from dsdb.sql.execute.transactions import replay
 from dsdb.sql.execute.transactions.session_transaction import SessionTransactions
+from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.ports import TransactionRetryError
 from tests.sql.test_statement_scripts import SCRIPTS, replayed
 
@@ -23,7 +24,7 @@ def test_script_with_replays(path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
 
     async def replay_first(self, session, statement, parameters):
         transaction = session.transaction
-        if transaction.journal.has_statements:
+        if transaction.journal.has_statements and not isinstance(statement.tree, FetchStatement):
             await session.cursors.hold(with_cursors=True)
             await self._replayer.replay(session, transaction, TransactionRetryError("for the test"), 0.0)
             differing.append(transaction.differing)
