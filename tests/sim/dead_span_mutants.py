@@ -1,6 +1,6 @@
 """Planted faults in skipping dead spans and old versions (rule 46).  `tests/storage/test_dead_spans.py` finds `PLANTS`.
 
-The simulator finds `MUTANTS` too, with the clients that load, delete and scan rows: `make mutants`.
+The simulator finds `MUTANTS` too, with `queue_clients`: `make mutants`.
 """
 
 from typing import Any
@@ -15,6 +15,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from dsdb.storage.versions import INTENT, INTENT_SUFFIX
 from tests.sim.protocol_mutants import Mutant
+from tests.sim.queue_clients import QUEUE
 
 
 def writes_cut_no_dead_span(patch: pytest.MonkeyPatch) -> None:
@@ -96,6 +97,12 @@ PLANTS = (
     the_past_seeks_over_versions,
 )
 MUTANTS = tuple(
-    Mutant(plant, ("split", "transfer", "crash"), ("registers",), seconds=25.0, ingests=True)
-    for plant in (writes_cut_no_dead_span, the_past_skips_dead_spans, runs_ignore_blocks, the_past_seeks_over_versions)
+    Mutant(plant, ("split", "transfer", "crash"), (QUEUE,), seconds=30.0)
+    for plant in (
+        writes_cut_no_dead_span,
+        intents_cut_no_dead_span,
+        the_past_skips_dead_spans,
+        runs_ignore_blocks,
+        the_past_seeks_over_versions,
+    )
 )

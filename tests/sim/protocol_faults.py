@@ -42,6 +42,7 @@ from tests.sim.protocol_clients import KINDS, LIST_KEYS, RANGES, SPLIT_KEYS
 from tests.sim.protocol_coordinated import COORDINATED, Coordinated
 from tests.sim.protocol_members import DEPARTURE, ELASTIC, Members
 from tests.sim.protocol_merges import LATE_MERGE, MERGE, Merges
+from tests.sim.queue_clients import QUEUE
 
 if TYPE_CHECKING:
     from tests.sim.protocol_node import Host, SimNode
@@ -64,6 +65,8 @@ LEVEL_SEEDS = (3, 5)
 """Of every eight seeds, these also have clients at weaker isolation levels."""
 LOCKER_SEED = 2
 """Of every eight seeds, this one also has clients that wait for each other's locks."""
+QUEUE_SEED = 9
+"""Of every sixteen seeds, this one also has clients that scan over deleted rows."""
 
 
 @dataclass(frozen=True)
@@ -124,6 +127,8 @@ def draw(
         own_clients += LEVEL_KINDS
     if faults is None and seed % 8 == LOCKER_SEED:
         own_clients += ("lockers", "lockers")
+    if faults is None and seed % 16 == QUEUE_SEED:
+        own_clients += (QUEUE, QUEUE)
     delay_ms = chance.choice(((0, 3), (0, 3), (0, 10), (1, 30)))
     staged_keys = chance.choice((None, None, None, 1))
     flush_keys = chance.choice((None, None, None, 1, 2))

@@ -41,7 +41,7 @@ from dsdb.txn import one_range_commit
 from tests.checkers.history import Violation
 from tests.sim.ingest_aims import AimedIngests
 from tests.sim.ingest_events import IngestEvents
-from tests.sim.lock_clients import CALM, LockClients
+from tests.sim.lock_clients import CALM
 from tests.sim.protocol_aims import AIMED, HOT, split_soon, splitting
 from tests.sim.protocol_clients import BOUNDARIES, GARBAGE_S, OTHER_KEYS, ROW, SPLIT_KEYS
 from tests.sim.protocol_coordinated import NEWCOMER_S, VISITS, coordinate, wait_closed
@@ -51,6 +51,7 @@ from tests.sim.protocol_members import differing
 from tests.sim.protocol_network import Network
 from tests.sim.protocol_node import Host, HostClock, SimDisk, SimNode, elastic, folding, found, found_empty, store_config
 from tests.sim.protocol_watch import Watch
+from tests.sim.queue_clients import QueueClients
 from tests.sim.rare_events import Hooks
 from tests.sim.rotting_engine import RottingEngine
 from tests.sim.simulated_time import EventHeap, run_simulation
@@ -110,7 +111,7 @@ class Simulation:
                 spare.founded = self.hosts[0].founded
                 self.hosts.append(spare)
         clients_chance = random.Random(self.chance.getrandbits(64))
-        self.clients = LockClients(self.heap, self.hosts, clients_chance, events, mix.clients)
+        self.clients = QueueClients(self.heap, self.hosts, clients_chance, events, mix.clients)
         self.clients.is_calm = mix.faults == (CALM,) and self.config.locks_max >= len(SPLIT_KEYS)
         self.clients.watch_victims(hooks)
         self.clients.flushes = mix.flush_keys is not None or "echo" in mix.faults
