@@ -88,6 +88,12 @@ def test_schema_changes_and_cascades_wait_and_deadlocks_end() -> None:
                 await a.run("COMMIT")
                 await trio.sleep(0.5)
                 assert await work.after(a, "SELECT 1") == [("b", "ok")]
+            # The statement already waits for a row when its table lock is stored.
+            await trio.sleep(IDLE_S + 3)
+            await a.all("BEGIN; SELECT id FROM t WHERE id = 1 FOR UPDATE")
+            await work.start("b", b, "DELETE FROM t WHERE id = 1")
+            assert await state_of(a.run("LOCK t IN SHARE MODE")) == "40P01"
+            assert await work.after(a, "ROLLBACK") == [("b", "ok")]
             for session in (a, b):
                 await session.all("BEGIN; SELECT * FROM t")
             await work.start("a", a, "LOCK t; DROP TABLE t CASCADE", pause_s=0.5)

@@ -103,3 +103,23 @@ async def test_a_replayed_transaction_notifies_once(scene):
             assert [found.payload for found in one.notifies(timeout=30, stop_after=4)] == ["a", "b", "1", "end"]
 
     await trio.to_thread.run_sync(work)
+
+
+@in_scene
+async def test_the_victim_of_a_deadlock_is_replayed_with_its_advisory_lock_taken_once(scene):
+    both_have_a_row = threading.Barrier(2)
+
+    def cross(connection: psycopg.Connection, first: int) -> list[object]:
+        with connection.transaction():
+            connection.execute("UPDATE shelves SET n = n + 1 WHERE id = %s RETURNING pg_advisory_lock(id)", [first])
+            both_have_a_row.wait(30)
+            connection.execute("UPDATE shelves SET n = n + 1 WHERE id = %s", [3 - first])
+        return [connection.execute("SELECT pg_advisory_unlock(%s)", [first]).fetchone()[0] for _ in range(2)]
+
+    def work() -> None:
+        with connections(scene) as (one, two), ThreadPoolExecutor(2) as threads:
+            assert list(threads.map(cross, (one, two), (1, 2))) == [[True, False]] * 2
+            assert one.execute("SELECT n FROM shelves").fetchall() == [(2,), (2,)]
+
+    await trio.to_thread.run_sync(work)
+    assert scene.parts.services.replays.succeeded >= 1

@@ -22,8 +22,12 @@ class LockSession(Session):
         self.state = served.state
 
     async def run(self, text: str, *values: int | str, names: list[str] | None = None) -> list[tuple[Any, ...]]:
-        with trio.fail_after(WAIT_S):
-            return await super().run(text, *values, names=names)
+        self.served.begin_statement(1, text)
+        try:
+            with trio.fail_after(WAIT_S):
+                return await super().run(text, *values, names=names)
+        finally:
+            self.served.end_statement()
 
     async def value(self, text: str, *values: int) -> Any:
         """Run a query, and return its only value."""

@@ -1,6 +1,13 @@
 """Replayed transactions in the simulation of whole nodes, with crashes, moves of leases and splits."""
 
+import pytest
+import trio
+
+from dsdb.sql.errors import SerializationError
+from tests.sim.node_clients import Model
+from tests.sim.node_sim import Simulation, simulate
 from tests.sim.replay_clients import TICKETS
+from tests.sim.sql_clients import Session
 from tests.sim.test_node_sim import FAULTS, quiet, simulate_until
 
 __all__ = ["quiet"]
@@ -8,3 +15,24 @@ __all__ = ["quiet"]
 
 def test_replayed_transactions_are_what_their_clients_saw() -> None:
     simulate_until({"ticket drawn": 10, "replays: succeeded": 5, "replays: differed": 1}, 1, 2, FAULTS, (TICKETS,))
+
+
+@pytest.mark.long
+def test_a_conflict_names_the_statement_of_another_node() -> None:
+    class Conflict(Simulation):
+        async def run(self) -> Model:
+            async with trio.open_nursery() as self.nursery:
+                for _ in range(2):
+                    await self.add_host()
+                await self.patiently(0, "CREATE TABLE t (id INT PRIMARY KEY)")
+                one, two = (Session(host.node) for host in self.hosts)
+                for text in ("BEGIN", "SELECT * FROM t", "INSERT INTO t VALUES (1)"):
+                    await one.run(text)
+                await two.run("INSERT INTO t VALUES (2)")
+                with pytest.raises(SerializationError) as caught:
+                    await one.run("COMMIT")
+                assert "wrote to the table with: INSERT INTO t VALUES (2)" in str(caught.value.detail)
+                self.nursery.cancel_scope.cancel()
+            return self.model
+
+    simulate(1, 1, ("transfer",), clients=("count",), kind=Conflict)

@@ -252,3 +252,17 @@ def test_the_other_statement_is_named_to_those_who_may_see_it() -> None:
         assert "UPDATE" not in detail
 
     scenario(test)()
+
+
+def test_read_committed_repeats_only_the_reads_that_may_rely_on_a_lock() -> None:
+    async def test(one: Client, two: Client) -> None:
+        read = "SELECT n FROM t WHERE id = 1"
+        await one.run("SET isolation_mode = 'postgres'")
+        for statements, is_hidden in ((f"{read}; {TOUCH}", True), (f"{TOUCH}; {read}", False)):
+            await one.run(f"BEGIN; {statements}")
+            one.database.store.locks.clear()  # as a move of the lease does
+            await two.run(TOUCH)
+            assert (await commit(one, 0) is None) == is_hidden
+        assert await two.run(read) == [(13,)]
+
+    scenario(test)()
