@@ -121,7 +121,7 @@ def statements(
     tables = [sql for sql in schema if sql.startswith("CREATE TABLE")]
     script = [*tables, *shop.fill(sizes), *schema[len(tables) :], "VACUUM ANALYZE"]
     with ThreadPoolExecutor() as threads:
-        list(threads.map(execute, urls.values(), itertools.repeat(script)))
+        list(threads.map(tools.execute, urls.values(), itertools.repeat(script)))
     recorded = dict(record(urls[REFERENCE], names, sizes, 2 * (WARM_UP + runs)))
     click.echo(f"{sum(sizes.values()):,} rows loaded and {len(names)} operations recorded in {time.monotonic() - begun:.0f} s\n")
     measured = []
@@ -140,16 +140,9 @@ def statements(
     return list(report.statement_figures(measured, [cluster.name for cluster in databases.clusters[1:]]))
 
 
-def execute(url: str, script: Sequence[str]) -> None:
-    """Run statements, each in a transaction of its own."""
-    with psycopg.connect(url, autocommit=True) as connection:
-        for sql in script:
-            connection.execute(sql)
-
-
 def record(url: str, names: Sequence[str], sizes: dict[str, int], count: int) -> Iterator[tuple[str, list[Run]]]:
     """Run each operation some times on a copy of PostgreSQL's shop, and yield the statements of these runs."""
-    execute(url, ["CREATE DATABASE recorded TEMPLATE postgres"])
+    tools.execute(url, ["CREATE DATABASE recorded TEMPLATE postgres"])
     numbers, sent = itertools.count(1), list[Statement]()
     for orm, module in ORMS.items():
         with module.recording(f"{url.rpartition('/')[0]}/recorded", lambda *parts: sent.append(Statement(*parts))) as operations:
@@ -182,13 +175,8 @@ def loads(databases: Databases, names: Sequence[str], seconds: int, turns: int, 
 
 def _prepares(databases: Databases, program: str, side: str, url: str) -> bool:
     try:
-        tools.prepare(program, url)
-        execute(url, ["ANALYZE sbtest1"] if program == "sysbench" else [])  # pgbench does that itself
+        tools.prepare(program, url, is_other_commit=side not in (OURS, REFERENCE))
     except tools.ToolError as error:
-        if program == "pgbench" and side not in (OURS, REFERENCE):
-            click.echo(f"{side} refuses `pgbench --initialize`, so it gets the same tables by plain SQL")
-            execute(url, tools.PGBENCH_TABLES)
-            return True
         databases.note_fault(side, str(error))
         return False
     return True

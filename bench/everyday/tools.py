@@ -2,8 +2,11 @@
 
 import re
 import subprocess
+from collections.abc import Sequence
 from typing import NamedTuple
 
+import click
+import psycopg
 from psycopg.conninfo import conninfo_to_dict
 
 SYSBENCH_ROWS = 10_000
@@ -42,9 +45,26 @@ LOADS = {
 }
 
 
-def prepare(program: str, url: str) -> None:
-    """Let a tool create its tables.  Raises ToolError."""
-    _output(["pgbench", "--initialize", "--quiet", url] if program == "pgbench" else [*_sysbench(url), "prepare"])
+def execute(url: str, script: Sequence[str]) -> None:
+    """Run statements, each in a transaction of its own."""
+    with psycopg.connect(url, autocommit=True) as connection:
+        for sql in script:
+            connection.execute(sql)
+
+
+def prepare(program: str, url: str, *, is_other_commit: bool) -> None:
+    """Let a tool create and analyze its tables.  Raises ToolError."""
+    if program == "sysbench":
+        output_of([*sysbench(url), "prepare"])
+        execute(url, ["ANALYZE sbtest1"])
+        return
+    try:
+        output_of(["pgbench", "--initialize", "--quiet", url])
+    except ToolError:
+        if not is_other_commit:
+            raise
+        click.echo("The other commit refuses `pgbench --initialize`, so it gets the same tables by plain SQL.")
+        execute(url, PGBENCH_TABLES)
 
 
 def rate(load: Load, url: str, seconds: int, clients: int) -> float:
@@ -53,20 +73,22 @@ def rate(load: Load, url: str, seconds: int, clients: int) -> float:
     if load.program == "pgbench":
         command, pattern = ["pgbench", *load.options, "--no-vacuum", f"--time={seconds}", f"--client={clients}", url], r"tps = ([\d.]+)"
     else:
-        command, pattern = [*_sysbench(url), f"--time={seconds}", f"--threads={clients}", "run"], r"transactions: +\d+ +\(([\d.]+) per sec"
-    found = re.search(pattern, output := _output(command))
+        command, pattern = [*sysbench(url), f"--time={seconds}", f"--threads={clients}", "run"], r"transactions: +\d+ +\(([\d.]+) per sec"
+    found = re.search(pattern, output := output_of(command))
     if found is None:
         raise ToolError(f"{load.program} printed no rate: {output}")
     return float(found[1])
 
 
-def _sysbench(url: str) -> list[str]:
+def sysbench(url: str, script: str = "oltp_read_only") -> list[str]:
+    """Return the start of a command of sysbench."""
     parts = conninfo_to_dict(url)
     server = [f"--pgsql-{option}={parts[key]}" for option, key in (("host", "host"), ("port", "port"), ("user", "user"), ("db", "dbname"))]
-    return ["sysbench", "oltp_read_only", "--db-driver=pgsql", f"--table-size={SYSBENCH_ROWS}", *server]
+    return ["sysbench", script, "--db-driver=pgsql", f"--table-size={SYSBENCH_ROWS}", *server]
 
 
-def _output(command: list[str]) -> str:
+def output_of(command: list[str]) -> str:
+    """Run a tool, and return what it printed.  Raises ToolError."""
     try:
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
     except subprocess.TimeoutExpired as error:
