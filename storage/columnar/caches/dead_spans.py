@@ -28,6 +28,7 @@ from typing import NamedTuple
 from dsdb.storage.columnar.blocks.directory_entry import decode_entry
 from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.port import Family, WriteBatch
+from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import DELTA, SUFFIX_BYTES
@@ -144,13 +145,17 @@ class DeadSpans:
                     # Its bounds may have timestamps at their ends.  Without one, the start is lower.
                     self._forget(key[:-SUFFIX_BYTES], value)
             elif family is _INDEX and change is _PUT:
-                self._note_block(decode_entry(key, value).first_key, key)
+                self._note_block(key, value)
         if keys:
             self._recent.extend(keys)
             self.written += len(keys)
             self._cut_keys(keys)
 
-    def _note_block(self, first_key: bytes, last_key: bytes) -> None:
+    def _note_block(self, last_key: bytes, entry: bytes) -> None:
+        try:
+            first_key = decode_entry(last_key, entry).first_key
+        except CorruptionError:
+            first_key = b""  # a read of the block reports the damage; the write must not fail
         self._end_recent()
         self._spans = self._spans.copy()
         self._replace(first_key, key_after(last_key), [])
