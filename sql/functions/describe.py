@@ -36,6 +36,7 @@ Some have their own syntax:
 | session | `CURRENT_USER`, `current_database()`, `version()`, `pg_backend_pid()`, `current_setting`, `system_timestamp()` |
 | sequences | `nextval`, `setval`, `currval`, `lastval` |
 | [advisory locks](sql.md#advisory-locks) | `pg_advisory_[xact_]lock`, `pg_try_advisory_[xact_]lock`, `pg_advisory_unlock`; `…_shared` |
+| [notifications](sql.md#notifications) | `pg_notify`, `pg_listening_channels`, `pg_notification_queue_usage` |
 | other effects | `set_config`, `pg_sleep`, `pg_cancel_backend`, `pg_terminate_backend` |
 | catalogue | PostgreSQL's functions for clients: `format_type`, `pg_get_…def`, `obj_description`, `to_regclass`, `has_…_privilege`, … |
 

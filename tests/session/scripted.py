@@ -13,7 +13,9 @@ from dsdb.session import SessionLimits, SessionServer, StatementPort
 from dsdb.sql import errors
 from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.transactions.journal import Journal
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
+from dsdb.sql.memory_budget import MemoryBudget
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.transaction_status import Begin
@@ -90,7 +92,7 @@ class ScriptedExecutor:
                 raise ValueError("secret detail")
             case "begin":
                 session.transaction = OpenTransaction(
-                    LocalStore().begin(), now=0, settings=session.settings, is_implicit=False, read_only=False
+                    LocalStore().begin(), Journal(MemoryBudget(0)), now=0, settings=session.settings, is_implicit=False, read_only=False
                 )
                 return Result("BEGIN")
             case "set":

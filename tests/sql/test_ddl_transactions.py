@@ -48,6 +48,7 @@ def node_beside(first: LocalDatabase) -> LocalDatabase:
     first.catalogs._notify = leases.renew_to  # type: ignore[assignment]
     second.catalogs = second.services.catalogs = leases
     second.services.begin = second.services.sequences._begin = store.begin
+    second.services.sequences._route = first.services.sequences._route
     return second
 
 

@@ -8,7 +8,7 @@ import trio
 from test_flushes import LEFT_SPAN, begin, commit, lay, own, resolve, roll_back
 from txn_desk import ABORTED, BORDER, COMMITTED, LEFT, A, TxnDesk, X, on_two_ranges
 
-from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError
+from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError, LockNotAvailable
 from dsdb.kv.intent_requests import (
     LayBlockReply,
     LayBlockRequest,
@@ -17,6 +17,7 @@ from dsdb.kv.intent_requests import (
     TxnMeta,
     UnpackBlocksRequest,
 )
+from dsdb.kv.lock_requests import LockedReadRequest
 from dsdb.kv.requests import BumpReply, ClearSpanRequest, RefreshReply, RefreshRequest, ScanRequest, SplitRequest, TransferLeaseRequest
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.directory_entry import decode_entry
@@ -172,7 +173,11 @@ def test_a_writer_in_its_span_waits_for_its_end() -> None:
         ended_at: list[float] = []
 
         async def write() -> None:
-            await desk.write(BETWEEN, b"w")
+            with pytest.raises(KvError) as caught:
+                await desk.write(BETWEEN, b"w")
+            assert caught.value.detail == LockNotAvailable(FIRST)
+            writer = desk.meta()
+            await desk.call(BETWEEN, lambda range_id: LockedReadRequest(range_id, (BETWEEN,), None, writer.attempt, ts, wait_s=5.0))
             assert ended_at
 
         async with trio.open_nursery() as nursery:
@@ -181,14 +186,14 @@ def test_a_writer_in_its_span_waits_for_its_end() -> None:
                 await trio.sleep(0.2)
             ended_at.append(trio.current_time())
             assert await commit(desk, meta, ts) == RecordReply(COMMITTED, ts)
-        assert await desk.read(BETWEEN) == b"w"
         assert folded(desk) == [(FIRST, ts)]
 
     on_two_ranges(body)
 
 
-def test_an_older_writer_aborts_it() -> None:
+def test_beside_older_nodes_an_older_writer_aborts_it() -> None:
     async def body(desk: TxnDesk) -> None:
+        (await desk.store()).waits.has_older_nodes = lambda: True
         older = desk.meta()
         meta, ts = await laid(desk)
         await begin(desk, older)

@@ -91,7 +91,7 @@ hint: did you mean "dead_after"?
 SHOW CLUSTER SETTING nothing_like_it;
 ---
 42704 there is no cluster setting "nothing_like_it"
-hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, fold_percent, idle_in_transaction_session_timeout, merge_after, password_chars_min, rebalance_moves_max, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age, version_hold.
+hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, fold_percent, idle_in_transaction_session_timeout, isolation_mode, merge_after, password_chars_min, rebalance_moves_max, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age, version_hold.
 
 SHOW CLUSTER SETTING version;
 ---
