@@ -409,8 +409,22 @@ def test_a_scan_seeks_over_the_old_versions_of_a_key(read: Callable[[Table, Coun
     counter = Counter()
     newest = codec.encode((versions - 1,))
     assert read(table, counter) == {all_rows: [newest] * 2, refresh: None}.get(read, [newest])
-    assert counter.entries < FEW + (2048 if read in (all_rows, refresh) else 0)
+    assert counter.entries < FEW + (256 if read in (all_rows, refresh) else 0)
     engine.close()
+
+
+def test_a_scan_of_many_rows_that_change_often_costs_little_for_each() -> None:
+    table, counter, rows = Table(MemoryEngine()), Counter(), 300
+
+    def fill(_: Engine, batch: WriteBatch) -> None:
+        for ts in range(11, 31):
+            for number in range(rows):
+                mvcc.put(batch, key_of(number), Timestamp(ts), codec.encode((ts,)))
+
+    table.write(fill)
+    table.clock = Timestamp(31)
+    assert all_rows(table, counter) == [codec.encode((30,))] * rows
+    assert counter.entries < 3 * rows
 
 
 def test_a_scan_backwards_stops_before_the_entries_that_rocksdb_has_deleted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

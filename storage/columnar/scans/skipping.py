@@ -1,6 +1,6 @@
 """Reads the delta for a scan at a cost that follows the live rows, not their history (rule 46).
 
-    span ─▶ without the known dead spans ─▶ entries in chunks, with a seek over the old versions of a key ─▶ the scan
+    span ─▶ without the known dead spans ─▶ entries in chunks; by seeks where keys have many old versions ─▶ the scan
                         ▲                              │ once the scan has used the chunk
                         └── without rows in blocks ◀── runs of keys whose newest entry is a tombstone
 
@@ -12,7 +12,7 @@ Not here: keeping dead spans valid (`caches.dead_spans`).
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from itertools import compress
 from operator import ne
 
@@ -29,6 +29,8 @@ from dsdb.storage.versions import DELTA, INTENT, NO_USER_KEY, SUFFIX_BYTES, SUFF
 
 GROWTH = 8
 """After this number of chunks, a scan goes on with chunks that are this many times as large."""
+SEEKS_PER_SCAN = 4
+"""Seeks that cost as much as a new scan with its first chunk."""
 
 
 class Skipping:
@@ -60,7 +62,10 @@ class Skipping:
 
     def _chunks(self, reader: Reader, rest: Span, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
         """Yield the entries between two engine keys.  Chunks shrink after a key with many versions, and grow while the scan goes on."""
-        many, previous, repeated = self._known.owner.skipped_min, NO_USER_KEY, 0
+        small = self._known.owner.skipped_min
+        # Backwards, passing the versions of a key takes two seeks and a new scan.
+        many = small if reverse else max(small // SEEKS_PER_SCAN, 2)
+        previous, repeated, seeks, chunk_rows = NO_USER_KEY, 0, 0, min(chunk_rows, GROWTH * small)
         while True:
             for count, (engine_keys, stored) in enumerate(reader.scan(DELTA, *rest, reverse=reverse, chunk_rows=chunk_rows), 1):
                 yield engine_keys, stored
@@ -69,14 +74,35 @@ class Skipping:
                 previous, repeated = key, repeated + len(stored) if key == previous else 0
                 has_many = repeated >= many or (len(stored) >= many and engine_keys[-many].startswith(key))
                 if has_many and (bound := self._after_old_versions(reader, last, reverse)) is not None:
-                    chunk_rows = min(chunk_rows, many)
+                    chunk_rows = min(chunk_rows, small)
+                    if not reverse:
+                        # Keys that change often are mostly neighbours.  The longer that holds, the more keys are read by seeks.
+                        seeks = 2 * seeks if seeks and count < GROWTH else many
+                        bound = yield from self._by_seeks(reader, Span(bound, rest.end), seeks, chunk_rows)
                     break
                 if count == GROWTH and chunk_rows < SCAN_CHUNK_ROWS:
-                    bound, chunk_rows = last if reverse else key_after(last), min(GROWTH * chunk_rows, SCAN_CHUNK_ROWS)
+                    bound, chunk_rows, seeks = last if reverse else key_after(last), min(GROWTH * chunk_rows, SCAN_CHUNK_ROWS), 0
                     break
             else:
                 return
             rest = Span(rest.start, bound) if reverse else Span(bound, rest.end)
+
+    def _by_seeks(self, reader: Reader, rest: Span, count: int, chunk_rows: int) -> Generator[KeysAndValues, None, bytes]:
+        """Yield up to `count` entries without hidden versions, each found by a seek.  Return the engine key at which the scan goes on."""
+        start, end = rest
+        while count and start < end:
+            engine_keys: list[bytes] = []
+            stored: list[bytes] = []
+            while count and start < end and len(stored) < chunk_rows:
+                if (entry := reader.first(DELTA, start, end)) is None:
+                    start = end
+                    break
+                engine_keys.append(entry[0])
+                stored.append(entry[1])
+                start, count = self._after_old_versions(reader, entry[0], reverse=False) or key_after(entry[0]), count - 1
+            if stored:
+                yield engine_keys, stored
+        return start
 
     def _after_old_versions(self, reader: Reader, last: bytes, reverse: bool) -> bytes | None:
         """Return the bound that leaves out the further versions of a key that the visible one hides; None if `last` is not that old."""
