@@ -56,8 +56,8 @@ REST_PART = 256
 """In an idle range, a block is rewritten if one in so many rows has changed, and at least `fold_rest_versions`."""
 BUSY_PART = 8
 """The same fraction for a range with frequent writes."""
-REST_SWEEP_PART = 16
-"""In an idle range, this fraction of `fold_sweep_versions` is enough to compact the delta."""
+SMALL_SWEEP_PART = 16
+"""This fraction of `fold_sweep_versions` is enough to compact the delta of an idle range, and of any range while there is time for it."""
 HISTORIES_AT_ONCE = 2
 """Blocks whose old versions one batch collects."""
 
@@ -134,6 +134,8 @@ class Folding:
         """The current range has versions that can only be folded later."""
         self._events, self._events_at = 0, context.clock.now()
         """Requests and turns at the end of the last step."""
+        self._next_sweep_at = 0.0
+        """From this time on, another compaction stays within the share of the time."""
         self.batches = 0
         self.dropped = 0
         """Batches dropped because their range had changed."""
@@ -308,16 +310,18 @@ class Folding:
         pending.collected = threshold
 
     async def _sweep(self, replica: Replica, pending: _Pending, *, at_rest: bool) -> None:
-        """Compact the delta of a range after many versions were folded."""
-        span = replica.descriptor.span
-        enough = self._context.config.fold_sweep_versions
-        if pending.unswept < (enough // REST_SWEEP_PART if at_rest else enough) or not self._may_fold(replica):
+        """Compact the delta of a range after many versions were folded.  They may all belong to a few rows, whose scans step over them."""
+        span, clock = replica.descriptor.span, self._context.clock
+        enough, began = self._context.config.fold_sweep_versions, clock.now()
+        if at_rest or began >= self._next_sweep_at:
+            enough //= SMALL_SWEEP_PART
+        if pending.unswept < enough or not self._may_fold(replica):
             return
         try:
             await self.worker.run(lambda: self._context.engine.compact(Family.DELTA, span.start, span.end))
         except DiskFullError:
             return
-        pending.unswept = 0
+        pending.unswept, self._next_sweep_at = 0, began + (clock.now() - began) / max(self.share, SHARE_MIN)
         self.sweeps += 1
 
     # ---- Steps ----
