@@ -183,10 +183,11 @@ def main(minutes: int, workers: int, only: str | None, directory: Path) -> None:
     click.echo("last minute / first minute: " + ", ".join(f"{name} {ratio:.2f}" for name, ratio in ratios.items()))
     if ratios.get("dsdb", 1.0) < RATIO_MIN:
         missed.append(f"the last minute has less than {RATIO_MIN} of the first one's rate")
-    if (minutes, workers, only) == (10, 8, None) and not missed:
-        own, other = (f"{rates[0]:,.0f}/s, then {rates[-1]:,.0f}/s" for _, rates, _ in found.values())
-        keep("queue of 8 workers, first and tenth minute", own, f"PostgreSQL {other}")
-        keep("first of 10 rows after 100,000 were deleted", f"{found['dsdb'][0]:.1f} ms", f"PostgreSQL {found['postgres'][0]:.1f} ms")
+    if (minutes, workers) == (10, 8) and "dsdb" in found and not missed:
+        rates = {name: f"{rates[0]:,.0f}/s, then {rates[-1]:,.0f}/s" for name, (_, rates, _) in found.items()}
+        probes = {name: f"{probe_ms:.1f} ms" for name, (probe_ms, _, _) in found.items()}
+        for what, values in ("queue of 8 workers, first and tenth minute", rates), ("first of 10 rows after 100,000 were deleted", probes):
+            keep(what, values["dsdb"], f"postgres {values['postgres']}" if "postgres" in values else "")
     for what in missed:
         click.echo(f"missed: {what}")
     sys.exit(1 if missed else 0)
