@@ -97,6 +97,7 @@ def test_repartitioned_joins_return_the_same_rows(nodes: list[NodeProcess]) -> N
                 assert "broke off" not in told, told
 
 
+@pytest.mark.long
 def test_windows_groups_and_sorts_are_computed_per_partition(nodes: list[NodeProcess]) -> None:
     for node in nodes:
         with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:

@@ -111,6 +111,7 @@ def test_ranges_are_listed_shown_and_scattered(steered: Nodes) -> None:
         assert error in refused.stderr
 
 
+@pytest.mark.long
 def test_settings_take_effect_at_all_nodes_within_seconds(steered: Nodes) -> None:
     """Two settings: the lag of follower reads at each node, and the silence after which the coordinator calls a node dead."""
     execute(steered, "CREATE TABLE past (n SERIAL PRIMARY KEY)")

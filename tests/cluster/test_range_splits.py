@@ -16,6 +16,7 @@ def count_of(cluster: ProcessCluster, table: str) -> int:
     return len(ask(cluster.url, f"SHOW RANGES FROM TABLE {table}"))
 
 
+@pytest.mark.long
 def test_a_table_that_grows_is_split_by_size(cluster: ProcessCluster) -> None:
     with dsdb.connect(cluster.url, autocommit=True) as connection:
         connection.execute("CREATE TABLE grown (id INT PRIMARY KEY, v TEXT)")

@@ -3,6 +3,7 @@
 import shutil
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 
 import dsdb
@@ -16,6 +17,7 @@ def _recover(node: NodeProcess, *options: str, answer: str = "") -> tuple[int, s
     return done.exit_code, done.output
 
 
+@pytest.mark.long
 def test_a_cluster_recovers_after_the_loss_of_two_of_three_disks(tmp_path: Path) -> None:
     with ProcessCluster(tmp_path, nodes=3) as cluster:
         one, two, three = cluster.nodes

@@ -200,6 +200,7 @@ def test_money_stays_while_an_index_is_added_and_its_node_killed(cluster: Proces
     assert ask(url, "SELECT sum(balance) FROM bank WHERE balance > -1000") == [(100 * accounts,)]
 
 
+@pytest.mark.long
 def test_a_node_that_paused_during_a_change_knows_it_afterwards(cluster: ProcessCluster) -> None:
     first, second, third = cluster.nodes
     run(first, "CREATE TABLE paused (id INT PRIMARY KEY, a INT, b INT)", "CREATE INDEX paused_b ON paused (b)")

@@ -24,6 +24,7 @@ ATTEMPTS = 3
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_attacks_on_a_port_do_not_affect_other_clients(cluster: ProcessCluster) -> None:
     for _ in range(ATTEMPTS):
         fuzz = WireFuzz(cluster, seed=4)

@@ -18,7 +18,10 @@ RELEASES = ("25b3505", "86c58855")
 """Oldest first."""
 PROGRAMS = sorted(HERE.glob("*/program_*.py"))
 STORES = sorted(path.parent for path in HERE.glob("*/stores/*/store.tar.xz"))
-LONG_STORES = {f"86c58855/stores/{name}" for name in ("cluster", "killed", "backup", "backup_encrypted", "dump")}
+LONG_STORES = {
+    "25b3505/stores/cluster",
+    *(f"86c58855/stores/{name}" for name in ("cluster", "killed", "backup", "backup_encrypted", "dump")),
+}
 PATIENCE_S = 240
 REFUSED_THEN = ('refused(lambda: run("CREATE INDEX i ON people (name)"), dsdb.NotSupportedError, "0A000")\n',)
 """Lines of programs that check that a feature was missing."""

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parent.parent.parent
 SCRIPT = """
 import logging
@@ -20,6 +22,7 @@ print("nodes", model.trace, sorted(model.events.items()))
 """
 
 
+@pytest.mark.long
 def test_same_seed_same_trace_whatever_the_hash_seed() -> None:
     traces = {
         subprocess.run(

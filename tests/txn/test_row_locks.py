@@ -180,6 +180,7 @@ def test_a_statement_that_is_cancelled_leaves_the_queue(directory: Path) -> None
         wait_until(lambda: other.execute(queue).fetchall() == [])
 
 
+@pytest.mark.long
 def test_a_lock_outlives_the_time_after_which_a_silent_holder_is_taken_for_dead(directory: Path) -> None:
     with begun(directory) as holder, dsdb.connect(directory, autocommit=True) as other:
         holder.execute("SELECT * FROM t WHERE id = 3 FOR UPDATE").fetchall()
