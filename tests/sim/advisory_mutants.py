@@ -61,17 +61,16 @@ def open_transactions_ignore_watches(patch: pytest.MonkeyPatch) -> None:
 class LockMutant(node_mutants.Mutant):
     """A fault that the clients of `advisory_sim` show."""
 
+    outages: tuple[str, ...] = advisory_sim.OUTAGES
+
     def run(self, seed: int) -> None:
-        advisory_sim.simulate(seed, faults=self.faults)
+        advisory_sim.simulate(seed, faults=self.faults, outages=self.outages)
 
 
-MUTANTS = tuple(
-    LockMutant(plant, ("transfer",), seeds=40)
-    for plant in (
-        sessions_outlive_their_lease,
-        leases_are_revoked_by_timestamps_alone,
-        holders_commit_without_a_deadline,
-        claims_of_dead_nodes_stay,
-        open_transactions_ignore_watches,
-    )
+MUTANTS = (
+    LockMutant(sessions_outlive_their_lease, ("transfer",), seeds=40, outages=("partition",)),
+    LockMutant(leases_are_revoked_by_timestamps_alone, ("transfer",), seeds=40, outages=("fast oracle",)),
+    LockMutant(holders_commit_without_a_deadline, ("transfer",), seeds=40, outages=("stopped clock",)),
+    LockMutant(claims_of_dead_nodes_stay, ("transfer",), seeds=40, outages=("power",)),
+    LockMutant(open_transactions_ignore_watches, ("transfer",), seeds=40),
 )

@@ -27,6 +27,7 @@ from tests.sim.node_faults import Faults
 from tests.sim.node_sim import Host, Simulation
 
 FAULTS = ("crash", "power", "partition", "one-way out", "link", "delays", "resets", "transfer", "storm", "wall clock")
+OUTAGES = ("power", "partition", "fast oracle", "stopped clock")
 OUTAGE_S = (9.0, 17.0)
 """Around the time after which sessions end and their locks are released."""
 QUIET_S = 40.0
@@ -36,6 +37,8 @@ EXPECTED = ("40001", "40003", "55P03", "57P01", "57P03")
 
 class LockSimulation(Simulation):
     """One run."""
+
+    outages: tuple[str, ...] = OUTAGES
 
     async def run(self) -> Model:
         self.believers: dict[LockSession, tuple[Host, trio.Event, bool]] = {}
@@ -65,7 +68,7 @@ class LockSimulation(Simulation):
         """Kill or cut off the node of a holder for long.  Perhaps its clock stands still, or the oracle's time runs fast."""
         while not self.believers:  # noqa: ASYNC110 (no event to wait for)
             await trio.sleep(0.01)
-        host, kind = next(iter(self.believers.values()))[0], self.chance.choice(("power", "partition", "fast oracle", "stopped clock"))
+        host, kind = next(iter(self.believers.values()))[0], self.chance.choice(self.outages)
         self.model.events[f"outage: {kind}"] += 1
         assert host.node is not None
         assert host.node.parts is not None
@@ -176,9 +179,10 @@ class LockSimulation(Simulation):
         raise Violation(f"locks are left: {await read_queues(parts.transactions.begin())}")
 
 
-def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, ...] = FAULTS) -> Model:
+def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, ...] = FAULTS, outages: tuple[str, ...] = OUTAGES) -> Model:
     """Run one seed.  Raises Violation."""
-    return node_sim.simulate(seed, 8, faults, clients=("count",), events=events, kind=LockSimulation)
+    kind = type("Chosen", (LockSimulation,), {"outages": outages})
+    return node_sim.simulate(seed, 8, faults, clients=("count",), events=events, kind=kind)
 
 
 if __name__ == "__main__":

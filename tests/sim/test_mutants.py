@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.sim import (
+    advisory_mutants,
     dead_span_mutants,
     elastic_mutants,
     fold_mutants,
@@ -23,6 +24,7 @@ from tests.sim import (
 
 PLANTED = (
     *protocol_mutants.MUTANTS,
+    *advisory_mutants.MUTANTS,
     *elastic_mutants.MUTANTS,
     *fold_mutants.MUTANTS,
     *ingest_mutants.MUTANTS,
