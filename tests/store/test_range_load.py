@@ -11,11 +11,13 @@ from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import (
     ClearSpanRequest,
     CollectGarbageRequest,
+    CommitRequest,
     DescribeRequest,
     ReadRequest,
     ScanRequest,
     SplitRequest,
     TransferLeaseRequest,
+    Write,
 )
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family
@@ -299,6 +301,20 @@ def test_scans_of_everything_part_nothing() -> None:
     for _ in range(4 * SAMPLES):
         short.note(ScanRequest(TABLES, Span(key(chance.randrange(1000)), key_after(key(1000))), None, 10, 1 << 20))
     assert short.split_key(WHOLE, lambda at: at) is not None
+
+
+def test_a_split_by_load_leaves_most_commits_in_one_range() -> None:
+    def split_key(keys_of_commit):
+        sample, chance = KeySample(random.Random(3)), random.Random(5)
+        for _ in range(SAMPLES):
+            for _ in range(5):
+                sample.note(ReadRequest(TABLES, (key(chance.randrange(1000)),), Timestamp(1)))
+            writes = tuple(Write(key(number), b"") for number in keys_of_commit(chance.randrange(500)))
+            sample.note(CommitRequest(TABLES, b"attempt", Timestamp(1), None, writes))
+        return sample.split_key(WHOLE, lambda at: at)
+
+    assert split_key(lambda number: (2 * number, 2 * number + 1)) is not None
+    assert split_key(lambda number: (number // 5, 900 + number // 5)) is None
 
 
 def test_a_table_obeys_itself_and_a_shared_range_the_strictest() -> None:

@@ -4,7 +4,8 @@
 
 A request lies left of a key, right of it, or across it.  A key that leaves too few requests on one side is no help, so load on a single row
 never causes a split.  Nor does a key help whose balance changes over time: while rows are appended, older requests lie left and newer ones
-right, and all load would follow the right side.  So the older and the newer half of the sample must both be balanced.
+right, and all load would follow the right side.  So the older and the newer half of the sample must both be balanced.  A key must
+also leave most commits in one range, because their cost would grow by more than a second leaseholder can take over.
 
 Invariants:
 - A request that is not sampled costs one subtraction.  The sample has a fixed size.
@@ -14,7 +15,7 @@ import random
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
 from dsdb.kv.lock_requests import LockedReadRequest
@@ -32,10 +33,20 @@ HALF_SIDE_LEAST = 0.1
 """The same within the older and the newer half of the sample."""
 ACROSS_MOST = 0.3
 """Most requests that may lie across the key, as a part.  Each of them costs more after a split."""
+DIVIDED_COMMIT = 8
+"""A commit with writes on both sides of the key counts as so many requests: all replicas apply five commands of Raft instead of one."""
 SHORT_ROWS = 100
 """A scan with at most this row limit counts as a read of its first key."""
 
-Parts: TypeAlias = Sequence[Span]
+
+class Part(NamedTuple):
+    """The keys that a sampled request concerns.  written: those that it writes, if it commits in one range."""
+
+    span: Span
+    written: Span | None = None
+
+
+Parts: TypeAlias = Sequence[Part]
 
 
 class KeySample:
@@ -47,7 +58,7 @@ class KeySample:
         self._chance = chance
         self._gap = 1
         self._wait = 1
-        self._parts: deque[Span] = deque(maxlen=SAMPLES)
+        self._parts: deque[Part] = deque(maxlen=SAMPLES)
 
     def __len__(self) -> int:
         return len(self._parts)
@@ -62,16 +73,17 @@ class KeySample:
         if self._wait > 0:
             return
         self._wait = self._chance.randrange(2 * self._gap) + 1
-        part_of = _PARTS.get(type(request))
-        if part_of is not None:
-            self._parts.append(part_of(request))
+        if isinstance(request, CommitRequest):
+            self._parts.append(_of_commit(request))
+        elif (span_of := _SPANS.get(type(request))) is not None:
+            self._parts.append(Part(span_of(request)))
 
     def note_span(self, span: Span) -> None:
         """Add a read of a whole span to the sample if it is its turn."""
         self._wait -= 1
         if self._wait <= 0:
             self._wait = self._chance.randrange(2 * self._gap) + 1
-            self._parts.append(span)
+            self._parts.append(Part(span))
 
     def left_part(self, key: bytes) -> float:
         """Return the part of the load that lies left of a key.  Requests across it count half."""
@@ -85,34 +97,40 @@ class KeySample:
 
         stored_from: returns the first stored key of the range at or above a key.
         """
-        parts = [part for part in self._parts if span.covers(part)]
+        parts = [part for part in self._parts if span.covers(part.span)]
         if len(parts) < SAMPLES_LEAST:
             return None
-        firsts, ends = sorted([part.start for part in parts]), sorted([part.end for part in parts])
+        firsts, ends = sorted([part.span.start for part in parts]), sorted([part.span.end for part in parts])
+        written = [part.written for part in parts if part.written is not None]
         best: tuple[int, bytes] | None = None
         for key in sorted(set(firsts)):
             if key > span.start:
                 left, right = bisect_right(ends, key), len(parts) - bisect_left(firsts, key)
-                cost = abs(left - right) + (len(parts) - left - right)
+                cost = abs(left - right) + (len(parts) - left - right) + _cost_of_commits(written, key)
                 if best is None or cost < best[0]:
                     best = cost, key
         if best is None:
             return None
         # Requested keys need not exist, and a range may be split only at the start of a row.
         found = stored_from(best[1])
-        if found is None or found <= span.start or not _helps(parts, found):
+        if found is None or found <= span.start or not _helps(parts, found, _cost_of_commits(written, found)):
             return None
         return found
 
 
 def sides(parts: Parts, key: bytes) -> tuple[int, int]:
     """Count the requests left of a key, and right of it."""
-    return sum([part.end <= key for part in parts]), sum([part.start >= key for part in parts])
+    return sum([part.span.end <= key for part in parts]), sum([part.span.start >= key for part in parts])
 
 
-def _helps(parts: list[Span], key: bytes) -> bool:
+def _cost_of_commits(written: Sequence[Span], key: bytes) -> int:
+    """Return the requests that commits across a key count beyond their number."""
+    return (DIVIDED_COMMIT - 1) * sum([start < key < end for start, end in written])
+
+
+def _helps(parts: list[Part], key: bytes, cost_of_commits: int) -> bool:
     left, right = sides(parts, key)
-    if min(left, right) < SIDE_LEAST * len(parts) or len(parts) - left - right > ACROSS_MOST * len(parts):
+    if min(left, right) < SIDE_LEAST * len(parts) or len(parts) - left - right + cost_of_commits > ACROSS_MOST * len(parts):
         return False
     middle = len(parts) // 2
     return all(min(sides(half, key)) >= HALF_SIDE_LEAST * len(half) for half in (parts[:middle], parts[middle:]))
@@ -126,11 +144,10 @@ def _of_read(request: ReadRequest | LockedReadRequest | PrewriteRequest) -> Span
     return _of_keys(request.keys)
 
 
-def _of_commit(request: CommitRequest) -> Span:
+def _of_commit(request: CommitRequest) -> Part:
     written = _of_keys([write.key for write in request.writes])
-    if not request.reads:
-        return written
-    return Span(min(written.start, *[span.start for span in request.reads]), max(written.end, *[span.end for span in request.reads]))
+    spans = (written, *request.reads)
+    return Part(Span(min([span.start for span in spans]), max([span.end for span in spans])), written)
 
 
 def _of_stage(request: StageRequest) -> Span:
@@ -148,11 +165,10 @@ def _of_scan(request: ScanRequest) -> Span:
     return Span(request.span.end, request.span.end) if request.reverse else Span(request.span.start, key_after(request.span.start))
 
 
-_PARTS: dict[type, Callable[[Any], Span]] = {
+_SPANS: dict[type, Callable[[Any], Span]] = {
     ReadRequest: _of_read,
     LockedReadRequest: _of_read,
     PrewriteRequest: _of_read,
-    CommitRequest: _of_commit,
     StageRequest: _of_stage,
     ScanRequest: _of_scan,
     VouchRequest: _of_vouch,
