@@ -4,6 +4,7 @@
 | --- | --- |
 | crash, power | a host dies and loses unsynced writes; after a crash its peers see resets, after a power failure nothing |
 | gateway | a host dies just after it has sent the first requests of a commit over several ranges |
+| lost gateway | the same host is cut off instead, until it has given up learning the outcome |
 | schema change | a host dies while it runs a schema change, or is cut off until another one has taken it over |
 | partition, one-way out, one-way in, link | a host, or one pair of hosts, is cut off; TCP holds the bytes until the network heals |
 | delays | messages from one host to another, or in both directions, take up to 0.4 s |
@@ -215,8 +216,8 @@ class Faults:
         match kind:
             case "crash" | "power":
                 await self._die(host, is_silent=kind == "power")
-            case "gateway":
-                await self._kill_gateway()
+            case "gateway" | "lost gateway":
+                await self._kill_gateway(is_cut_off=kind == "lost gateway")
             case _ if kind == MERGES:
                 assert simulation.merges is not None
                 simulation.merges.is_on = not simulation.merges.is_on
@@ -321,7 +322,7 @@ class Faults:
 
     # ---- A gateway in the middle of a commit ----
 
-    async def _kill_gateway(self) -> None:
+    async def _kill_gateway(self, *, is_cut_off: bool) -> None:
         watched = self._watched = trio.Event()
         with trio.move_on_after(GATEWAY_S):
             await watched.wait()
@@ -331,7 +332,12 @@ class Faults:
         # These pauses are about as long as the delay of a message, so only some of the requests arrive.
         await trio.sleep(self._chance.choice((0, 0.0005, 0.001, 0.002, 0.003, 0.005, 0.01)))
         host = self._gateway
-        if host is not None and host.is_up:
+        if host is not None and is_cut_off:
+            for other in self._others(host):
+                self._simulation.network.block(host.name, other.name)
+                self._simulation.network.block(other.name, host.name)
+            await trio.sleep(self._chance.uniform(0.4, 1) * NO_QUORUM_S)
+        elif host is not None and host.is_up:
             self._events["rare: gateway died in a commit"] += 1
             await self._die(host, is_silent=self._chance.random() < 0.3)
 

@@ -5,6 +5,7 @@ A client draws a ticket at a till: it copies the till's counter into a new row, 
 Invariants:
 - The tickets of a till have the places 0, 1, 2, …, and come after those that were acknowledged before they were asked for.
 - An acknowledged transaction has one ticket, with the serial number, the token and the place that its client saw.  A failed one has none.
+- A visit, which could run twice without a difference for its client, is stored once at most.
 """
 
 import random
@@ -26,6 +27,7 @@ TICKET_TABLES = {
         "CREATE TABLE tills (id INT PRIMARY KEY, n INT NOT NULL)",
         f"INSERT INTO tills VALUES {', '.join(f'({till}, 0)' for till in range(TILLS))}",
         "CREATE TABLE tickets (id SERIAL PRIMARY KEY, number INT, till INT, place INT, token TEXT DEFAULT gen_random_uuid()::text)",
+        "CREATE TABLE visits (number INT, earlier BIGINT, PRIMARY KEY (number, earlier))",
         "ALTER TABLE tills SPLIT AT VALUES (1)",
     )
 }
@@ -49,10 +51,13 @@ class TicketClients:
         self._chance = chance
         self._on_some_host = on_some_host
         self._orders: list[Order] = []
+        self._visits = 0
         self._acknowledged: Counter[int] = Counter()
 
     async def act(self) -> str:
         """Run one transaction.  Return its name for the trace.  Raises the host's errors."""
+        if self._chance.random() < 0.25:
+            return await self._visit()
         chance, number, till = self._chance, len(self._orders), self._chance.randrange(TILLS)
         order = Order(till, self._acknowledged[till])
         self._orders.append(order)
@@ -88,12 +93,31 @@ class TicketClients:
         self._acknowledged[till] += 1
         return "ticket drawn"
 
+    async def _visit(self) -> str:
+        number = self._visits = self._visits + 1
+
+        async def transact(node: Node) -> None:
+            session = Session(node, statement_s=60)
+            try:
+                await session.run("BEGIN")
+                await session.run("INSERT INTO visits SELECT $1, count(*) FROM visits WHERE number = $1", number)
+                await session.run("UPDATE tills SET n = n WHERE id = 0")
+                await session.run("COMMIT")
+            finally:
+                await session.end()
+
+        await self._on_some_host(transact, None, "visiting a till")
+        return "till visited"
+
     async def check(self, node: Node) -> None:
         """Compare the tables with what the clients have seen.  Raises Violation."""
         session = Session(node)
         await session.run("BEGIN")
         tickets, tills = await session.read("SELECT * FROM tickets"), await session.run("SELECT id, n FROM tills")
+        repeated = await session.run("SELECT number FROM visits WHERE earlier > 0")
         await session.end()
+        if repeated:
+            raise Violation(f"visits were stored twice: {repeated}")
         for number, order in enumerate(self._orders):
             own = [ticket for ticket in tickets if ticket["number"] == number]
             if len(own) not in {"acknowledged": (1,), "failed": (0,), "unknown": (0, 1)}[order.state]:

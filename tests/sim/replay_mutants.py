@@ -58,6 +58,6 @@ MUTANTS = (
     Mutant(replays_compare_nothing, ("delays",), (TICKETS,), seconds=3.0),
     Mutant(replays_draw_numbers_again, ("delays",), (TICKETS,), seconds=3.0),
     Mutant(replays_keep_what_was_rolled_back, ("delays",), (TICKETS,), seconds=3.0),
-    Mutant(unknown_outcomes_are_replayed, ("storm", "delays", "resets"), (TICKETS,), seconds=3.0),
+    Mutant(unknown_outcomes_are_replayed, ("lost gateway",), (TICKETS,), seconds=3.0),
     Mutant(replays_keep_the_id_of_a_sent_commit, ("storm", "delays"), (TICKETS,), seconds=3.0),
 )

@@ -18,6 +18,12 @@ def test_replayed_transactions_are_what_their_clients_saw() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("seed", range(1, 5))
+def test_a_commit_with_an_unknown_outcome_is_not_replayed(seed: int) -> None:
+    simulate(seed, 3, ("lost gateway",), clients=(TICKETS,))
+
+
+@pytest.mark.long
 def test_a_conflict_names_the_statement_of_another_node() -> None:
     class Conflict(Simulation):
         async def run(self) -> Model:
@@ -28,10 +34,10 @@ def test_a_conflict_names_the_statement_of_another_node() -> None:
                 one, two = (Session(host.node) for host in self.hosts)
                 for text in ("BEGIN", "SELECT * FROM t", "INSERT INTO t VALUES (1)"):
                     await one.run(text)
-                await two.run("INSERT INTO t VALUES (2)")
+                await two.run("INSERT INTO t SELECT count(*) + 2 FROM t")
                 with pytest.raises(SerializationError) as caught:
                     await one.run("COMMIT")
-                assert "wrote to the table with: INSERT INTO t VALUES (2)" in str(caught.value.detail)
+                assert "wrote to the table with: INSERT INTO t SELECT count(*) + 2 FROM t" in str(caught.value.detail)
                 self.nursery.cancel_scope.cancel()
             return self.model
 
