@@ -36,7 +36,7 @@ from dsdb.driver.frames.adbc import AdbcConnection
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Io
-from dsdb.driver.kept_settings import KeptSettings
+from dsdb.driver.kept_settings import FAIL_TRANSACTION, KeptSettings
 from dsdb.driver.named_tables import with_files
 from dsdb.driver.notifications.waiting import Notifications
 from dsdb.driver.outcomes import UNDONE, encode_execute, error_of_message, lost_alone, lost_in_pipeline, lost_in_transaction, lost_reading
@@ -56,8 +56,6 @@ T = TypeVar("T")
 
 IDLE_IN_TRANSACTION = "25P03"
 """SQLSTATE of a session that the node ended because its transaction was idle for too long."""
-_LOST_SAVEPOINT = "of a lost transaction"
-"""No savepoint has this name, so that going back to it fails the transaction."""
 
 
 class Connection(ConnectionExtensions, Notifications):
@@ -453,13 +451,8 @@ class Connection(ConnectionExtensions, Notifications):
         lost.backlog.check(once=True)
         wire = self._wire = open_wire(self._target, self._io)
         wire.notices, wire.backlog = lost.notices, lost.backlog
-        self._settings.restore(wire)
-        if self._is_lost:
-            # The new session refuses what the program still sends for the lost transaction.
-            for sql in ("BEGIN", f'ROLLBACK TO SAVEPOINT "{_LOST_SAVEPOINT}"'):
-                wire.send(encode_execute(wire, Execute(stream=wire.side.open_stream(), sql=sql, types=b"", values=[])))
-                wire.receive()
-            self._is_lost = False
+        self._settings.restore(wire, has_lost_transaction=self._is_lost)
+        self._is_lost = False
         return wire
 
     def _drain(self) -> None:
@@ -536,7 +529,7 @@ class Connection(ConnectionExtensions, Notifications):
         """Fail the open transaction, because the client could not finish what it had begun in it."""
         if self.transaction_status is TransactionStatus.ACTIVE:
             with contextlib.suppress(errors.Error):
-                self.run_statement(f'ROLLBACK TO SAVEPOINT "{_LOST_SAVEPOINT}"', ())
+                self.run_statement(FAIL_TRANSACTION, ())
             self._failure = copy.copy(reason) if isinstance(reason, errors.Error) else errors.Error(repr(reason))
 
     def _failed(self, error: errors.DatabaseError) -> errors.DatabaseError:

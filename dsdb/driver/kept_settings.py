@@ -2,12 +2,16 @@
 
 from typing import Any
 
+from dsdb.driver.errors import OperationalError
 from dsdb.driver.outcomes import encode_execute, error_of_message
 from dsdb.driver.statement_text import is_setting
-from dsdb.driver.wire import Wire
-from dsdb.protocol.messages import ErrorMessage, Execute
+from dsdb.driver.wire import Wire, WireClosedError
+from dsdb.protocol.messages import ErrorMessage, Execute, ServerMessage
+from dsdb.sql.transaction_status import TransactionStatus
 
 SETTINGS_MAX = 100
+FAIL_TRANSACTION = 'ROLLBACK TO SAVEPOINT "of a lost transaction"'
+"""No savepoint has this name, so the statement fails its transaction."""
 
 
 class KeptSettings:
@@ -32,10 +36,26 @@ class KeptSettings:
         if not in_transaction:
             self.uncommitted.clear()
 
-    def restore(self, wire: Wire) -> None:
-        """Run the committed statements in a new session.  Raises DatabaseError, WireClosedError."""
-        for sql, (types, values) in self.committed.items():
-            wire.send(encode_execute(wire, Execute(stream=wire.side.open_stream(), sql=sql, types=types, values=values)))
-            message = wire.receive()
-            if type(message) is ErrorMessage:
-                raise error_of_message(message)
+    def restore(self, wire: Wire, *, has_lost_transaction: bool) -> None:
+        """Run the committed statements in a new session, or else close it.  Raises DatabaseError.
+
+        has_lost_transaction: the session must then refuse what the program still sends for that transaction.
+        """
+        try:
+            for sql, (types, values) in self.committed.items():
+                if type(message := _run(wire, sql, types, values)) is ErrorMessage:
+                    raise error_of_message(message)
+            for sql in ("BEGIN", FAIL_TRANSACTION) if has_lost_transaction else ():
+                _run(wire, sql, b"", [])
+        except BaseException as error:
+            # No statement may run without the settings.  The next one connects again.
+            wire.close()
+            wire.transaction = TransactionStatus.NONE
+            if isinstance(error, WireClosedError):
+                raise OperationalError(f"the new connection broke too: {error}", sqlstate="08006", hint="Try again.") from None
+            raise
+
+
+def _run(wire: Wire, sql: str, types: bytes, values: list[Any]) -> ServerMessage:
+    wire.send(encode_execute(wire, Execute(stream=wire.side.open_stream(), sql=sql, types=types, values=values)))
+    return wire.receive()

@@ -9,6 +9,7 @@ from scripted import Node
 
 import dsdb
 from dsdb.driver.connection import Connection
+from dsdb.driver.wire import WireClosedError
 from dsdb.sql.transaction_status import TransactionStatus
 from tests.driver.breaking_proxy import BreakingProxy
 from tests.sql.conformance import LocalDatabase
@@ -250,6 +251,23 @@ def test_settings_of_a_rolled_back_transaction_are_not_restored_after_a_reconnec
         connection.execute("SET application_name = 'gone'")
         connection.rollback()
         node.stop()
+        assert connection.execute("SHOW application_name").fetchall() == [("kept",)]
+        connection.close()
+
+
+def test_a_connection_that_breaks_while_its_settings_are_restored_is_made_again(
+    node: Node, database: LocalDatabase, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def die(wire, *_):
+        monkeypatch.undo()
+        raise WireClosedError("the node has died")
+
+    with Node(node_id=2, executor=database.executor) as second:
+        connection = dsdb.connect(f"dsdb://127.0.0.1:{node.port},127.0.0.1:{second.port}/defaultdb", autocommit=True)
+        connection.execute("SET application_name = 'kept'")
+        node.stop()
+        monkeypatch.setattr("dsdb.driver.kept_settings._run", die)
+        assert state_of(lambda: connection.execute("SHOW application_name")) == "08006"
         assert connection.execute("SHOW application_name").fetchall() == [("kept",)]
         connection.close()
 
