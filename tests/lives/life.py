@@ -32,7 +32,7 @@ ALWAYS_WRONG = ("XX000", "XX001", NO_ANSWER)
 SESSION_START = "SET app.shop = '1'"
 """Defaults, views and policies read this setting."""
 _READS = ("SELECT", "SHOW", "WITH found", "WITH RECURSIVE", "FETCH", "COPY (", "EXPLAIN")
-_WRITES = ("INSERT", "UPDATE", "DELETE", "MERGE", "WITH written", "WITH job", "COPY", "EXECUTE")
+WRITES = ("INSERT", "UPDATE", "DELETE", "MERGE", "WITH written", "WITH job", "COPY", "EXECUTE")
 
 COMMANDS: dict[str, Callable[..., str | None]] = {}
 
@@ -168,8 +168,8 @@ class Life:
                 session.theirs.run("ROLLBACK" if session.ours.status == "idle" else "SELECT 1 / 0")
         else:
             theirs = session.theirs.run(step.sql, step.parameters)
-        self.sequences_may_differ |= bool(theirs.sqlstate) and step.sql.startswith(_WRITES)
-        if not step.sql.startswith(_READS + _WRITES) and session.theirs.status != "failed":
+        self.sequences_may_differ |= bool(theirs.sqlstate) and step.sql.startswith(WRITES)
+        if not step.sql.startswith(_READS + WRITES) and session.theirs.status != "failed":
             for each in (self.inspector, *self.sessions.values()):
                 each.schema = None
         title = _difference(step.sql, ours, theirs)

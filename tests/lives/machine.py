@@ -20,7 +20,7 @@ from tests.lives import families
 from tests.lives.clients import DRIVERS
 from tests.lives.draw import HABITS, KINDS, Draw, Kind, Steps, UnfitError
 from tests.lives.known import may_reach_other_sessions
-from tests.lives.life import Life
+from tests.lives.life import WRITES, Life
 from tests.lives.script import Command, Statement, call
 from tests.lives.servers import NODES, Servers
 
@@ -37,6 +37,13 @@ OLD_AGE = ("compare_rows", "check_cluster")
 
 Counts = collections.defaultdict[str, collections.Counter[str]]
 """For each kind of step, how often it had each outcome."""
+
+
+def _may_take_other_numbers(step: str | Statement | Command, draw: Draw) -> bool:
+    """Tell whether a step writes after a failed write, before the sequences are aligned again."""
+    if isinstance(step, Command) or not draw.life.sequences_may_differ or draw.session.theirs.status == "failed":
+        return False
+    return (step if isinstance(step, str) else step.sql).startswith(WRITES) and bool(draw.schema.sequences)
 
 
 class Author:
@@ -71,6 +78,8 @@ class Author:
             steps = function(draw)
             for step in [steps] if isinstance(steps, str | Statement | Command) else steps:
                 if isinstance(step, str) and may_reach_other_sessions(step, draw.schema):
+                    return
+                if _may_take_other_numbers(step, draw):
                     return
                 if isinstance(step, Command) and life.in_transaction:
                     self._count("transactions.end_transaction", Statement("COMMIT"))

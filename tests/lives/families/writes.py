@@ -231,7 +231,7 @@ def write_with_other_literals(draw: Draw) -> Iterator[str]:
     changed, key = draw.pick(_settable(draw, table)), draw.pick(table.key or table.columns)
     into = _into(draw, table, given) if draw.chance(0.5) else ""
     for _ in range(3):
-        if draw.session.theirs.status == "failed" or (draw.life.sequences_may_differ and draw.schema.sequences):
+        if draw.session.theirs.status == "failed":
             return
         update = f"UPDATE {name} SET {changed} = {draw.value(changed)} WHERE {key} = {draw.constant(key)}"
         yield f"{f'{into} VALUES ({listed(map(draw.value, given))})' if into else update} RETURNING *"
