@@ -127,7 +127,8 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
     written: list[str] = []
     tables: list[DumpedTable] = []
     try:
-        connection.execute("BEGIN READ ONLY")
+        # The default level may be READ COMMITTED, which would read each table at another moment.
+        connection.execute("BEGIN ISOLATION LEVEL SERIALIZABLE READ ONLY")
         _use_settings(connection)
         connection.execute("SET LOCAL row_security = off")  # an error is better than a dump without the rows that policies hide
         statements = [Statement(*row) for row in connection.execute("SHOW CREATE DATABASE").fetchall()]

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 import dsdb
 from dsdb.cli.dump import dump, load
 
@@ -161,3 +163,34 @@ def test_a_dump_of_each_format_keeps_values_of_all_types(tmp_path: Path) -> None
                 list(load(other, str(tmp_path / file_format)))
                 loaded = other.execute(f"SELECT {texts} FROM everything ORDER BY id").fetchall()
             assert loaded == stored, file_format
+
+
+def test_a_dump_is_of_one_moment_where_read_committed_is_the_default(tmp_path: Path) -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE DATABASE shop; ALTER DATABASE shop SET isolation_mode = 'postgres'")
+        with connection.clone("shop") as writer, connection.clone("shop") as reader:
+            writer.autocommit = True
+            writer.execute("CREATE TABLE a (id SERIAL PRIMARY KEY); CREATE TABLE b (id INT REFERENCES a)")
+            tables = dump(reader, str(tmp_path), "parquet")
+            assert next(tables) == ("a", 0)
+            writer.execute("INSERT INTO a DEFAULT VALUES; INSERT INTO b VALUES (1)")
+            assert list(tables) == [("b", 0)]
+
+
+@pytest.mark.parametrize(
+    ("begin", "first", "seen"),
+    [
+        ("BEGIN READ ONLY", "SHOW TABLES", 0),  # the dump of 25b3505
+        ("BEGIN READ ONLY", "SHOW CREATE DATABASE", 0),  # the dump of 86c58855
+        ("BEGIN READ ONLY", "SELECT 1", 1),
+        ("BEGIN", "SHOW TABLES", 1),
+    ],
+)
+def test_the_transactions_of_released_dumps_keep_their_snapshot(begin: str, first: str, seen: int) -> None:
+    with dsdb.connect(autocommit=True) as writer, writer.clone("defaultdb") as reader:
+        writer.execute("CREATE TABLE t (id INT)")
+        reader.autocommit = True
+        for statement in ("SET isolation_mode = 'postgres'", begin, "SET LOCAL row_security = off", first):
+            reader.execute(statement)
+        writer.execute("INSERT INTO t VALUES (1)")
+        assert reader.execute("SELECT count(*) FROM t").fetchall() == [(seen,)]

@@ -205,7 +205,8 @@ class SessionTransactions:
             await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
         transaction.note_statement(statement)
         if transaction.is_postgres_mode is None and not _is_about_settings(statement):
-            transaction.fix_isolation(session.settings, is_serializable=transaction.is_alone and is_always_serializable(statement))
+            is_serializable = is_always_serializable(statement) if transaction.is_alone else _begins_dump(statement, transaction)
+            transaction.fix_isolation(session.settings, is_serializable=is_serializable)
         result = await self._attempts(session, transaction, statement, parameters)
         if transaction.is_alone or not transaction.may_wait:
             # The caller repeats the whole transaction.
@@ -502,6 +503,12 @@ def _note_failure(session: SessionState, transaction: OpenTransaction | None, er
 def _is_about_settings(statement: ParsedStatement) -> bool:
     tree = statement.tree
     return isinstance(tree, SetStatement) or (isinstance(tree, ShowStatement) and is_plain_setting(tree.subject))
+
+
+def _begins_dump(statement: ParsedStatement, transaction: OpenTransaction) -> bool:
+    """Tell whether a first query is that of a released `dsdb dump`, which names no level and relies on one snapshot."""
+    tree = statement.tree
+    return transaction.read_only and isinstance(tree, ShowStatement) and tree.subject in ("tables", "create database")
 
 
 def _is_alone(statement: ParsedStatement) -> bool:
