@@ -132,6 +132,19 @@ def test_a_load_waits_for_an_insert_of_its_key(pair: tuple[Connection, Connectio
     assert row(one, "SELECT count(*) FROM t") == (4,)
 
 
+def test_a_deadlock_names_the_row(pair: tuple[Connection, Connection]) -> None:
+    one, two = pair
+    one.execute("BEGIN; UPDATE t SET n = 1 WHERE id = 1")
+    two.execute("BEGIN; UPDATE t SET n = 2 WHERE id = 2")
+    with ThreadPoolExecutor(1) as thread:
+        older = thread.submit(one.execute, "UPDATE t SET n = 1 WHERE id = 2")
+        with pytest.raises(dsdb.Error) as caught:
+            two.execute("UPDATE t SET n = 2 WHERE id = 1")
+        older.result(PATIENCE_S)
+    assert caught.value.sqlstate == "40P01"
+    assert 'waited for row (1) of "t"' in caught.value.detail
+
+
 def test_repeatable_read_has_the_message_of_postgres(pair: tuple[Connection, Connection]) -> None:
     one, two = pair
     one.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT n FROM t")

@@ -112,8 +112,9 @@ class SessionTransactions:
         except BaseException as error:
             transaction = transaction or session.transaction
             _note_failure(session, transaction, error)
-            if isinstance(error.__cause__, DeadlockError) and transaction is not None and transaction.is_postgres_mode:
-                raise DeadlockDetectedError("deadlock detected", detail=f"{error.__cause__}.", hint=RETRY_HINT) from error.__cause__
+            is_postgres_mode = transaction is not None and transaction.is_postgres_mode
+            if is_postgres_mode and isinstance(error, SqlError) and isinstance(error.__cause__, DeadlockError):
+                raise DeadlockDetectedError("deadlock detected", detail=error.detail, hint=RETRY_HINT) from error.__cause__
             raise
 
     async def run_alone(
