@@ -4,7 +4,8 @@
       the node may use `version` and later ones, for reads and commits up to the timestamp `expiration`
 
     statement   acquire() ▸ run, commit with deadline = expiration ▸ release()
-    DDL         change(): wait until no live lease is older than V ▸ commit V+1 ▸ ask all nodes to renew ▸ wait until none is older than V+1
+    DDL         change(): lock the version ▸ wait until no live lease is older than V ▸ commit V+1 ▸ ask all nodes to renew
+                ▸ wait until none is older than V+1
     COMMIT      commit_draft(): [put up fences] ▸ wait until no live lease is older than V ▸ lock and read the version in the transaction
                 ▸ apply the draft, commit it with the rows ▸ ask all nodes to renew ▸ wait until none is older than V+1
 
@@ -15,6 +16,7 @@ table.  If the transaction dies, the next one that waits for the fence removes i
 
 Invariants:
 - At most two adjacent versions are in use in the cluster: V+1 is published only when no unexpired lease is older than V.
+- Every change locks the version before any other row of the catalogue, so changes queue, and neither deadlock nor starve each other.
 - A lease row never names a later version than the oldest one that a statement of this node still uses.
 - A lease has expired when the oracle has issued a later timestamp.  Clocks are not compared.
 - An idle node lets its lease expire, and writes nothing.
@@ -288,29 +290,29 @@ class CatalogLeases:
         were added to `taken`, for the next try.
         """
         txn = self._begin()
-        catalog = await load_catalog(txn, self._current)
-        if catalog.version != self._drained:
-            # The transaction begins again after the wait: then its timestamp is above all commits under older leases.
-            version = catalog.version
-            await self._wait_older_gone(version)
-            txn = self._begin()
-            catalog = await load_catalog(txn, catalog)
-            if catalog.version != version:
-                raise TransactionRetryError("the catalogue was changed meanwhile")
         ids: list[int] = []
 
         async def new_id() -> int:
             ids.append(taken[len(ids)] if len(ids) < len(taken) else await take_id(txn))
             return ids[-1]
 
-        editor = CatalogEditor(catalog, new_id)
-        result = await edit(editor)
-        if not editor.is_changed:
-            return result, None, True
-        await self._check_format(catalog, editor.changes)
-        listings = editor.missing_listings()
-        next_version = write_changes(txn, catalog, listings, ()) if listings else editor.write(txn)
-        await txn.commit(deadline=None if editor.before_commit is None else await editor.before_commit(txn))
+        try:
+            await txn.get_locked([VERSION_KEY])
+            catalog = await load_catalog(txn, self._current)
+            if catalog.version != self._drained:
+                await self._wait_older_gone(catalog.version)
+                # Move the reads above all commits under older leases.
+                await txn.advance()
+            editor = CatalogEditor(catalog, new_id)
+            result = await edit(editor)
+            if not editor.is_changed:
+                return result, None, True
+            await self._check_format(catalog, editor.changes)
+            listings = editor.missing_listings()
+            next_version = write_changes(txn, catalog, listings, ()) if listings else editor.write(txn)
+            await txn.commit(deadline=None if editor.before_commit is None else await editor.before_commit(txn))
+        finally:
+            txn.give_up()
         if listings:
             taken[:] = ids
         return result, next_version, not listings
