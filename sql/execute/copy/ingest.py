@@ -31,7 +31,7 @@ from dsdb.sql.errors import DiskFullError, SqlError
 from dsdb.sql.execute.copy.ordered_rows import Ordered, add_run, duplicate, in_order, keys_of, of_span, values_of
 from dsdb.sql.execute.copy.sorted_runs import Runs
 from dsdb.sql.execute.dml.whole_rows import WholeRows
-from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.memory_budget import FREE_BYTES, Holding
 from dsdb.sql.ports import BlockWriter, PortError
 from dsdb.sql.table.table_rows import TableRows
@@ -97,8 +97,7 @@ async def open_ingest(writer: TableWriter, execution: Execution) -> AsyncIterato
 async def _open_index(index: IndexEntries, execution: Execution) -> AsyncIterator[Ingest]:
     # Nothing relies yet on the entries of an unfinished index, and outdated ones may be in the way of new ones.
     is_finished = index.index.state is IndexState.PUBLIC or index.is_unique
-    reads_keys_first = index.is_unique and _has_savepoint(index.rows, execution)
-    one_by_one = RowIngest(index.rows, execution, reads_keys_first=reads_keys_first, is_replacing=not is_finished)
+    one_by_one = RowIngest(index.rows, execution, is_unique=index.is_unique, is_replacing=not is_finished)
     block_writer = execution.txn.block_writer(index.rows.layout) if is_finished else None
     if block_writer is None:
         yield one_by_one
@@ -163,14 +162,16 @@ async def write_new(found: pa.Table, whole: WholeRows, writer: TableWriter, exec
     return row - 1
 
 
-def _has_savepoint(rows: TableRows, execution: Execution) -> bool:
-    """Tell whether the transaction may continue after a duplicate key, by a rollback to a savepoint.
+def _must_read_keys(rows: TableRows, execution: Execution) -> bool:
+    """Tell whether unique keys are read before they are written.  A table that the transaction itself has created needs no such reads.
 
-    A duplicate key that a flush finds ends the transaction, because it is unknown which other rows were stored.  So with a savepoint, keys
-    are read before they are written.  A table that the transaction itself has created needs no such reads.
+    A duplicate key that a flush finds ends the transaction, because it is unknown which other rows were stored; but with a savepoint it
+    must be able to continue.  Below SERIALIZABLE the read locks the keys: to a flush, one that others wrote since the statement
+    began would be a conflict.
     """
     transaction = execution.session.transaction
-    if transaction is None or not transaction.savepoints:
+    is_locking = execution.is_weak and execution.unique_keys_locked < LOCKED_ROWS_MAX
+    if transaction is None or not (transaction.savepoints or is_locking):
         return False
     return transaction.catalog is None or transaction.catalog.table_by_id(rows.table.table_id) is not None
 
@@ -219,9 +220,9 @@ class RowIngest:
     is_replacing: the keys may exist, and then get these rows.
     """
 
-    def __init__(self, rows: TableRows, execution: Execution, *, reads_keys_first: bool, is_replacing: bool = False) -> None:
+    def __init__(self, rows: TableRows, execution: Execution, *, is_unique: bool, is_replacing: bool = False) -> None:
         self._rows = rows
-        self._reads_keys_first = reads_keys_first
+        self._is_unique = is_unique
         self._is_replacing = is_replacing
         self._execution = execution
         self._count = 0
@@ -241,7 +242,7 @@ class RowIngest:
     async def _write_slice(self, part: pa.RecordBatch) -> None:
         txn, buffered = self._execution.txn, self._buffered
         keys, values = keys_of(self._rows, part.columns), values_of(self._rows, part)
-        if self._reads_keys_first:
+        if self._is_unique and _must_read_keys(self._rows, self._execution):
             existing = next((at for at, value in enumerate(await self._execution.get_unique(keys)) if value is not None), None)
             if existing is not None:
                 raise duplicate(self._rows, part.columns, existing)
