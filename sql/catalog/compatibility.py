@@ -14,6 +14,7 @@ A change that cannot be cut, or that belongs to a transaction, is made behind a 
 Invariants:
 - `can_coexist`: statements of both versions, running at the same time, read right rows and leave right rows, entries and constraints.
 - `can_outlive`: a transaction that used the old version may commit under the new one, however long ago it began.
+- `can_repeat`: its statements, run again under the new version, write to the same table, and their values mean the same.
 """
 
 from collections.abc import Collection
@@ -104,6 +105,18 @@ def can_outlive(used: TableDescriptor, present: TableDescriptor, *, has_written:
     if any(index.state is IndexState.PUBLIC and _state_of(present.index(index.index_id)) < IndexState.WRITE_ONLY for index in used.indexes):
         return False
     return not has_written or _writes_outlive(used, present)
+
+
+def can_repeat(used: TableDescriptor, present: TableDescriptor) -> bool:
+    """Tell whether statements for one version of a table may be replayed under a later one.
+
+    They may not after a conversion, such as from euros to cents, which their values would miss; nor after TRUNCATE.
+    """
+    if (used.name, used.schema_id, used.primary.index_id) != (present.name, present.schema_id, present.primary.index_id):
+        return False
+    before = {column.name: column for column in used.columns if not column.hidden}
+    pairs = [(before[column.name], column) for column in present.columns if column.name in before and not column.hidden]
+    return all(known.column_id == column.column_id and is_same_type(known.type, column.type) for known, column in pairs)
 
 
 def is_same_type(one: SqlType, other: SqlType) -> bool:

@@ -106,10 +106,14 @@ def empty_draft(catalog: Catalog) -> CatalogDraft:
     return CatalogDraft(catalog=catalog, changes={})
 
 
+class OutdatedTableError(SerializationError):
+    """Another transaction has changed the definition of a table that this one has used.  A replay may succeed with the new one."""
+
+
 def check_used(tables: Collection[int], written: Collection[int], base: Catalog, present: Catalog, *, owner: bytes | None = None) -> None:
     """Check that a transaction may commit although tables have changed since `base`, and that no other one's fence closes them.
 
-    written: ids of the tables whose rows it has changed.  Raises SerializationError.
+    written: ids of the tables whose rows it has changed.  Raises OutdatedTableError.
     """
     for table_id in tables:
         used, now = base.table_by_id(table_id), present.table_by_id(table_id)
@@ -118,7 +122,7 @@ def check_used(tables: Collection[int], written: Collection[int], base: Catalog,
         fence = present.fences.get(table_id)
         is_closed = fence is not None and fence.owner != owner
         if is_closed or now is None or not can_outlive(used, now, has_written=table_id in written):
-            raise changed_by_others(used, present)
+            raise OutdatedTableError(changed_by_others(used, present).message, hint=_AGAIN)
 
 
 def changed_by_others(descriptor: AnyDescriptor | None, present: Catalog) -> SerializationError:
@@ -202,4 +206,4 @@ def _check_free(new: AnyDescriptor, catalog: Catalog, draft: CatalogDraft) -> No
         raise SerializationError(f'could not serialize access: "{new.name}" was created by another transaction', hint=_AGAIN)
 
 
-__all__ = ["CatalogDraft", "changed_by_others", "check_used", "empty_draft"]
+__all__ = ["CatalogDraft", "OutdatedTableError", "changed_by_others", "check_used", "empty_draft"]

@@ -200,6 +200,8 @@ class SessionState:
             raise _unknown(name)
         if key == "transaction_read_only":
             return "on" if (self.transaction.read_only if self.transaction is not None else self.read_only) else "off"
+        if key == "transaction_deferrable":
+            return self.settings["default_transaction_deferrable"] if self.transaction is None else self.transaction.deferrable
         if key == "transaction_isolation" and self.transaction is not None:
             return self.transaction.shown_level(self.settings)
         if key in ("transaction_isolation", "default_transaction_isolation"):

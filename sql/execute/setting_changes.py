@@ -75,6 +75,10 @@ def change_setting(execution: Execution, name: str, value: str | None, *, is_loc
         session.act_as(user, "none", _ids_of(user, found), is_superuser=found.is_superuser, is_local=is_local)
     elif key == "transaction_read_only":
         _change_read_only(session, SETTINGS[key].checked(key, value or session.settings["default_transaction_read_only"]) == "on")
+    elif key == "transaction_deferrable":
+        deferrable = SETTINGS[key].checked(key, value or session.settings["default_transaction_deferrable"])
+        if session.transaction is not None:
+            session.transaction.deferrable = deferrable
     elif key == "transaction_isolation":
         level = session.settings.default_level if value is None else SETTINGS[key].checked(key, value)
         if session.transaction is not None:

@@ -4,7 +4,7 @@
     SET TRANSACTION modes                 SET SESSION CHARACTERISTICS AS TRANSACTION modes
     SELECT … FROM t AS OF SYSTEM TIME '-10s'
 
-DEFERRABLE is accepted, and has no effect.
+DEFERRABLE only changes what SHOW says.
 """
 
 import enum
@@ -37,7 +37,7 @@ class TransactionStatement(msgspec.Struct, frozen=True, kw_only=True):
     """A transaction statement.
 
     tag: the command tag that the client gets.  name: the savepoint's.  read_only: True for READ ONLY, False for READ WRITE, else None.
-    as_of: the text after AS OF SYSTEM TIME.  level: one of LEVELS, if it names one.
+    as_of: the text after AS OF SYSTEM TIME.  level: one of LEVELS, if it names one.  deferrable: None if it is not named.
     """
 
     verb: Verb
@@ -46,6 +46,7 @@ class TransactionStatement(msgspec.Struct, frozen=True, kw_only=True):
     read_only: bool | None = None
     as_of: str | None = None
     level: str | None = None
+    deferrable: bool | None = None
 
 
 def parse_transaction(words: Words, verb: str) -> TransactionStatement:
@@ -110,6 +111,7 @@ def _with_modes(words: Words, verb: Verb, tag: str) -> TransactionStatement:
     read_only: bool | None = None
     as_of: str | None = None
     level: str | None = None
+    deferrable: bool | None = None
     while words.peek():
         if words.take("ISOLATION", "LEVEL"):
             level = next((each for each in LEVELS if words.take(*each.upper().split())), None)
@@ -121,13 +123,17 @@ def _with_modes(words: Words, verb: Verb, tag: str) -> TransactionStatement:
             read_only = False
         elif (moment := parse_as_of(words)) is not None:
             as_of = moment
-        elif not (words.take("NOT", "DEFERRABLE") or words.take("DEFERRABLE")):
+        elif words.take("DEFERRABLE"):
+            deferrable = True
+        elif words.take("NOT", "DEFERRABLE"):
+            deferrable = False
+        else:
             raise words.error()
         if words.take(",") and not words.peek():
             raise words.error()
     if as_of is not None and read_only is False:
         raise SqlSyntaxError("a transaction AS OF SYSTEM TIME is READ ONLY")
-    return TransactionStatement(verb=verb, tag=tag, read_only=read_only, as_of=as_of, level=level)
+    return TransactionStatement(verb=verb, tag=tag, read_only=read_only, as_of=as_of, level=level, deferrable=deferrable)
 
 
 def parse_as_of(words: Words) -> str | None:

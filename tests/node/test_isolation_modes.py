@@ -132,6 +132,22 @@ def test_a_load_waits_for_an_insert_of_its_key(pair: tuple[Connection, Connectio
     assert row(one, "SELECT count(*) FROM t") == (4,)
 
 
+@pytest.mark.parametrize(("meanwhile", "expected"), [("", "23505"), ("; DELETE FROM t WHERE id = 5", None)])
+def test_a_load_sees_keys_written_since_it_began(pair: tuple[Connection, Connection], meanwhile: str, expected: str | None) -> None:
+    one, two = pair
+    first, second = pa.record_batch({"id": [4], "n": [1]}), pa.record_batch({"id": [5], "n": [1]})
+
+    def batches() -> Iterator[pa.RecordBatch]:
+        yield first
+        wait_until(lambda: row(one, "SELECT 1 FROM system.transactions WHERE statement LIKE 'COPY%' AND read_timestamp IS NOT NULL"))
+        one.execute(f"INSERT INTO t VALUES (5, 0){meanwhile}")
+        yield second
+
+    rows = pa.RecordBatchReader.from_batches(first.schema, batches())
+    assert sqlstate(lambda: two.cursor().adbc_ingest("t", rows, mode="append")) == expected
+    assert row(one, "SELECT count(*) FROM t WHERE n = 1") == (0 if expected else 2,)
+
+
 def test_a_deadlock_names_the_row(pair: tuple[Connection, Connection]) -> None:
     one, two = pair
     one.execute("BEGIN; UPDATE t SET n = 1 WHERE id = 1")
@@ -145,6 +161,21 @@ def test_a_deadlock_names_the_row(pair: tuple[Connection, Connection]) -> None:
     assert 'waited for row (1) of "t"' in caught.value.detail
 
 
+def test_deferrable_and_deadlock_timeout_are_shown_as_set(pair: tuple[Connection, Connection]) -> None:
+    one, _ = pair
+    for text, expected in (
+        ("BEGIN DEFERRABLE", "on"),
+        ("COMMIT", "off"),
+        ("SET SESSION CHARACTERISTICS AS TRANSACTION DEFERRABLE; BEGIN", "on"),
+        ("SET transaction_deferrable = off", "off"),
+        ("COMMIT", "on"),
+        ("BEGIN NOT DEFERRABLE", "off"),
+    ):
+        one.execute(text)
+        assert row(one, "SHOW transaction_deferrable") == (expected,), text
+    assert row(one, "SELECT set_config('deadlock_timeout', '2s', false)") == ("2000",)
+
+
 def test_repeatable_read_has_the_message_of_postgres(pair: tuple[Connection, Connection]) -> None:
     one, two = pair
     one.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT n FROM t")
@@ -154,9 +185,9 @@ def test_repeatable_read_has_the_message_of_postgres(pair: tuple[Connection, Con
 
 
 @pytest.mark.parametrize(("used", "expected"), [("SELECT n FROM t", None), ("UPDATE t SET n = 1", "40001")])
-def test_only_a_written_table_must_keep_its_indexes(pair: tuple[Connection, Connection], used: str, expected: str | None) -> None:
+def test_without_replay_a_written_table_must_keep_its_indexes(pair: tuple[Connection, Connection], used: str, expected: str | None) -> None:
     one, two = pair
-    one.execute(f"BEGIN; {used}")
+    one.execute(f"BEGIN; EXPLAIN ANALYZE {used}")
     two.execute("CREATE INDEX ON t (n)")
     assert sqlstate(lambda: one.execute("INSERT INTO t VALUES (4, 1); COMMIT")) == expected
     assert row(two, "SELECT count(*) FROM t WHERE n = 1") == (0 if expected else 1,)
@@ -168,3 +199,33 @@ def test_a_new_constraint_holds_for_rows_of_others(pair: tuple[Connection, Conne
     one.execute(f"BEGIN ISOLATION LEVEL {level}; ALTER TABLE t ADD CHECK (n >= 0)")
     two.execute("INSERT INTO t VALUES (4, -1)")
     assert sqlstate(lambda: one.execute("COMMIT")) in ("40001", "23514")
+
+
+@pytest.mark.parametrize("mode", ["postgres", "strict"])
+@pytest.mark.parametrize("last", ["COMMIT", "UPDATE t SET n = 8 WHERE id = 2; COMMIT"])
+def test_a_transaction_outlives_a_new_index_and_writes_its_entries(pair: tuple[Connection, Connection], mode: str, last: str) -> None:
+    one, two = pair
+    one.execute(f"SET isolation_mode = {mode}; BEGIN; UPDATE t SET n = 7 WHERE id = 1; INSERT INTO t VALUES (4, 7)")
+    two.execute("CREATE INDEX by_n ON t (n)")
+    one.execute(last)
+    assert "by_n" in str(two.execute("EXPLAIN SELECT id FROM t WHERE n = 7").fetchall())
+    assert two.execute("SELECT id FROM t WHERE n = 7 ORDER BY id").fetchall() == [(1,), (4,)]
+
+
+@pytest.mark.parametrize("change", ["ALTER TABLE t ADD CHECK (n < 5)", "CREATE UNIQUE INDEX ON t (n) WHERE n > 0", "TRUNCATE t"])
+def test_a_transaction_fails_if_it_does_not_fit_the_changed_table(pair: tuple[Connection, Connection], change: str) -> None:
+    one, two = pair
+    one.execute("BEGIN; UPDATE t SET n = 7 WHERE id < 3")
+    two.execute(change)
+    assert sqlstate(lambda: one.execute("COMMIT")) == "40001"
+    assert row(two, "SELECT count(*) FROM t WHERE n = 7") == (0,)
+
+
+@pytest.mark.parametrize("mode", ["postgres", "strict"])
+@pytest.mark.parametrize("last", ["COMMIT", "SELECT 1 FROM t WHERE id = 2 FOR UPDATE; COMMIT"])
+def test_no_replay_writes_a_value_that_has_missed_a_conversion(pair: tuple[Connection, Connection], mode: str, last: str) -> None:
+    one, two = pair
+    one.execute(f"SET isolation_mode = {mode}; BEGIN; INSERT INTO t VALUES (4, 5)")
+    two.execute("ALTER TABLE t ALTER n TYPE INT USING n * 100")
+    assert sqlstate(lambda: one.execute(last)) == "40001"
+    assert row(two, "SELECT count(*) FROM t") == (3,)

@@ -82,7 +82,7 @@ def test_statements_keep_their_own_text() -> None:
         ("BEGIN", TransactionStatement(verb=Verb.BEGIN, tag="BEGIN")),
         (
             "begin work isolation level read committed, not deferrable",
-            TransactionStatement(verb=Verb.BEGIN, tag="BEGIN", level="read committed"),
+            TransactionStatement(verb=Verb.BEGIN, tag="BEGIN", level="read committed", deferrable=False),
         ),
         (
             "BEGIN AS OF SYSTEM TIME Follower_Read_Timestamp()",

@@ -83,6 +83,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
     read_only: bool
     level: str = ""
     """The isolation level that it has asked for, or the session before it; empty if the mode decides."""
+    deferrable: str = "off"
+    """Value of transaction_deferrable, which has no effect."""
     is_postgres_mode: bool | None = None
     """The session's isolation_mode at its first query; None before."""
     is_historical: bool = False

@@ -10,6 +10,7 @@ statement runs with the settings that it had.
 
 Invariants (rules 39 and 40):
 - Only an attempt that certainly has not committed is replayed.
+- A replay may use a later catalogue, unless a table was replaced or converted in it (`can_repeat`).
 - Each call with an effect is made once (`call_record`).  A replay adds nothing to the audit log or to statistics.
 """
 
@@ -23,6 +24,8 @@ from msgspec.structs import replace
 from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.call_record import RUNNING_CALLS, OtherCallsError
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.compatibility import can_repeat
+from dsdb.sql.catalog.draft import OutdatedTableError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.client_inputs import NO_INPUTS
 from dsdb.sql.execute.cursors.open_cursors import OpenCursors
@@ -64,7 +67,7 @@ RETRY_SECONDS_MAX = 8.0
 PAUSE_SECONDS = 0.005
 """Back-off for each earlier replay, unless the transaction holds locks."""
 
-CONFLICTS = (TransactionRetryError, DeadlineExceededError, FencedTableError)
+CONFLICTS = (TransactionRetryError, DeadlineExceededError, FencedTableError, OutdatedTableError)
 _REPLAYED = (QueryPlan, DeclarePlan, SetConstraintsPlan, ShowPlan, ChannelPlan)
 """Plans whose only effects are writes of the transaction and recorded calls."""
 _OF_CHANCE = ("08", "40", "53", "55P03", "57", "58")
@@ -124,7 +127,7 @@ class Replayer:
         """
         journal, transaction.differing = transaction.journal, None
         # The renewal of a lease is no conflict worth counting.
-        counters = self._services.replays if isinstance(conflict, TransactionRetryError) else ReplayCounters()
+        counters = self._services.replays if isinstance(conflict, TransactionRetryError | OutdatedTableError) else ReplayCounters()
         # A flushed attempt must be given up first, so it could not go on from a savepoint afterwards.
         is_needed = transaction.txn.has_flushed and bool(transaction.savepoints) and not is_commit
         if not journal.is_open or session.inputs.is_spent or is_needed:
@@ -135,7 +138,7 @@ class Replayer:
             while not is_done and await self._begin_attempt(transaction, conflict, began):
                 began = self._services.clock()
                 try:
-                    is_done = await self._repeat(session, transaction)
+                    is_done = await self._repeat(session, transaction) and _has_same_tables(old, transaction)
                 except CONFLICTS as error:
                     conflict = error
                     continue
@@ -198,11 +201,11 @@ class Replayer:
         mark = transaction.txn.savepoint(is_kept=False)
         try:
             is_equal = await is_same(await self._run_all(session, transaction, step), step.outcome)
+        except CONFLICTS:
+            raise
         except SqlError as error:
             transaction.txn.rollback_to(mark)
             is_equal = failure_of(error) == step.outcome.failure and not step.outcome.batches
-        except CONFLICTS:
-            raise
         except (PortError, CorruptionError, OtherCallsError):
             return False
         finally:
@@ -230,6 +233,15 @@ def _is_for_client(conflict: Exception, transaction: OpenTransaction) -> bool:
     if isinstance(conflict, DeadlockError):
         return bool(transaction.is_postgres_mode)
     return isinstance(conflict, ConcurrentUpdateError | StatementRetryError) and transaction.journal.has_statements
+
+
+def _has_same_tables(old: OpenTransaction, replayed: OpenTransaction) -> bool:
+    """Tell whether the tables of a transaction's old attempt mean the same in the catalogue of its replay."""
+    base, present = old.catalog, replayed.catalog
+    if base is None or present is None:
+        return True
+    pairs = [(base.table_by_id(table_id), present.table_by_id(table_id)) for table_id in old.used]
+    return all(used is None or (now is not None and can_repeat(used, now)) for used, now in pairs)
 
 
 def _uses_attempt(plan: Plan, transaction: OpenTransaction) -> bool:

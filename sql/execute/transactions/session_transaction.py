@@ -4,8 +4,8 @@
                                                                              └─ error ─▶ failed: 25P02 until ROLLBACK, ROLLBACK TO
 
 Only the first statement holds the catalogue: its lease then covers the read timestamp of the whole transaction.  COMMIT uses the present
-catalogue, and fails if a table that the transaction used has changed in it.  So an open transaction delays no schema change, and fails
-only by one of its own tables.  The transaction's own schema changes are a draft (`catalog.draft`) until its COMMIT.
+catalogue, and has a conflict if a table that the transaction used has changed in it.  So an open transaction delays no schema change, and
+fails only by one of its own tables.  The transaction's own schema changes are a draft (`catalog.draft`) until its COMMIT.
 
 Invariants:
 - All statements of a transaction read at one timestamp, see the writes of earlier ones, and use one version of the catalogue, with the
@@ -25,7 +25,7 @@ from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, i
 from dsdb.sql.call_record import CallRecord
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.draft import CatalogDraft, check_used
+from dsdb.sql.catalog.draft import CatalogDraft, OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.cluster_ports import ImportEnd
 from dsdb.sql.errors import (
@@ -233,7 +233,7 @@ class SessionTransactions:
             catalog = transaction.shown_catalog or session.temporary.shown_in(await self._acquire_catalog())
             try:
                 return await self._replayer.attempt(session, transaction, catalog, statement, parameters)
-            except (PortError, CorruptionError, FencedTableError) as error:
+            except (PortError, CorruptionError, FencedTableError, OutdatedTableError) as error:
                 transaction.txn.rollback_to(mark)
                 if await self._replayer.replay(session, transaction, error, began):
                     continue
@@ -243,6 +243,8 @@ class SessionTransactions:
                     await self._services.catalogs.renew()
                     continue
                 transaction.fail()
+                if isinstance(error, OutdatedTableError):
+                    raise
                 raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
             except BaseException:
                 transaction.txn.rollback_to(mark)
@@ -282,6 +284,8 @@ class SessionTransactions:
                     session.change_setting("default_transaction_read_only", "on" if statement.read_only else "off")
                 if statement.level is not None:
                     session.change_setting("default_transaction_isolation", statement.level)
+                if statement.deferrable is not None:
+                    session.change_setting("default_transaction_deferrable", "on" if statement.deferrable else "off")
                 return Result("SET")
             case Verb.SET_TRANSACTION:
                 if transaction is None and not begin:
@@ -317,7 +321,7 @@ class SessionTransactions:
         transaction = session.transaction = OpenTransaction(
             txn, journal, now=services.now(), settings=settings, is_implicit=is_implicit, read_only=session.read_only
         )
-        transaction.level = settings["default_transaction_isolation"]
+        transaction.level, transaction.deferrable = settings["default_transaction_isolation"], settings["default_transaction_deferrable"]
         return transaction
 
     async def _set_modes(self, session: SessionState, statement: TransactionStatement) -> None:
@@ -336,6 +340,8 @@ class SessionTransactions:
             transaction.journal.close()
         if statement.level is not None:
             transaction.set_level(statement.level, session.settings)
+        if statement.deferrable is not None:
+            transaction.deferrable = "on" if statement.deferrable else "off"
         if statement.read_only is False and transaction.read_only:
             if transaction.is_historical:
                 raise InvalidParameterError("a transaction AS OF SYSTEM TIME cannot be set to READ WRITE")
