@@ -33,8 +33,9 @@ from dsdb.store.transactions import intents
 from dsdb.store.transactions.merged_pushes import MergedPushes
 from dsdb.store.transactions.txn_pusher import PushResult
 
-READ_THROUGH_MIN = 256
-"""Above so many intents of one committed attempt, a reader resolves none itself, because another task is already doing so."""
+READ_THROUGH_MIN = 64
+"""Above so many intents of one committed attempt, a reader resolves none itself, because another task is already doing so.  A scan must
+meet that many in its first chunk."""
 PUSHED_AT_ONCE = 32
 """Attempts that one request pushes concurrently."""
 
