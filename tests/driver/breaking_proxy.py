@@ -34,8 +34,8 @@ class BreakingProxy:
             while True:
                 try:
                     data = source.recv(65536)
-                    # Check before forwarding, because the answer may come at once.
-                    is_last = self.breaks_after is not None and self.breaks_after in data
+                    # Check before forwarding, because the answer may come at once, and may have the same text.
+                    is_last = not self._is_swallowing and self.breaks_after is not None and self.breaks_after in data
                     self._is_swallowing |= is_last
                     if data and (is_last or not self._is_swallowing):
                         sink.sendall(data)

@@ -20,7 +20,7 @@ PROGRAMS = sorted(HERE.glob("*/program_*.py"))
 STORES = sorted(path.parent for path in HERE.glob("*/stores/*/store.tar.xz"))
 LONG_STORES = {
     "25b3505/stores/cluster",
-    *(f"86c58855/stores/{name}" for name in ("cluster", "killed", "backup", "backup_encrypted", "dump")),
+    *(f"86c58855/stores/{name}" for name in ("one", "cluster", "killed", "backup", "backup_encrypted", "dump")),
 }
 PATIENCE_S = 240
 REFUSED_THEN = ('refused(lambda: run("CREATE INDEX i ON people (name)"), dsdb.NotSupportedError, "0A000")\n',)

@@ -157,7 +157,7 @@ async def test_the_lease_of_the_catalogue_covers_the_first_read_and_the_commit(s
 async def test_a_change_of_its_table_fails_the_commit_and_a_fence_holds_it_back(scene):
     await split(scene)
     await write_both(scene, "new")
-    await elsewhere(scene, "CREATE INDEX ON t (v)")
+    await elsewhere(scene, "ALTER TABLE t ADD CHECK (v <> 'new')")
     assert await scene.ask("COMMIT") == "40001"
 
     leases = scene.parts.leases

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from tests.sql.test_ddl_transactions import Client
 from tests.sql.test_online_changes import run
 
 WRITE = "INSERT INTO t VALUES (500, 5, 'new', 1); UPDATE t SET a = 9 WHERE id = 1"
+INSERT = "INSERT INTO t VALUES (500, 5)"
 READ = "SELECT id FROM t WHERE a = 3 AND b = 'b3'; INSERT INTO u VALUES (1)"
 """Reads by the index `old`, and writes another table."""
 
@@ -21,36 +24,44 @@ READ = "SELECT id FROM t WHERE a = 3 AND b = 'b3'; INSERT INTO u VALUES (1)"
         (WRITE, "ALTER TABLE t RENAME TO tt", "SELECT b FROM tt WHERE id = 500", None),
         (WRITE, "ALTER TABLE t ALTER a SET DEFAULT 5", "SELECT a FROM t WHERE id = 1", None),
         (WRITE, "ALTER TABLE t ALTER gone DROP NOT NULL", "SELECT a FROM t WHERE id = 1", None),
-        (WRITE, "DROP INDEX old", "", "40001"),
-        (WRITE, "CREATE INDEX i ON t (a)", "", "40001"),
+        (WRITE, "DROP INDEX old", "SELECT b FROM t WHERE id = 500", "40001"),
+        (WRITE, "CREATE INDEX i ON t (a)", "SELECT id FROM t WHERE a = 9", "40001"),
         (WRITE, "ALTER TABLE t ADD c SERIAL", "", "40001"),
-        ("INSERT INTO t VALUES (500, 5)", "ALTER TABLE t ADD c INT GENERATED ALWAYS AS (a * 2) STORED", "", "40001"),
-        ("INSERT INTO t VALUES (500, 5)", "ALTER TABLE t ADD c UUID DEFAULT gen_random_uuid()", "", "40001"),
-        ("INSERT INTO t VALUES (500, 5)", "ALTER TABLE t ALTER gone TYPE TEXT", "", "40001"),
-        (WRITE, "ALTER TABLE t ADD CHECK (a < 900)", "", "40001"),
-        (WRITE, "ALTER TABLE t ALTER b SET NOT NULL", "", "40001"),
+        (INSERT, "ALTER TABLE t ADD c INT GENERATED ALWAYS AS (a * 2) STORED", "SELECT id FROM t WHERE id = 500 AND c = 10", "40001"),
+        (INSERT, "ALTER TABLE t ADD c UUID DEFAULT gen_random_uuid()", "SELECT id FROM t WHERE id = 500 AND c IS NOT NULL", "40001"),
+        (INSERT, "ALTER TABLE t ALTER gone TYPE TEXT", "", "40001"),
+        (WRITE, "ALTER TABLE t ADD CHECK (a < 900)", "SELECT b FROM t WHERE id = 500", "40001"),
+        ("INSERT INTO t VALUES (500, 950)", "ALTER TABLE t ADD CHECK (a < 900)", "", "40001"),
+        (WRITE, "ALTER TABLE t ALTER b SET NOT NULL", "SELECT b FROM t WHERE id = 500", "40001"),
+        (INSERT, "ALTER TABLE t ALTER b SET NOT NULL", "", "40001"),
         (WRITE, "TRUNCATE t", "", "40001"),
         (READ, "CREATE INDEX i ON t (a)", "SELECT count(*) FROM u", None),
         (READ, "ALTER TABLE t ADD c INT, ADD CHECK (a < 900)", "SELECT count(*) FROM u", None),
         (READ, "ALTER TABLE t ADD c SERIAL", "SELECT * FROM u", None),  # it writes the rows that were read, so there is a replay
-        (READ, "DROP INDEX old", "", "40001"),
+        (READ, "DROP INDEX old", "SELECT * FROM u", "40001"),
         (READ, "CREATE TABLE v (id INT REFERENCES t)", "SELECT count(*) FROM u", None),
         ("INSERT INTO u VALUES (1)", "DROP TABLE t", "SELECT count(*) FROM u", None),
     ],
 )
 def test_a_transaction_commits_unless_a_change_concerns_it(mine: str, change: str, then: str, sqlstate: str | None) -> None:
-    async def scenario(one: Client, two: Client) -> None:
+    """With both `then` and `sqlstate`, only a replay lets the transaction commit."""
+
+    async def scenario(one: Client, two: Client, *, may_replay: bool) -> None:
         await one.run("CREATE TABLE u (id INT)")
         await two.run(f"BEGIN; {mine}")
+        if not may_replay:
+            two.state.transaction.journal.close()
         await one.run(change)
-        if sqlstate is not None:
-            assert (await two.fail("COMMIT")).sqlstate == sqlstate
-        else:
+        if then and may_replay:
             await two.run("COMMIT")
             assert await one.run(then) != [], "what it wrote is there"
+        else:
+            assert (await two.fail("COMMIT")).sqlstate == sqlstate
         assert await one.run("SHOW CONSISTENCY FROM INDEXES") == []
 
-    run(scenario)
+    run(partial(scenario, may_replay=True))
+    if then and sqlstate:
+        run(partial(scenario, may_replay=False))
 
 
 def test_a_transaction_goes_on_reading_by_an_index_that_is_dropped_meanwhile() -> None:
