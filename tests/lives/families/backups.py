@@ -53,6 +53,8 @@ def _compare_copy(life: Life, moment: Moment, kinds: str) -> None:
         found = read_contents(life, moment.schema, client, kinds.replace("v", "") if has_other_roles else kinds)
         if life.has_run("^DROP ROLE", moment.place):
             found = {name: rows for name, rows in found.items() if name not in _WITH_ROLES}
+        elif has_other_roles:
+            del found["table_privileges"]  # a right is shown as grantable to the present members of the owner
         expect_contents(found, moment.contents)
 
 
