@@ -31,7 +31,7 @@ from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.parse.roles.grant_statements import RIGHTS_OF, GrantedKind, GrantStatement
+from dsdb.sql.parse.roles.grant_statements import COLUMN_RIGHTS, RIGHTS_OF, GrantedKind, GrantStatement
 
 _Granted: TypeAlias = TableDescriptor | SequenceDescriptor | SchemaDescriptor | DatabaseDescriptor
 PRESENT_USER = frozenset({"current_user", "session_user", "current_role"})
@@ -131,9 +131,11 @@ class _GrantChange:
         wanted = [(0, statement.rights), *self._columns(held)]
         grantor_id = self._grantor_id(held, grants, wanted)
         allowed = [(column_id, rights & grantable(grants, grantor_id, column_id)) for column_id, rights in wanted]
-        has_any_right = any(self._access.granted(held.owner_id, grants, column_id) for column_id, _ in wanted)
-        if not any(rights for _, rights in allowed) and not has_any_right:
-            raise denied(held)
+        # As in PostgreSQL, the user needs some right on the object, or some right that columns can have on each named column.
+        for column_id, rights in wanted:
+            own = self._access.granted(held.owner_id, grants, column_id)
+            if rights and not (own & COLUMN_RIGHTS if column_id else own):
+                raise denied(held)
         changed = grants
         for role_id in self._role_ids:
             if role_id == PUBLIC_ID and statement.with_option and not statement.is_revoked:

@@ -20,9 +20,10 @@ class GrantedKind(enum.Enum):
     DATABASE = "DATABASE"
 
 
-_COLUMN_RIGHTS = Right.SELECT | Right.INSERT | Right.UPDATE | Right.REFERENCES
+COLUMN_RIGHTS = Right.SELECT | Right.INSERT | Right.UPDATE | Right.REFERENCES
+"""The rights that can be granted on columns."""
 RIGHTS_OF = {
-    GrantedKind.TABLE: _COLUMN_RIGHTS | Right.DELETE | Right.TRUNCATE | Right.TRIGGER,
+    GrantedKind.TABLE: COLUMN_RIGHTS | Right.DELETE | Right.TRUNCATE | Right.TRIGGER,
     GrantedKind.SEQUENCE: Right.SELECT | Right.UPDATE | Right.USAGE,
     GrantedKind.SCHEMA: Right.USAGE | Right.CREATE,
     GrantedKind.DATABASE: Right.CONNECT | Right.TEMPORARY | Right.CREATE,
@@ -202,11 +203,11 @@ def _parse_rights(words: Words, kind: GrantedKind, known: Right) -> tuple[Right,
             right = Right[name]
             words.index += 1
         if words.take("("):
-            if kind is not GrantedKind.TABLE or not right & _COLUMN_RIGHTS:
+            if kind is not GrantedKind.TABLE or not right & COLUMN_RIGHTS:
                 raise wrong_right(right.name or "ALL", "column")
             names = parse_roles(words)
             words.expect(")")
-            by_column |= {name: by_column.get(name, Right(0)) | (right & _COLUMN_RIGHTS) for name in names}
+            by_column |= {name: by_column.get(name, Right(0)) | (right & COLUMN_RIGHTS) for name in names}
         else:
             whole |= right
         if words.take("ON"):

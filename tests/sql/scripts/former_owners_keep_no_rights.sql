@@ -51,3 +51,17 @@ GRANT
 SET
 warning: 01007 no privileges were granted for "t"
 GRANT
+
+RESET ROLE;
+CREATE TABLE only_deleted (id INT);
+GRANT DELETE ON only_deleted TO bob;
+SET ROLE bob;
+---
+RESET
+CREATE TABLE
+GRANT
+SET
+
+GRANT UPDATE (id) ON only_deleted TO ann;
+---
+42501 permission denied for table only_deleted
