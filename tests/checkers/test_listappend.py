@@ -397,6 +397,7 @@ def test_cycles_agree_with_every_order(process: bool, realtime: bool) -> None:
     assert all(verdicts[verdict] > 1 for verdict in ((True, False), (False, True))), verdicts
 
 
+@pytest.mark.long
 def test_twenty_thousand_transactions_are_judged_in_seconds() -> None:
     history = serial(Random(1), lists(keys=10, rotate_after=500), Mix(20_000, 20, 0.05, 0.02))
     assert sum(isinstance(op, ReadList) for each in history.txns for op in each.ops) > 20_000

@@ -3,6 +3,7 @@
 import gc
 import weakref
 
+import pytest
 import trio
 import trio.testing
 
@@ -16,6 +17,7 @@ class Thing:
         self.itself = self
 
 
+@pytest.mark.long
 def test_frozen_objects_are_collected_when_the_heap_has_doubled_and_that_is_announced() -> None:
     trio.run(_watch_a_heap, clock=trio.testing.MockClock(autojump_threshold=0))
 

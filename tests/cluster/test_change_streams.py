@@ -3,6 +3,8 @@
 import threading
 from collections import defaultdict
 
+import pytest
+
 import dsdb
 from dsdb.cli.processes import ProcessCluster
 
@@ -39,6 +41,7 @@ class Counting(threading.Thread):
             self.error = error
 
 
+@pytest.mark.long
 def test_every_commit_arrives_once_and_in_order(cluster: ProcessCluster) -> None:
     calm = f"dsdb://{cluster.nodes[0].address}"
     with dsdb.connect(calm, autocommit=True) as connection:

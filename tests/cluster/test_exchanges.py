@@ -110,6 +110,7 @@ def test_windows_groups_and_sorts_are_computed_per_partition(nodes: list[NodePro
                 assert f"over parts, cut {cut}" in told, told
 
 
+@pytest.mark.long
 def test_a_repartitioned_join_sees_the_transactions_own_rows(nodes: list[NodeProcess]) -> None:
     with dsdb.connect(f"dsdb://{nodes[0].address}") as connection:
         connection.execute("SET executor = engine")

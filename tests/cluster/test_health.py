@@ -36,6 +36,7 @@ def test_a_node_without_a_quorum_is_unhealthy(cluster: ProcessCluster) -> None:
     wait_until(lambda: [health(node)[0] for node in cluster.nodes] == [200, 200, 200], timeout_s=15)
 
 
+@pytest.mark.long
 def test_a_stopping_node_is_unhealthy(cluster: ProcessCluster) -> None:
     leaving = cluster.nodes[2]
     with dsdb.connect(f"dsdb://{leaving.address}", autocommit=True) as connection, ThreadPoolExecutor(2) as pool:

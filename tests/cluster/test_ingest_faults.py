@@ -114,6 +114,7 @@ SLOW_COMMAND = "from dsdb.driver import resumable_import; resumable_import.PART_
 """The command line with small import parts, so that the test can kill it between two of them."""
 
 
+@pytest.mark.long
 def test_a_resumable_import_continues_after_its_client_and_its_gateway_died(cluster: ProcessCluster, tmp_path: Path) -> None:
     count = 20_000
     with (tmp_path / "rows.csv").open("w") as file:

@@ -9,6 +9,7 @@ import dsdb
 from tests.cluster.cut_cluster import PATIENCE_S, CutCluster
 
 
+@pytest.mark.long
 def test_all_gateways_share_one_lock_queue_and_a_dead_gateway_loses_its_locks(cuttable: CutCluster) -> None:
     with dsdb.connect(cuttable.url(), autocommit=True) as connection:
         connection.execute("CREATE TABLE queued (id INT PRIMARY KEY, n INT NOT NULL)")

@@ -96,6 +96,7 @@ def test_a_node_is_still_emptied_after_the_waiting_command_is_interrupted(recomm
     assert any("node 3 is decommissioned" in str(what) or "node 3 is being decommissioned" in str(what) for (what,) in reasons)
 
 
+@pytest.mark.long
 def test_ranges_are_listed_shown_and_scattered(steered: Nodes) -> None:
     assert "spread evenly" in said(steered, "range", "scatter", "t")
     leases = [row[0] for row in ask(steered.url, "SELECT count(*) FROM system.leases WHERE table_name = 't' GROUP BY node_id")]

@@ -146,6 +146,7 @@ def test_new_defaults_apply_at_once_on_other_nodes(cluster: ProcessCluster) -> N
         connection.close()
 
 
+@pytest.mark.long
 def test_money_stays_while_an_index_is_added_and_its_node_killed(cluster: ProcessCluster) -> None:
     """B11: an index has holes, and totals are wrong, after a node was killed."""
     victim, *others = cluster.nodes

@@ -31,6 +31,7 @@ def sessions(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Dsdb, D
         yield plain, other
 
 
+@pytest.mark.long
 def test_a_round_finds_no_difference(sessions: tuple[Dsdb, Dsdb]) -> None:
     round_ = Round("made.3", lambda tables: Conditions(*sessions, tables), None)
     run_round(round_, queries=QUERIES)

@@ -37,6 +37,7 @@ def change_rows(connection: Connection, seed: int, stop: threading.Event, failur
         connection.close()
 
 
+@pytest.mark.long
 def test_an_index_equals_its_table_that_others_change_meanwhile() -> None:
     connection = dsdb.connect(autocommit=True)
     connection.execute("CREATE TABLE t (id INT PRIMARY KEY, a INT, b TEXT)")

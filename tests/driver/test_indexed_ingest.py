@@ -37,6 +37,7 @@ def count_of(connection: Connection) -> int:
     return int(count)
 
 
+@pytest.mark.long
 def test_entries_of_many_rows_are_written_as_blocks_and_those_of_later_rows_between_them(connection: Connection) -> None:
     with connection.cursor() as cursor:
         cursor.adbc_ingest("t", rows(0), mode="append")

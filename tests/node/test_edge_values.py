@@ -139,6 +139,7 @@ def check(connection: Connection) -> None:
         assert keys.column("id").to_pylist() == [number for _, number in wanted], name
 
 
+@pytest.mark.long
 def test_values_survive_blocks_splits_replication_and_dumps(nodes: Nodes, connection: Connection, tmp_path: Path) -> None:
     check(connection)
     first = nodes.parts()[0]

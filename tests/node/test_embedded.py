@@ -72,6 +72,7 @@ def test_a_node_that_starts_too_late_gives_up_its_directory(tmp_path: Path, monk
         assert connection.execute("SELECT 1").fetchall() == [(1,)]
 
 
+@pytest.mark.long
 def test_python_exits_silently_with_an_open_connection() -> None:
     # Module `os` keeps the connection until the globals of dsdb's modules are gone.
     program = "import dsdb, os; os.kept = dsdb.connect()"

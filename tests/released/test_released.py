@@ -19,7 +19,7 @@ RELEASES = ("25b3505", "86c58855")
 PROGRAMS = sorted(HERE.glob("*/program_*.py"))
 STORES = sorted(path.parent for path in HERE.glob("*/stores/*/store.tar.xz"))
 LONG_STORES = {
-    "25b3505/stores/cluster",
+    *(f"25b3505/stores/{name}" for name in ("cluster", "killed")),
     *(f"86c58855/stores/{name}" for name in ("one", "cluster", "killed", "backup", "backup_encrypted", "dump")),
 }
 PATIENCE_S = 240

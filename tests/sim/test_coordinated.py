@@ -54,11 +54,13 @@ def test_a_node_is_said_to_be_decommissioned_though_that_could_not_be_written_at
     assert events["rare: node was emptied"] >= 1
 
 
+@pytest.mark.long
 def test_a_node_without_replicas_commits_though_nobody_tells_it_of_timestamps() -> None:
     """The newest timestamp that it knows is old, and outcomes of attempts that began then are forgotten."""
     simulate(9, 20.0, (EMPTYING,))
 
 
+@pytest.mark.long
 def test_nodes_that_come_and_go_take_no_range_with_them() -> None:
     events: Counter[str] = Counter()
     simulate(1, 15.0, (VISITS,), clients=("lists",), events=events)

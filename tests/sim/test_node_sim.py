@@ -61,6 +61,7 @@ def test_sequences_count_in_order_under_faults() -> None:
     simulate_until(wanted, 1, 3, ("crash", "transfer"), ("numbers",))
 
 
+@pytest.mark.long
 def test_without_a_quorum_statements_fail_in_time_and_all_comes_back() -> None:
     """B22: statements hang while a range has no quorum."""
     model = simulate(4, 4, ("quorum",), clients=("insert", "count"))
@@ -68,6 +69,7 @@ def test_without_a_quorum_statements_fail_in_time_and_all_comes_back() -> None:
     assert model.events["error: CannotConnectNowError"] >= 1
 
 
+@pytest.mark.long
 def test_a_wall_clock_that_jumps_by_an_hour_stops_and_breaks_nothing() -> None:
     """B24: nodes end, or reads break, when clocks are apart."""
     wanted = {"fault: wall clock": 1, "append acknowledged": 10, "increment acknowledged": 10, "money moved": 10}

@@ -45,6 +45,7 @@ def test_damage_that_is_met_while_a_command_is_applied_ends_no_node() -> None:
     simulate(2040, 3.0, (*faults, *elastic), clients=("registers",), elastic=True)
 
 
+@pytest.mark.long
 def test_replicas_come_go_are_sent_whole_and_go_bad_and_nothing_is_lost_or_wrong() -> None:
     events: Counter[str] = Counter()
     for seed, faults in ELASTIC_SEEDS:
@@ -54,6 +55,7 @@ def test_replicas_come_go_are_sent_whole_and_go_bad_and_nothing_is_lost_or_wrong
     raise AssertionError([name for name in RARE_ELASTIC if not events[name]])
 
 
+@pytest.mark.long
 def test_a_host_that_dies_for_good_in_a_change_of_replicas_leaves_every_range_a_leader() -> None:
     events: Counter[str] = Counter()
     for seed in (1, 2, 3):

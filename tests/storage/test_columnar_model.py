@@ -443,6 +443,7 @@ def _ask_for_versions(history: History, question: Question) -> None:
             assert all(key[:-8] < min(undecided) for key, _ in changed_versions(history.world.blocks(), question.span, after, View(until)))
 
 
+@pytest.mark.long
 def test_a_long_history_on_rocksdb_agrees_with_a_plain_list(tmp_path_factory: pytest.TempPathFactory) -> None:
     chance = random.Random(5)
     engine = RocksEngine.open(tmp_path_factory.mktemp("columnar") / "store", create=True)
