@@ -56,6 +56,11 @@ def test_hosts_that_leave_and_come_back_lose_nothing_and_leave_nothing_behind() 
 
 
 @pytest.mark.long
+def test_a_sequence_whose_issuer_cannot_be_reached_gives_57p03() -> None:
+    simulate(7005, 20, ("one-way out", "join"), clients=("count", "numbers"))
+
+
+@pytest.mark.long
 def test_sequences_count_in_order_under_faults() -> None:
     wanted = {"numbers: inserted": 20, "numbers: taken": 20, "numbers: set": 1, "fault: crash": 1, "transferred": 1}
     simulate_until(wanted, 1, 3, ("crash", "transfer"), ("numbers",))

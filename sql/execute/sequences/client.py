@@ -12,6 +12,7 @@ Not here: the marks (`issuer`), sequences of an open transaction (`own_sequences
 """
 
 from collections.abc import Callable
+from copy import copy
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -132,7 +133,7 @@ class Sequences:
                 queue.remove(own)
                 self._wake_first(counting, queue)
         if isinstance(own.answer, SqlError):
-            raise type(own.answer)(own.answer.message, detail=own.answer.detail, hint=own.answer.hint)
+            raise copy(own.answer)  # each statement adds its own position and traceback
         assert own.answer is not None, "a round answers the request that sends it"
         return own.answer
 
