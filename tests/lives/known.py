@@ -52,7 +52,7 @@ KNOWN = (
         "ALTER TABLE.*, (ADD|DROP|ALTER|VALIDATE) ", _BAD_STATEMENT, _BAD_ROW,
         "dsdb checks all actions of a statement before any row; PostgreSQL builds some indexes in between.",
     ),
-    Known("ALTER TABLE.* TYPE ", "42883|42804", "42883|42804", _TWO_ERRORS),
+    Known("ALTER TABLE.* TYPE ", "42883|42804", "42883|42804|42P17", _TWO_ERRORS),
     Known(
         "ALTER TABLE.* TYPE ", "42883 operator does not exist: (text|character varying.*) [*] numeric", "",
         "PostgreSQL keeps an implicit cast of the old type, as in `a::numeric * 0.5`, which then parses the new texts.",
@@ -98,6 +98,10 @@ KNOWN = (
     Known(
         "(CREATE|ALTER).* DEFAULT", "22001", "ok",
         "dsdb refuses a default that is too long for its column at once; PostgreSQL does at each INSERT.",
+    ),
+    Known(
+        "ALTER TABLE.*DROP CONSTRAINT|DROP INDEX", "ok", "2BP01 .*constraint .*fkey.* depends on index",
+        "A foreign key refers to columns, so it may go on with another unique index of them; in PostgreSQL it depends on the first.",
     ),
     Known("REINDEX", "25006", "ok", "REINDEX writes entries like any transaction, so it needs one that may write."),
     Known(
