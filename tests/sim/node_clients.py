@@ -217,11 +217,13 @@ class Clients:
                 record.ops.append(Append(key, record.number))
                 txn.put(self._list_keys[key], _encode((*lists[key], record.number)))
                 if txn.is_full:
+                    model.events["append flushed"] += 1
                     await txn.flush()
             return await txn.commit()
 
         try:
-            ts = await self._on_some_host(transact, STATEMENT_S + pause_s)
+            # A write waits for a flushed transaction without a time limit (rule 41).
+            ts = await self._on_some_host(transact, None if model.events["append flushed"] else STATEMENT_S + pause_s)
         except PortError as error:
             model.lists.fail(record, str(error))
             raise
