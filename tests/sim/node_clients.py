@@ -24,7 +24,7 @@ from dsdb.sql.errors import CannotConnectNowError, LockNotAvailableError, Serial
 from dsdb.sql.execute.port_failures import DeadlockDetectedError
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, TransactionRetryError
+from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableError, Transaction, TransactionRetryError
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.types.sql_type import INT
 from tests.checkers.history import Append, ReadList, Recorder, Violation
@@ -218,7 +218,7 @@ class Clients:
                 txn.put(self._list_keys[key], _encode((*lists[key], record.number)))
                 if txn.is_full:
                     model.events["append flushed"] += 1
-                    await txn.flush()
+                    await _flush(txn)
             return await txn.commit()
 
         try:
@@ -337,6 +337,15 @@ def check_counter(model: Model, counter: int, least: int, rows: list[tuple[Any, 
 
 def _decode_list(stored: bytes | None) -> tuple[int, ...]:
     return () if stored is None else msgspec.msgpack.decode(stored, type=tuple[int, ...])
+
+
+async def _flush(txn: Transaction) -> None:
+    """Flush, or else roll back: other writers wait for the intents of a transaction as long as it is open."""
+    try:
+        await txn.flush()
+    except (PortError, SqlError):
+        txn.give_up()
+        raise
 
 
 async def _cancel_after(event: trio.Event, scope: trio.CancelScope) -> None:

@@ -56,6 +56,12 @@ def test_hosts_that_leave_and_come_back_lose_nothing_and_leave_nothing_behind() 
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("seed", [7001, 7005])
+def test_seeds_whose_writers_wait_for_flushed_transactions(seed: int) -> None:
+    simulate(seed, 20)
+
+
+@pytest.mark.long
 def test_a_sequence_whose_issuer_cannot_be_reached_gives_57p03() -> None:
     simulate(7005, 20, ("one-way out", "join"), clients=("count", "numbers"))
 
