@@ -432,10 +432,11 @@ async def _use_column(name: str, node: Node) -> None:
 
 
 def _is_unfinished(table: TableDescriptor) -> bool:
+    key = {part.column_id for part in table.primary.columns}  # hidden in a table without a primary key
     return (
         bool(table.pending)
         or any(index.state is not IndexState.PUBLIC for index in table.indexes)
-        or any(column.hidden or column.is_filling for column in table.columns)
+        or any((column.hidden and column.column_id not in key) or column.is_filling for column in table.columns)
         or not all(check.is_valid for check in table.checks)
     )
 
