@@ -92,7 +92,7 @@ class Gateway:
         return self.clients[-1]
 
 
-def run_with(test: Callable[[Gateway], Awaitable[None]], **limits: Any) -> None:
+def run_with(test: Callable[[Gateway], Awaitable[None]], *, clock: trio.abc.Clock | None = None, **limits: Any) -> None:
     async def main() -> None:
         with trio.fail_after(PATIENCE_S):
             async with trio.open_nursery() as nursery:
@@ -103,7 +103,7 @@ def run_with(test: Callable[[Gateway], Awaitable[None]], **limits: Any) -> None:
                     await trio.aclose_forcefully(client.stream)
                 nursery.cancel_scope.cancel()
 
-    trio.run(main)
+    trio.run(main, clock=clock)
 
 
 def test_a_session_from_hello_to_bye() -> None:
@@ -607,7 +607,8 @@ def test_draining_lets_running_statements_finish() -> None:
             await late.stream.aclose()
         assert gateway.server.statistics().sessions == 0
 
-    run_with(test)
+    # In real time, a busy machine may let the first statement end before the drain begins.
+    run_with(test, clock=trio.testing.MockClock(autojump_threshold=0.02))
 
 
 def test_the_server_stops_reading_when_too_many_statements_wait() -> None:
