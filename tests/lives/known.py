@@ -58,6 +58,7 @@ KNOWN = (
         "PostgreSQL keeps an implicit cast of the old type, as in `a::numeric * 0.5`, which then parses the new texts.",
     ),
     Known("", _NOT_ALLOWED, _BAD_STATEMENT, _TWO_ERRORS),
+    Known("INSERT", "22001", "42501 permission denied for schema", _TWO_ERRORS),
     Known(
         _UPDATES, "ok", "23505",
         "dsdb checks unique keys at the end of the statement, as the standard says; PostgreSQL does after each row.",
