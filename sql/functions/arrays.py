@@ -395,7 +395,9 @@ def _parse(type_: SqlType, text: str) -> Any:
     return parse_text(text, type_)
 
 
-_ARRAYS: dict[TypeName, SqlType] = {name: array_of(SqlType(name)) for name in TypeName if name not in (TypeName.ARRAY, *VECTORS)}
+_ARRAYS: dict[TypeName, SqlType] = {
+    name: array_of(SqlType(name)) for name in TypeName if name is not TypeName.ARRAY and name < min(VECTORS)
+}
 """The type of arrays for each type of items, without a length or precision."""
 _TO_STRING = {
     name: define_udf(f"array_to_string({type_},text,text)", [type_, TEXT, TEXT], TEXT, _to_string([type_], TEXT), strict=False)

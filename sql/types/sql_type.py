@@ -24,6 +24,7 @@ Invariants:
 """
 
 import enum
+from collections.abc import Iterable
 
 import msgspec
 
@@ -75,6 +76,19 @@ class TypeName(enum.IntEnum):
     """An array of SMALLINT in pg_catalog, which is written as `1 2` and begins at subscript 0."""
     OIDVECTOR = 35
     """The same of OID."""
+    VOID = 36
+    """The result of a function that has none.  Its value is the empty text."""
+    TRIGGER = 37
+    REFCURSOR = 38
+    REGPROCEDURE = 39
+    ANYELEMENT = 40
+    """Like the following ones, it stands in the signature of a function for a type that each call decides."""
+    ANYARRAY = 41
+    ANYNONARRAY = 42
+    ANYENUM = 43
+    ANYCOMPATIBLE = 44
+    ANYCOMPATIBLEARRAY = 45
+    ANYCOMPATIBLENONARRAY = 46
 
 
 CLOCK_TYPES = frozenset({TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.INTERVAL})
@@ -85,6 +99,24 @@ _INTEGERS = frozenset({TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeNam
 _TEXTS = frozenset({TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR, TypeName.NAME, TypeName.INTERNAL_CHAR})
 
 
+class RowFields(msgspec.Struct, frozen=True, array_like=True):
+    """The fields of a row.  type_id, name, schema_id: of its composite type or its table; 0 and "" for a row without a named type."""
+
+    names: tuple[str, ...]
+    types: "tuple[SqlType, ...]"
+    type_id: int = 0
+    name: str = ""
+    schema_id: int = 0
+
+
+class DomainName(msgspec.Struct, frozen=True, array_like=True):
+    """A domain.  Its constraints and its default are in the catalogue."""
+
+    type_id: int
+    name: str
+    schema_id: int = 0
+
+
 class SqlType(msgspec.Struct, frozen=True, array_like=True):
     """A SQL type.
 
@@ -92,6 +124,8 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     length: VARCHAR(n) and CHAR(n), in characters; BIT(n) and VARBIT(n), in bits.
     element: the type of an ARRAY's items, which is no ARRAY; None for other types.
     labels: of an ENUM, which also name it.
+    fields: of a RECORD, if they are known.  Its value is a tuple with an item for each.
+    domain: if the type is a domain.  The other fields then describe its base type.
     """
 
     name: TypeName
@@ -100,6 +134,8 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     length: int | None = None
     element: "SqlType | None" = None
     labels: EnumLabels | None = None
+    fields: RowFields | None = None
+    domain: DomainName | None = None
 
     def __str__(self) -> str:
         """Return the type's name in Postgres."""
@@ -224,6 +260,7 @@ _POSTGRES_NAMES = {
     TypeName.INT2VECTOR: "int2vector",
     TypeName.OIDVECTOR: "oidvector",
     TypeName.ARRAY: "anyarray",
+    **{name: name.name.lower() for name in TypeName if name >= TypeName.VOID},
 }
 
 _KINDS = {
@@ -258,6 +295,7 @@ _KINDS = {
     TypeName.ARRAY: Kind.ARRAY,
     TypeName.INT2VECTOR: Kind.ARRAY,
     TypeName.OIDVECTOR: Kind.ARRAY,
+    **{name: Kind.TEXT for name in TypeName if name >= TypeName.VOID},
 }
 
 BOOL = SqlType(TypeName.BOOL)
@@ -293,12 +331,20 @@ REGROLE = SqlType(TypeName.REGROLE)
 INTERNAL_CHAR = SqlType(TypeName.INTERNAL_CHAR)
 INT2VECTOR = SqlType(TypeName.INT2VECTOR, element=SMALLINT)
 OIDVECTOR = SqlType(TypeName.OIDVECTOR, element=OID)
+VOID = SqlType(TypeName.VOID)
+TRIGGER = SqlType(TypeName.TRIGGER)
+REFCURSOR = SqlType(TypeName.REFCURSOR)
 VECTORS = frozenset({TypeName.INT2VECTOR, TypeName.OIDVECTOR})
 
 
 def array_of(element: SqlType) -> SqlType:
     """Return the type of arrays of a type."""
     return SqlType(TypeName.ARRAY, element=element)
+
+
+def row_of(names: Iterable[str], types: Iterable[SqlType]) -> SqlType:
+    """Return the type of rows with some fields."""
+    return SqlType(TypeName.RECORD, fields=RowFields(tuple(names), tuple(types)))
 
 
 def stored_type(type_: SqlType) -> SqlType:

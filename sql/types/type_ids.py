@@ -101,7 +101,7 @@ _NAMES = {
 """PostgreSQL's internal names, if they differ from SQL's."""
 _BY_NAME = {entry.name: entry for entry in TYPE_ENTRIES}
 ENTRIES: dict[TypeName, TypeEntry] = {
-    name: _BY_NAME[_NAMES.get(name, str(SqlType(name)))] for name in TypeName if name is not TypeName.ARRAY
+    name: _BY_NAME[_NAMES.get(name, str(SqlType(name)))] for name in TypeName if name is not TypeName.ARRAY and name < TypeName.VOID
 }
 """By dsdb's type.  Arrays have an entry for each type of items (`entry_of`)."""
 TYPE_IDS: dict[TypeName, int] = {name: entry.oid for name, entry in ENTRIES.items()}

@@ -4,48 +4,10 @@ A message names the problem and the value; a hint names the next step.  These er
 environment.  A bug of dsdb becomes InternalError, which only the root of a session raises.
 """
 
-from typing import ClassVar, Protocol, TypeVar
-
-
-class NamedTable(Protocol):
-    """A table's descriptor."""
-
-    @property
-    def name(self) -> str:
-        """Its name."""
-
-    @property
-    def schema_id(self) -> int:
-        """Id of its schema, 0 for `public`."""
-
-
-class SqlError(Exception):
-    """Base of all SQL errors.
-
-    position: offset of the token at fault in the statement's text, in characters, from 1; None if unknown.  schema, table, column,
-    constraint: names of what the error is about, where PostgreSQL gives them as fields; schema_id: of the schema, 0 for `public`.
-    shown_values: id of a table, ids of its columns whose values `detail` shows, and the detail for users who may not read them.
-    """
-
-    sqlstate: ClassVar[str] = "XX000"
-    routine: ClassVar[str | None] = None
-    """The function of PostgreSQL that raises it, if clients tell errors apart by that."""
-
-    def __init__(self, message: str, *, detail: str | None = None, hint: str | None = None, position: int | None = None) -> None:
-        super().__init__(message)
-        self.message = message
-        self.detail = detail
-        self.hint = hint
-        self.position = position
-        self.schema: str | None = None
-        self.schema_id = 0
-        self.table: str | None = None
-        self.column: str | None = None
-        self.constraint: str | None = None
-        self.shown_values: tuple[int, tuple[int, ...], str | None] | None = None
-
-
-ErrorT = TypeVar("ErrorT", bound=SqlError)
+from dsdb.sql.errors.base import ErrorT as ErrorT
+from dsdb.sql.errors.base import NamedTable as NamedTable
+from dsdb.sql.errors.base import SqlError as SqlError
+from dsdb.sql.errors.base import concerning as concerning
 
 
 class SqlConnectionError(SqlError):
@@ -590,9 +552,3 @@ class InternalError(SqlError):
     """A bug in dsdb.  The log has the details."""
 
     sqlstate = "XX000"
-
-
-def concerning(error: ErrorT, table: NamedTable, *, column: str | None = None, constraint: str | None = None) -> ErrorT:
-    """Return an error with the names of what it is about."""
-    error.table, error.schema_id, error.column, error.constraint = table.name, table.schema_id, column, constraint
-    return error

@@ -1,0 +1,1 @@
+"""Descriptors of users' code: functions, procedures and triggers."""
