@@ -19,6 +19,7 @@ Invariants:
 
 from collections.abc import Collection
 
+from dsdb.sql.catalog.code.triggers import fire_alike
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.types.sql_type import SqlType
@@ -134,6 +135,8 @@ def _is_absence_right(column: ColumnDescriptor, names: Collection[str]) -> bool:
 
 def _writes_outlive(used: TableDescriptor, present: TableDescriptor) -> bool:
     """Tell whether rows that were written for one version satisfy a later one."""
+    if not fire_alike(used.triggers, present.triggers) or used.key_firing is not present.key_firing:
+        return False
     for index in present.indexes:
         needed = min(index.state, IndexState.ENFORCED if index.unique else IndexState.WRITE_ONLY)
         if needed >= IndexState.WRITE_ONLY and _state_of(used.index(index.index_id)) < needed:

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.catalog.code.triggers import Firing, TriggerDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, DefaultGrant, Grant, Right
@@ -273,6 +274,9 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     is_unlogged: bool = False
     replica_identity: str = "d"
     """As in pg_class.relreplident."""
+    triggers: tuple[TriggerDescriptor, ...] = ()
+    key_firing: Firing = Firing.ORIGIN
+    """Whether writes to it check foreign keys and run their actions.  DISABLE TRIGGER ALL changes that."""
 
     @property
     def is_view(self) -> bool:

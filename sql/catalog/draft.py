@@ -18,6 +18,7 @@ import msgspec
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import write_changes
+from dsdb.sql.catalog.code.triggers import fire_alike
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
@@ -75,6 +76,9 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
             if isinstance(new, TableDescriptor) and new.primary.index_id == old.primary.index_id:
                 # Others may delete rows of a parent without a look at its new children.
                 if not can_coexist(old, new) or not set(new.referenced_by) <= set(old.referenced_by):
+                    found.append(old)
+                elif not is_alone and not fire_alike(old.triggers, new.triggers):
+                    # It may have copied the rows that a new trigger keeps up to date, so no later write may miss the trigger.
                     found.append(old)
             elif not is_alone:
                 found.append(old)

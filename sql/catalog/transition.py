@@ -149,6 +149,8 @@ def _last(current: TableDescriptor, target: TableDescriptor) -> TableDescriptor:
         owner_id=current.owner_id,
         grants=current.grants,
         policies=current.policies,
+        triggers=current.triggers,
+        key_firing=current.key_firing,
         has_row_security=current.has_row_security,
         forces_row_security=current.forces_row_security,
         audited=current.audited,

@@ -50,7 +50,7 @@ def with_renamed_table(table: TableDescriptor, new: str) -> TableDescriptor:
 
 
 def _rewritten(renamed: Mapping[str, str], stored: StoredText) -> str:
-    if stored.use in (Use.POLICY, Use.QUERY):
+    if stored.use in (Use.POLICY, Use.TRIGGER, Use.QUERY):
         return stored.text  # they have their columns by id
     tree = exp.Paren(this=parse_expression(stored.text))
     found = [column for column in own_columns(tree) if column.table or column.name in renamed]

@@ -18,6 +18,7 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, object_oid
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -37,7 +38,7 @@ _LABELS = re.compile(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\."(?P<ty
 """The number of a label or an array of them, or else a literal or quoted name."""
 _replace = msgspec.structs.replace
 
-Holder: TypeAlias = ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TableDescriptor
+Holder: TypeAlias = ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TriggerDescriptor | TableDescriptor
 
 
 class Use(enum.Enum):
@@ -50,6 +51,7 @@ class Use(enum.Enum):
     INDEX_KEY = "INDEX"
     INDEX_PREDICATE = "WHERE"
     POLICY = "POLICY"
+    TRIGGER = "WHEN"
     QUERY = "view"
 
 
@@ -88,6 +90,7 @@ def with_texts(table: TableDescriptor, changed: Callable[[StoredText], str]) -> 
         checks=tuple([_replace(each, expression=changed(StoredText(Use.CHECK, each.expression, each))) for each in table.checks]),
         indexes=tuple(map(index, table.indexes)),
         policies=tuple(map(policy, table.policies)),
+        triggers=tuple([_replace(each, condition=optional(Use.TRIGGER, each.condition, each)) for each in table.triggers]),
         query=optional(Use.QUERY, table.query, table),
     )
 
@@ -102,6 +105,7 @@ def texts_of(table: TableDescriptor) -> list[StoredText]:
     for index in table.indexes:
         found += [*[(Use.INDEX_KEY, key.text, index) for key in index.expressions], (Use.INDEX_PREDICATE, index.predicate, index)]
     found += [(Use.POLICY, text, policy) for policy in table.policies for text in (policy.using, policy.check)]
+    found += [(Use.TRIGGER, trigger.condition, trigger) for trigger in table.triggers]
     return [StoredText(use, text, holder) for use, text, holder in found if text is not None]
 
 
