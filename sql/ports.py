@@ -21,6 +21,7 @@ from typing import NamedTuple, Protocol, TypeVar
 import msgspec
 import pyarrow as pa
 
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
@@ -464,6 +465,12 @@ class CatalogSnapshot(Protocol):
 
     def sequence_by_id(self, sequence_id: int) -> SequenceDescriptor | None:
         """Return a sequence; None if there is none of this id."""
+
+    def member(self, member_id: int) -> Member | None:
+        """Return a routine, or another member of a schema; None if there is none of this id."""
+
+    def members_named(self, schema_id: int, name: str) -> Sequence[Member]:
+        """Return the members of exactly this name."""
 
 
 class TransactionState(msgspec.Struct, frozen=True, kw_only=True):

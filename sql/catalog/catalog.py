@@ -1,4 +1,4 @@
-"""The catalogue at one version: the descriptors of roles, databases, schemas, tables and sequences, by id and by name.
+"""The catalogue at one version: the descriptors of roles, databases, schemas, tables, sequences and members, by id and by name.
 
 Invariants:
 - A version is immutable, except for its lease.
@@ -13,6 +13,11 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.named_types import with_each_type
+from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.catalog.descriptors import (
     IMPLICIT_DATABASE,
     DatabaseDescriptor,
@@ -26,10 +31,12 @@ from dsdb.storage import formats
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 
 _NO_PARENT = 0
+_MEMBER = "member"
+"""Members of all kinds share their dictionaries."""
 
-AnyDescriptor: TypeAlias = RoleDescriptor | DatabaseDescriptor | SchemaDescriptor | TableDescriptor | SequenceDescriptor
+AnyDescriptor: TypeAlias = RoleDescriptor | DatabaseDescriptor | SchemaDescriptor | TableDescriptor | SequenceDescriptor | Member
 Changes: TypeAlias = Mapping[tuple[str, int], tuple[AnyDescriptor | None, AnyDescriptor | None]]
-"""(kind, id) → (descriptor before, descriptor after).  Kinds are `role`, `database`, `schema`, `table` and `sequence`."""
+"""(kind, id) → (descriptor before, descriptor after).  Kinds are `role`, `database`, `schema`, `table`, `sequence`, and MEMBER_KINDS."""
 
 
 class IndexGarbage(msgspec.Struct, frozen=True, array_like=True):
@@ -87,6 +94,7 @@ class Catalog:
         *,
         schemas: Iterable[SchemaDescriptor] = (),
         roles: Iterable[RoleDescriptor] = (),
+        members: Iterable[Member] = (),
         fences: Iterable[Fence] = (),
         watches: Iterable[TableWatch] = (),
         recent: tuple[VersionChange, ...] = (),
@@ -109,12 +117,15 @@ class Catalog:
             "schema": {schema.schema_id: schema for schema in schemas},
             "table": {table.table_id: table for table in tables},
             "sequence": {sequence.sequence_id: sequence for sequence in sequences},
+            _MEMBER: {member.object_id: member for member in members},
         }
-        # By kind and parent; roles and databases have none.
+        self._present: dict[int, Member] = {}
+        """Members with their present types, by id, as far as they were looked up."""
+        # By kind and parent; roles and databases have none.  A name of members has a tuple of ids.
         self._by_name: dict[tuple[str, int], dict[str, Any]] = {("database", _NO_PARENT): {}}
         for kind, found in self._by_id.items():
             for descriptor in found.values():
-                self._by_name.setdefault((kind, _parent_of(descriptor)), {})[descriptor.name] = descriptor
+                _add_name(self._by_name.setdefault((kind, _parent_of(descriptor)), {}), descriptor)
 
     def role(self, name: str) -> RoleDescriptor | None:
         """Find a role by name."""
@@ -195,6 +206,52 @@ class Catalog:
         """List the sequences of a database in the order of `tables`."""
         return self._in_schemas("sequence", database_id)
 
+    def member(self, member_id: int) -> Member | None:
+        """Find a member of any kind by id."""
+        return self._member(member_id)
+
+    def members_named(self, schema_id: int, name: str) -> Sequence[Member]:
+        """Find the members of any kind that have a name, oldest first.  schema_id: as of `table`."""
+        return self._members(self._by_name.get((_MEMBER, schema_id), _NOTHING).get(name, ()))
+
+    def members(self, database_id: int) -> Sequence[Member]:
+        """List the members of a database in the order of `tables`."""
+        return self._members([number for ids in self._in_schemas(_MEMBER, database_id) for number in ids])
+
+    def routines(self, database_id: int, schema_id: int, name: str) -> Sequence[RoutineDescriptor]:
+        """Find the routines of a name in a schema.  schema_id: 0, or the id of the database, for `public`."""
+        return [each for each in self.members_named(schema_id or database_id, name) if isinstance(each, RoutineDescriptor)]
+
+    def routine_by_id(self, routine_id: int) -> RoutineDescriptor | None:
+        """Find a routine by id."""
+        found = self.member(routine_id)
+        return found if isinstance(found, RoutineDescriptor) else None
+
+    def _members(self, ids: Iterable[int]) -> tuple[Member, ...]:
+        return tuple([found for number in ids if (found := self._member(number)) is not None])
+
+    def _member(self, member_id: int) -> Member | None:
+        found = self._present.get(member_id)
+        if found is None and (stored := self._by_id[_MEMBER].get(member_id)) is not None:
+            found = self._present[member_id] = with_each_type(stored, self.present_type)
+        return found
+
+    def present_type(self, type_: SqlType) -> SqlType:
+        """Return a type with the present versions of the named types in it.  Those that the catalogue lacks stay as they are."""
+        replace = msgspec.structs.replace
+        if type_.domain is None and type_.element is not None:
+            return replace(type_, element=self.present_type(type_.element))
+        if type_.domain is None and type_.labels is not None:
+            known = (labels for database in self._by_id["database"].values() for labels in database.types)
+            return replace(type_, labels=next((labels for labels in known if labels.type_id == type_.labels.type_id), type_.labels))
+        named = type_.domain or type_.fields
+        if named is None:
+            return type_
+        if not named.type_id:
+            return replace(type_, fields=with_each_type(type_.fields, self.present_type))
+        member = self._member(named.type_id)
+        return type_ if member is None else member.defined_type or type_
+
     def is_relation(self, schema_id: int, name: str) -> bool:
         """Tell whether a table, sequence or index of a schema has a name.  schema_id: as of `table`."""
         if self.table(schema_id, name) is not None or self.sequence(schema_id, name) is not None:
@@ -220,13 +277,13 @@ class Catalog:
         return tuple([found[name] for name in sorted(found)])
 
     def descriptor(self, kind: str, number: int) -> AnyDescriptor | None:
-        """Find a descriptor by kind and id."""
-        found = self._by_id[kind].get(number)
+        """Find a descriptor by kind and id, as it is stored."""
+        found = self._by_id[_shelf(kind)].get(number)
         return self.implicit_database if found is None and (kind, number) == ("database", IMPLICIT_DATABASE.database_id) else found
 
     def keys(self) -> list[tuple[str, int]]:
         """Return kind and id of each descriptor."""
-        return [(kind, number) for kind, found in self._by_id.items() for number in found]
+        return [key_of(each) for found in self._by_id.values() for each in found.values()]
 
     def changed(self, changes: Changes) -> "Catalog":
         """Return a draft: this catalogue with some changes, under the same lease."""
@@ -242,6 +299,8 @@ class Catalog:
         """Copy the catalogue with some descriptors replaced, or removed where None.  The copy shares all others with this one."""
         copied = Catalog.__new__(Catalog)
         copied.__dict__.update(self.__dict__)
+        copied._present = {}
+        news = {(_shelf(kind), number): new for (kind, number), new in news.items()}
         by_id = copied._by_id = dict(self._by_id)
         by_name = copied._by_name = dict(self._by_name)
         for kind in sorted({kind for kind, _ in news}):
@@ -254,10 +313,11 @@ class Catalog:
         for (kind, number), old in olds.items():
             if old is not None:
                 del by_id[kind][number]
-                del by_name[kind, _parent_of(old)][old.name]
+                _remove_name(by_name[kind, _parent_of(old)], old)
         for (kind, number), new in news.items():
             if new is not None:
-                by_id[kind][number] = by_name[kind, _parent_of(new)][new.name] = new
+                by_id[kind][number] = new
+                _add_name(by_name[kind, _parent_of(new)], new)
                 if isinstance(new, SchemaDescriptor) and new.is_temporary:
                     copied.temporary_schema_id = new.schema_id
         return copied
@@ -266,10 +326,41 @@ class Catalog:
         self, version: int, recent: tuple[VersionChange, ...], news: Mapping[tuple[str, int], Any], format: int = formats.CLUSTER
     ) -> "Catalog":
         """Return a later version.  news: the descriptors, fences and watches that have changed since this one, None if removed."""
-        copied = self._with({key: new for key, new in news.items() if key[0] in self._by_id})
+        copied = self._with({key: new for key, new in news.items() if _shelf(key[0]) in self._by_id})
         copied.version, copied.format, copied.recent = version, format, recent
         copied.fences, copied.watches = _with_news(self.fences, news, "fence"), _with_news(self.watches, news, "watch")
         return copied
+
+
+def key_of(descriptor: AnyDescriptor) -> tuple[str, int]:
+    """Return the kind and id of a descriptor, as in `Changes`."""
+    match descriptor:
+        case TableDescriptor():
+            return "table", descriptor.table_id
+        case SequenceDescriptor():
+            return "sequence", descriptor.sequence_id
+        case SchemaDescriptor():
+            return "schema", descriptor.schema_id
+        case DatabaseDescriptor():
+            return "database", descriptor.database_id
+        case RoleDescriptor():
+            return "role", descriptor.role_id
+        case _:
+            return descriptor.KIND, descriptor.object_id
+
+
+def _shelf(kind: str) -> str:
+    return _MEMBER if kind in MEMBER_KINDS else kind
+
+
+def _add_name(named: dict[str, Any], new: AnyDescriptor) -> None:
+    named[new.name] = tuple(sorted([*named.get(new.name, ()), new.object_id])) if isinstance(new, Member) else new
+
+
+def _remove_name(named: dict[str, Any], old: AnyDescriptor) -> None:
+    found = named.pop(old.name)
+    if isinstance(old, Member) and len(found) > 1:
+        named[old.name] = tuple([number for number in found if number != old.object_id])
 
 
 def _with_news(known: Mapping[int, Any], news: Mapping[tuple[str, int], Any], kind: str) -> dict[int, Any]:
@@ -287,6 +378,6 @@ def _parent_of(descriptor: AnyDescriptor) -> int:
             return schema_of(descriptor)
 
 
-def schema_of(descriptor: TableDescriptor | SequenceDescriptor) -> int:
+def schema_of(descriptor: TableDescriptor | SequenceDescriptor | Member) -> int:
     """Return the schema's id as `Catalog.table` takes it: for `public`, the id of the database."""
     return descriptor.schema_id or descriptor.database_id

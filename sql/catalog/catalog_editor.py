@@ -1,10 +1,11 @@
 """Collects the changes of one new version of the catalogue."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar, cast
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch
+from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, key_of
 from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_types
@@ -14,6 +15,8 @@ from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
 from dsdb.storage.timestamp import Timestamp
+
+_DescriptorT = TypeVar("_DescriptorT", bound=AnyDescriptor)
 
 
 class CatalogEditor:
@@ -68,6 +71,26 @@ class CatalogEditor:
                 found["table", parent_id] = parent, listing
         return found
 
+    def current(self, descriptor: _DescriptorT) -> _DescriptorT | None:
+        """Return a descriptor with the changes so far; None if it has been removed."""
+        return cast("_DescriptorT | None", self.changes.get(key_of(descriptor), (None, descriptor))[1])
+
+    def put(self, new: AnyDescriptor) -> None:
+        """Add a descriptor of any kind, or replace the one of its id.  A table gets its next version.  Its name is free."""
+        key = key_of(new)
+        old = self.changes[key][0] if key in self.changes else self.catalog.descriptor(*key)
+        if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor):
+            self.replace_table(old, msgspec.structs.replace(new, version=old.version + 1))
+        else:
+            self.changes[key] = (old, new)
+
+    def remove(self, descriptor: AnyDescriptor) -> None:
+        """Remove a descriptor of the catalogue.  The caller removes all that depends on it."""
+        if isinstance(descriptor, TableDescriptor):
+            self.remove_table(descriptor)
+        else:
+            self.changes[key_of(descriptor)] = (self.catalog.descriptor(*key_of(descriptor)), None)
+
     def add_role(self, role: RoleDescriptor) -> None:
         """Add a role whose name is free."""
         self.changes["role", role.role_id] = (None, role)
@@ -92,13 +115,15 @@ class CatalogEditor:
         self.changes["database", new.database_id] = (first, new)
 
     def remove_database(self, database: DatabaseDescriptor) -> None:
-        """Remove a database with its schemas, tables and sequences."""
+        """Remove a database with all that is in it."""
         for relation in self.catalog.relations(database.database_id):
             if isinstance(relation, SequenceDescriptor):
                 self.remove_sequence(relation)
             else:
                 self.changes["table", relation.table_id] = (relation, None)
                 self._discard_indexes(relation, None)
+        for member in self.catalog.members(database.database_id):
+            self.remove(member)
         for schema in self.catalog.schemas(database.database_id):
             self.remove_schema(schema)
         self.excused.update(self.changes)

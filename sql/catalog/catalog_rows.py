@@ -4,6 +4,7 @@
     system_key("catalog", "changes")            which descriptors the latest versions changed, so that a node reads only these
     system_key("next_id", "descriptor")         next id of a role, database, schema, table or sequence
     system_key("role" | "database" | "schema" | "table" | "sequence", id)     descriptors, as MessagePack
+    system_key(kind, id)                        those of the MEMBER_KINDS, which have no rows for their names
     system_key("namespace", parent id, name)    id: of a database (parent 0), of a table or sequence (parent: its schema)
     system_key("schema_name", database id, name)    id of a schema
     system_key("role_name", name)               id of a role
@@ -23,6 +24,8 @@ from typing import Any
 
 import msgspec
 
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, VersionChange, schema_of
 from dsdb.sql.catalog.catalog_format import FIRST_FORMAT, check_format, needed_format
 from dsdb.sql.catalog.descriptors import (
@@ -61,6 +64,7 @@ _DECODERS: dict[str, Callable[[bytes], Any]] = {
     "schema": msgspec.msgpack.Decoder(SchemaDescriptor).decode,
     "table": lambda stored: with_present_columns(_decode_table(stored)),
     "sequence": msgspec.msgpack.Decoder(SequenceDescriptor).decode,
+    **{kind: msgspec.msgpack.Decoder(descriptor).decode for kind, descriptor in MEMBER_KINDS.items()},
     "fence": msgspec.msgpack.Decoder(Fence).decode,
     "watch": msgspec.msgpack.Decoder(TableWatch).decode,
 }
@@ -110,6 +114,7 @@ async def load_catalog(txn: Transaction, known: Catalog | None = None) -> Catalo
         await _load(txn, "sequence"),
         schemas=await _load(txn, "schema"),
         roles=await _load(txn, "role"),
+        members=[member for kind in MEMBER_KINDS for member in await _load(txn, kind)],
         fences=await _load(txn, "fence"),
         watches=await read_watches(txn),
         recent=recent,
@@ -190,8 +195,8 @@ def write_changes(
     changes = _with_implicit_database(changes, catalog)
     changed = [*changes, *marks]
     for (kind, number), (old, new) in changes.items():
-        if old is not None and (new is None or _key_of_name(new) != _key_of_name(old)):
-            txn.delete(_key_of_name(old))
+        if (name := _key_of_name(old)) is not None and name != _key_of_name(new):
+            txn.delete(name)
         if new is not None:
             continue
         assert old is not None, "a change of nothing"
@@ -203,7 +208,8 @@ def write_changes(
     for (kind, number), (_, new) in changes.items():
         if new is not None:
             txn.put(system_key(kind, number), _encode(new))
-            txn.put(_key_of_name(new), _encode(number))
+        if (name := _key_of_name(new)) is not None:
+            txn.put(name, _encode(number))
         if kind == "table" and number in catalog.fences:
             txn.delete(system_key("fence", number))
             changed.append(("fence", number))
@@ -235,8 +241,10 @@ def _latest(changes: Sequence[VersionChange]) -> Sequence[VersionChange]:
     return changes
 
 
-def _key_of_name(descriptor: AnyDescriptor) -> bytes:
+def _key_of_name(descriptor: AnyDescriptor | None) -> bytes | None:
     match descriptor:
+        case None | Member():
+            return None
         case RoleDescriptor():
             return system_key("role_name", descriptor.name)
         case DatabaseDescriptor():

@@ -10,6 +10,7 @@ Invariants:
 from collections.abc import Iterable, Sequence
 from typing import Any, TypeVar
 
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import RoleDescriptor
@@ -52,6 +53,7 @@ class RecordingCatalog(Catalog):
             [each for each in answers if isinstance(each, SequenceDescriptor)],
             schemas=[each for each in answers if isinstance(each, SchemaDescriptor)],
             roles=[each for each in answers if isinstance(each, RoleDescriptor)],
+            members=[each for each in answers if isinstance(each, Member)],
             format=self.format,
             lease_expiration=self.lease_expiration,
         )
@@ -121,6 +123,18 @@ class RecordingCatalog(Catalog):
     def sequences(self, database_id: int) -> Sequence[SequenceDescriptor]:
         """List the sequences of a database."""
         return self._recorded(super().sequences(database_id), "sequences", database_id)
+
+    def member(self, member_id: int) -> Member | None:
+        """Find a member of any kind by id."""
+        return self._recorded(super().member(member_id), "member", member_id)
+
+    def members_named(self, schema_id: int, name: str) -> Sequence[Member]:
+        """Find the members of any kind that have a name."""
+        return self._recorded(super().members_named(schema_id, name), "members_named", schema_id, name)
+
+    def members(self, database_id: int) -> Sequence[Member]:
+        """List the members of a database."""
+        return self._recorded(super().members(database_id), "members", database_id)
 
 
 def record_columns(catalog: object, table: TableDescriptor, positions: Iterable[int]) -> None:

@@ -15,7 +15,8 @@ from collections.abc import Collection
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, schema_of
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, key_of, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.code.triggers import fire_alike
@@ -143,13 +144,15 @@ def changed_by_others(descriptor: AnyDescriptor | None, present: Catalog) -> Ser
             what, is_there = f'schema "{descriptor.name}"', present.schema_by_id(descriptor.schema_id) is not None
         case DatabaseDescriptor():
             what, is_there = f'database "{descriptor.name}"', present.database(descriptor.name) is not None
+        case Member():
+            what, is_there = f'{descriptor.noun} "{descriptor.name}"', present.member(descriptor.object_id) is not None
     verb = "changed" if is_there else "dropped"
     return SerializationError(f"could not serialize access: {what} was {verb} by another transaction", hint=_AGAIN)
 
 
 def _check_empty(schema: SchemaDescriptor, applied: Catalog) -> None:
     """Check that nothing is left in a dropped schema: others may have created something there."""
-    relations: list[TableDescriptor | SequenceDescriptor] = [*applied.tables(schema.database_id), *applied.sequences(schema.database_id)]
+    relations: list[TableDescriptor | SequenceDescriptor | Member] = [*applied.relations(schema.database_id), *applied.members(schema.database_id)]
     for relation in relations:
         if relation.schema_id == schema.schema_id:
             raise SerializationError(
@@ -183,7 +186,7 @@ def _check_ids(changes: Changes, applied: Catalog) -> None:
     for database_id in sorted({old.database_id for old in drops if not isinstance(old, RoleDescriptor)}):
         tables += [each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)]
     dropped = {number for (kind, number), (_, new) in changes.items() if new is None and kind != "role"}
-    types = {labels.type_id for database in applied.databases() for labels in database.types}
+    types = {labels.type_id for database in applied.databases() for labels in database.types} | {key[1] for key in applied.keys()}
     for table in tables:
         for stored in texts_of(table):
             # A constant may have been written as a number that no object has.
@@ -205,8 +208,11 @@ def _check_free(new: AnyDescriptor, catalog: Catalog, draft: CatalogDraft) -> No
     else:
         if new.schema_id and catalog.schema_by_id(new.schema_id) is None and ("schema", new.schema_id) not in draft.changes:
             raise SerializationError("could not serialize access: the schema was dropped by another transaction", hint=_AGAIN)
-        taken = catalog.table(schema_of(new), new.name) or catalog.sequence(schema_of(new), new.name)
-    if taken is not None and not any(old == taken for old, _ in draft.changes.values()):
+        if isinstance(new, Member):
+            taken = next(filter(new.clashes_with, catalog.members_named(schema_of(new), new.name)), None)
+        else:
+            taken = catalog.table(schema_of(new), new.name) or catalog.sequence(schema_of(new), new.name)
+    if taken is not None and key_of(taken) not in draft.changes:
         raise SerializationError(f'could not serialize access: "{new.name}" was created by another transaction', hint=_AGAIN)
 
 

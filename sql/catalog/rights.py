@@ -12,12 +12,14 @@ from collections.abc import Collection, Iterable
 from functools import cached_property
 from typing import TypeAlias
 
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidAuthorizationError
 from dsdb.sql.ports import CatalogSnapshot
 
-Owned: TypeAlias = TableDescriptor | SequenceDescriptor | SchemaDescriptor | DatabaseDescriptor
+InSchema: TypeAlias = TableDescriptor | SequenceDescriptor | Member
+Owned: TypeAlias = InSchema | SchemaDescriptor | DatabaseDescriptor
 
 EVERY_RIGHT = ~Right(0)
 
@@ -98,7 +100,7 @@ class Access:
                 found |= Right(grant.grantable if to_grant else grant.rights)
         return found
 
-    def schema_rights(self, held: TableDescriptor | SequenceDescriptor) -> Right:
+    def schema_rights(self, held: InSchema) -> Right:
         """Return the rights on the schema that an object is in."""
         schema = self._catalog.schema_by_id(held.schema_id) if held.schema_id else None
         if schema is not None:
@@ -110,13 +112,13 @@ class Access:
         database = next((found for found in (*self._catalog.databases(), IMPLICIT_DATABASE) if found.database_id == database_id), None)
         return EVERY_RIGHT if database is None else self.granted(database.owner_id, database.public_grants)
 
-    def may(self, held: TableDescriptor | SequenceDescriptor, right: Right) -> bool:
+    def may(self, held: InSchema, right: Right) -> bool:
         """Tell whether the user has a right on a whole table or sequence, and may use its schema."""
         if self.role.is_superuser:
             return True
         return bool(self.rights(held) & right) and bool(self.schema_rights(held) & Right.USAGE)
 
-    def check(self, held: TableDescriptor | SequenceDescriptor, right: Right, column_ids: Collection[int] = ()) -> None:
+    def check(self, held: InSchema, right: Right, column_ids: Collection[int] = ()) -> None:
         """Check a right on a sequence or table, or on some of its columns, and USAGE on its schema.  Without columns, any will do.
 
         Raises InsufficientPrivilegeError.
@@ -124,13 +126,13 @@ class Access:
         self.check_schema(held)
         self.check_reached(held, right, column_ids)
 
-    def check_schema(self, held: TableDescriptor | SequenceDescriptor) -> None:
+    def check_schema(self, held: InSchema) -> None:
         """Check that the user may name the objects in the schema of this one.  Raises InsufficientPrivilegeError."""
         if not self.role.is_superuser and not self.schema_rights(held) & Right.USAGE:
             schema = self._catalog.schema_by_id(held.schema_id)
             raise InsufficientPrivilegeError(f"permission denied for schema {'public' if schema is None else schema.name}")
 
-    def check_reached(self, held: TableDescriptor | SequenceDescriptor, right: Right, column_ids: Collection[int] = ()) -> None:
+    def check_reached(self, held: InSchema, right: Right, column_ids: Collection[int] = ()) -> None:
         """Do the same as `check` for an object that a view, a policy, a default or a foreign key leads to, which needs no USAGE."""
         if self.rights(held) & right:
             return
@@ -181,8 +183,10 @@ def kind_of_owned(held: Owned) -> str:
             return "schema"
         case SequenceDescriptor():
             return "sequence"
+        case Member():
+            return held.noun
         case _:
             return "table" if held.query is None else "materialized view" if held.is_materialized else "view"
 
 
-__all__ = ["EVERY_RIGHT", "Access", "Owned", "acting_role", "denied", "has_only_root", "kind_of_owned", "role_ids"]
+__all__ = ["EVERY_RIGHT", "Access", "InSchema", "Owned", "acting_role", "denied", "has_only_root", "kind_of_owned", "role_ids"]

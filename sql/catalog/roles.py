@@ -35,6 +35,7 @@ class Right(enum.IntFlag):
     CREATE = 256
     CONNECT = 512
     TEMPORARY = 1024
+    EXECUTE = 2048
 
 
 class Grant(msgspec.Struct, frozen=True, array_like=True):

@@ -15,6 +15,8 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
@@ -52,7 +54,7 @@ def parse_search_path(text: str) -> tuple[str, ...]:
     return tuple(found)
 
 
-def schema_name(catalog: CatalogSnapshot, described: TableDescriptor | SequenceDescriptor) -> str:
+def schema_name(catalog: CatalogSnapshot, described: TableDescriptor | SequenceDescriptor | Member) -> str:
     """Return the name of the schema that a table or sequence is in."""
     schema = catalog.schema_by_id(described.schema_id) if described.schema_id else None
     return PUBLIC_SCHEMA if schema is None else schema.name
@@ -134,6 +136,18 @@ class Names:
                     return SqlType(TypeName.ENUM, labels=labels)
         return None
 
+    def routines(self, parts: Sequence[str]) -> list[RoutineDescriptor]:
+        """Find the routines of a name, in the order of the path.  One hides those with the same inputs in later schemas.
+
+        As in PostgreSQL, a temporary routine is found only with its schema.
+        """
+        found: list[RoutineDescriptor] = []
+        for schema_id in self._schema_ids(parts):
+            if len(parts) > 1 or schema_id != self.catalog.temporary_schema_id:
+                named = [each for each in self.catalog.members_named(schema_id, parts[-1]) if isinstance(each, RoutineDescriptor)]
+                found += [each for each in named if not any(map(each.clashes_with, found))]
+        return found
+
     def find_table(self, parts: Sequence[str]) -> TableDescriptor | None:
         """Find a table or view; None if there is none.  Raises FeatureNotSupportedError for another database."""
         found = self.relation(parts)
@@ -205,7 +219,7 @@ class Names:
             raise InvalidSchemaNameError(f'schema "{name}" does not exist', hint=hint_of_like(name, known))
         return schema
 
-    def schema_of(self, relation: TableDescriptor | SequenceDescriptor) -> str:
+    def schema_of(self, relation: TableDescriptor | SequenceDescriptor | Member) -> str:
         """Return the name of the schema that a relation is in."""
         return schema_name(self.catalog, relation)
 

@@ -21,6 +21,7 @@ from typing import Any
 
 import msgspec
 
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.catalog import Catalog, Changes, IndexGarbage
 from dsdb.sql.catalog.catalog_rows import garbage_key
 from dsdb.sql.catalog.descriptors import SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -142,7 +143,7 @@ def has_temporary(changes: Changes, catalog: Catalog) -> bool:
 
 def _is_own(change: tuple[Any, Any], schema_id: int) -> bool:
     described = change[1] or change[0]
-    if isinstance(described, SchemaDescriptor | SequenceDescriptor | TableDescriptor):
+    if isinstance(described, SchemaDescriptor | SequenceDescriptor | TableDescriptor | Member):
         return described.schema_id == schema_id
     return False
 

@@ -6,10 +6,14 @@ Invariants:
 """
 
 import enum
+from collections.abc import Callable, Sequence
+from typing import ClassVar, Self
 
 import msgspec
 
-from dsdb.sql.catalog.roles import ROOT_ID, Grant
+from dsdb.sql.catalog.kinds.named_types import id_of_type
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.types.sql_type import SqlType
 
 
@@ -42,23 +46,26 @@ class RoutineArgument(msgspec.Struct, frozen=True, kw_only=True):
         return self.mode in (ArgumentMode.OUT, ArgumentMode.INOUT, ArgumentMode.TABLE)
 
 
-class RoutineDescriptor(msgspec.Struct, frozen=True, kw_only=True):
+class RoutineDescriptor(Member, frozen=True, kw_only=True):
     """A function or a procedure."""
 
+    KIND: ClassVar[str] = "routine"
+    ID_FIELD: ClassVar[str] = "routine_id"
+    NAME_SPACE: ClassVar[str] = "routine"
+
     routine_id: int
-    database_id: int
-    name: str
     arguments: tuple[RoutineArgument, ...]
     result: SqlType
     """Of one row if it returns a set.  With several output arguments, or those of a procedure, a RECORD with their fields."""
     language: str
     body: str
-    schema_id: int = 0
-    """0: `public`."""
     returns_set: bool = False
     is_procedure: bool = False
     is_standard_body: bool = False
-    """Whether the body was written as `RETURN …` or `BEGIN ATOMIC … END`, not as a string."""
+    """Whether the body was written as `RETURN …` or `BEGIN ATOMIC … END`, not as a string.  `body` then has its statements, separated by
+    semicolons, with SELECT for RETURN."""
+    is_return_body: bool = False
+    """Whether it was written as `RETURN …`."""
     volatility: str = "v"
     """As in pg_proc: i, s or v."""
     is_strict: bool = False
@@ -70,9 +77,12 @@ class RoutineDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     rows: float = 0.0
     settings: tuple[tuple[str, str], ...] = ()
     """Those of its SET clauses."""
-    owner_id: int = ROOT_ID
-    grants: tuple[Grant, ...] = ()
-    comment: str | None = None
+    grants: tuple[Grant, ...] = (Grant(PUBLIC_ID, Right.EXECUTE),)
+
+    @property
+    def noun(self) -> str:
+        """What it is, as messages name it."""
+        return "procedure" if self.is_procedure else "function"
 
     @property
     def inputs(self) -> tuple[RoutineArgument, ...]:
@@ -88,6 +98,27 @@ class RoutineDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     def signature(self) -> str:
         """Its name and the types of its inputs, as error messages show them."""
         return f"{self.name}({','.join(str(argument.type) for argument in self.inputs)})"
+
+    def with_texts(self, changed: Callable[[str], str]) -> Self:
+        """Return it with each default replaced by the result of a function."""
+        replace = msgspec.structs.replace
+        arguments = [each if each.default is None else replace(each, default=changed(each.default)) for each in self.arguments]
+        return replace(self, arguments=tuple(arguments))
+
+    def takes(self, types: Sequence[SqlType]) -> bool:
+        """Tell whether these are the types of its inputs."""
+        return [type_key(argument.type) for argument in self.inputs] == list(map(type_key, types))
+
+    def clashes_with(self, other: Member) -> bool:
+        """Tell whether another member of its name is a routine with the same inputs."""
+        return isinstance(other, RoutineDescriptor) and self.takes([argument.type for argument in other.inputs])
+
+
+def type_key(type_: SqlType) -> object:
+    """Return what tells a type from others in a signature: not its length, nor its present labels or fields."""
+    if type_.element is not None and type_.domain is None:
+        return (type_key(type_.element),)
+    return id_of_type(type_) or type_.name.name
 
 
 class RoutineCall(msgspec.Struct, frozen=True):

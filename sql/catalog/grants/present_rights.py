@@ -18,11 +18,9 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP
 
 _FIELDS: dict[type, tuple[str, ...]] = {
     DatabaseDescriptor: ("owner_id", "grants", "public_grants", "default_grants"),
-    SchemaDescriptor: ("owner_id", "grants"),
-    SequenceDescriptor: ("owner_id", "grants"),
     TableDescriptor: ("owner_id", "grants", "policies", "has_row_security", "forces_row_security", "audited"),
 }
-"""Fields of descriptors that decide on who may do what."""
+"""Fields of descriptors that decide on who may do what, if they are more than the owner and the grants."""
 
 
 def with_rights_of(present: Catalog, known: Catalog) -> Catalog:
@@ -49,7 +47,7 @@ def with_rights_of(present: Catalog, known: Catalog) -> Catalog:
 
 
 def _with_rights(old: Any, now: Any) -> Any:
-    return msgspec.structs.replace(old, **{field: getattr(now, field) for field in _FIELDS[type(old)]})
+    return msgspec.structs.replace(old, **{field: getattr(now, field) for field in _FIELDS.get(type(old), ("owner_id", "grants"))})
 
 
 def _knows_policies(known: Catalog, table: TableDescriptor) -> bool:

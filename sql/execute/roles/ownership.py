@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -81,7 +82,7 @@ def _check_new(new: AnyDescriptor, access: Access, editor: CatalogEditor) -> Non
             right = Right.TEMPORARY if new.is_temporary else Right.CREATE
             if isinstance(database, DatabaseDescriptor) and not access.rights(database) & right:
                 raise denied(database)
-        case TableDescriptor() | SequenceDescriptor():
+        case TableDescriptor() | SequenceDescriptor() | Member():
             if ("schema", new.schema_id) not in editor.changes and not access.schema_rights(new) & Right.CREATE:
                 schema = editor.catalog.schema_by_id(new.schema_id)
                 raise InsufficientPrivilegeError(f"permission denied for schema {'public' if schema is None else schema.name}")
@@ -99,14 +100,14 @@ def _check_change(old: AnyDescriptor, new: AnyDescriptor | None, access: Access,
         ):
             check_type_changes(old, new, access, editor)
             return
-        case ((TableDescriptor() | SequenceDescriptor()), None):
+        case ((TableDescriptor() | SequenceDescriptor() | Member()), None):
             check_may_drop(old, access, editor.catalog)
             return
     assert not isinstance(old, RoleDescriptor), "statements about roles check their own rights"
     access.check_owner(old)
 
 
-def check_may_drop(held: TableDescriptor | SequenceDescriptor, access: Access, catalog: Catalog) -> None:
+def check_may_drop(held: TableDescriptor | SequenceDescriptor | Member, access: Access, catalog: Catalog) -> None:
     """Check that the user owns a relation or its schema.  Raises InsufficientPrivilegeError."""
     schema = catalog.schema_by_id(held.schema_id)
     if schema is None or not access.owns(schema.owner_id):

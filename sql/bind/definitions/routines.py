@@ -1,0 +1,193 @@
+"""Binds the definition of a routine: its arguments, defaults and result.  Finds a routine by its signature.
+
+Invariants:
+- The types of arguments and results have no length or precision, as in PostgreSQL.
+
+Not here: the body, which its language checks (`dsdb.sql.execute.routines.languages`).
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.definitions.expressions import text_to_store
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.catalog.code.routines import ArgumentMode, RoutineArgument, RoutineDescriptor
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.errors import (
+    AmbiguousFunctionError,
+    DatatypeMismatchError,
+    ProgramLimitError,
+    SqlError,
+    SqlSyntaxError,
+    UndefinedColumnError,
+    UndefinedFunctionError,
+    WrongObjectTypeError,
+)
+from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.objects.routine_statements import CreateRoutineStatement
+from dsdb.sql.parse.objects.type_syntax import Argument, TypeText
+from dsdb.sql.parse.parser import parse_statements, parse_type
+from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
+
+ARGUMENTS_MAX = 100
+"""Inputs of a routine, as in PostgreSQL."""
+_FAMILIES = {
+    "anyelement, anyarray, anynonarray, anyenum, anyrange, or anymultirange": (
+        TypeName.ANYELEMENT, TypeName.ANYARRAY, TypeName.ANYNONARRAY, TypeName.ANYENUM,
+    ),
+    "anycompatible, anycompatiblearray, anycompatiblenonarray, anycompatiblerange, or anycompatiblemultirange": (
+        TypeName.ANYCOMPATIBLE, TypeName.ANYCOMPATIBLEARRAY, TypeName.ANYCOMPATIBLENONARRAY,
+    ),
+}  # fmt: skip
+"""The polymorphic types that decide each other, by PostgreSQL's list of them in errors."""
+_POLYMORPHIC = frozenset(name for family in _FAMILIES.values() for name in family)
+_replace = msgspec.structs.replace
+
+
+class TooManyArgumentsError(ProgramLimitError):
+    """A routine has more than ARGUMENTS_MAX inputs."""
+
+    sqlstate = "54023"
+
+
+def named_type(written: TypeText, names: Names) -> SqlType:
+    """Return the type that a signature names.  Raises SqlErrors."""
+    if len(written.column) == 1:
+        raise SqlSyntaxError(f"improper %TYPE reference (too few dotted names): {written.column[0]}")
+    if written.column:
+        table = names.table(written.column[:-1])
+        column = table.column(written.column[-1])
+        if column is None or column.hidden:
+            raise UndefinedColumnError(f'column "{written.column[-1]}" of relation "{table.name}" does not exist')
+        return _without_modifiers(column.type)
+    try:
+        return _without_modifiers(type_from(parse_type(written.text), names.type))
+    except SqlError as error:
+        error.position = None  # it is one in another text
+        raise
+
+
+def _without_modifiers(type_: SqlType) -> SqlType:
+    if type_.domain is not None:
+        return type_
+    if type_.element is not None:
+        return _replace(type_, element=_without_modifiers(type_.element))
+    # CHAR and BIT without a length would have the length 1.
+    name = {TypeName.CHAR: TypeName.TEXT, TypeName.BIT: TypeName.VARBIT}.get(type_.name, type_.name)
+    return _replace(type_, name=name, precision=None, scale=None, length=None)
+
+
+def find_routine(name: ObjectName, names: Names) -> RoutineDescriptor:
+    """Find the routine that DROP, ALTER, GRANT or COMMENT names.  Raises UndefinedFunctionError, and other SqlErrors."""
+    noun = "function" if name.kind == "ROUTINE" and name.arguments is not None else name.kind.lower()
+    if len(name.parts) > 1 and name.parts[-2] != "pg_catalog":
+        names.schema(name.parts[-2])
+    known = names.routines(name.parts)
+    if name.arguments is None:
+        found = [each for each in known if name.kind in ("ROUTINE", each.noun.upper())]
+        if not found:
+            raise UndefinedFunctionError(f'could not find a {noun.replace("routine", "function")} named "{name}"')
+    else:
+        types = [named_type(each.type, names) for each in name.arguments if each.mode is not ArgumentMode.OUT]
+        found = [each for each in known if each.takes(types)]
+        if name.kind != "FUNCTION" and all(each.mode is None for each in name.arguments):
+            # As the standard has it, the list may also have the outputs of a procedure.
+            found += [each for each in known if each.is_procedure and each not in found and each.takes(types, with_outputs=True)]
+        shown = f"{name}({', '.join(map(str, types))})"
+        if not found:
+            raise UndefinedFunctionError(f"{noun} {shown} does not exist")
+        if len(found) == 1 and name.kind not in ("ROUTINE", found[0].noun.upper()):
+            raise WrongObjectTypeError(f"{shown} is not a {noun}")
+    if len(found) > 1:
+        noun = name.kind.lower()
+        hint = f"Specify the argument list to select the {noun} unambiguously." if name.arguments is None else None
+        raise AmbiguousFunctionError(f'{noun} name "{name}" is not unique', hint=hint)
+    return found[0]
+
+
+def bind_signature(statement: CreateRoutineStatement, binder: StatementBinder) -> tuple[tuple[RoutineArgument, ...], SqlType]:
+    """Return the arguments and the result of a new routine.  Raises SqlErrors."""
+    arguments: list[RoutineArgument] = []
+    for written in statement.arguments:
+        argument = RoutineArgument(name=written.name, type=named_type(written.type, binder.names), mode=written.mode or ArgumentMode.IN)
+        _check_argument(argument, written, arguments, is_procedure=statement.is_procedure)
+        arguments.append(argument if written.default is None else _replace(argument, default=_default(written.default, argument, binder)))
+    inputs, outputs = [each for each in arguments if each.is_input], [each for each in arguments if each.is_output]
+    if len(inputs) > ARGUMENTS_MAX:
+        raise TooManyArgumentsError(f"functions cannot have more than {ARGUMENTS_MAX} arguments")
+    result = _result(statement, outputs, binder.names)
+    for type_ in (result, *[each.type for each in outputs]):
+        for listed, family in _FAMILIES.items():
+            if type_.name in family and not any(each.type.name in family for each in inputs):
+                detail = f"A result of type {type_} requires at least one input of type {listed}."
+                raise InvalidFunctionDefinitionError("cannot determine result data type", detail=detail)
+    if statement.standard_body is not None and any(each.type.name in _POLYMORPHIC for each in inputs):
+        raise InvalidFunctionDefinitionError("SQL function with unquoted function body cannot have polymorphic arguments")
+    return tuple(arguments), result
+
+
+def _check_argument(new: RoutineArgument, written: Argument, earlier: Sequence[RoutineArgument], *, is_procedure: bool) -> None:
+    follows_variadic = any(each.mode is ArgumentMode.VARIADIC for each in earlier)
+    follows_default = any(each.default is not None for each in earlier)
+    is_array = new.type.element is not None or new.type.name in (TypeName.ANYARRAY, TypeName.ANYCOMPATIBLEARRAY)
+    # A pure input may have the name of a pure output.
+    namesakes = [each for each in earlier if each.name == new.name and (each.is_input == new.is_input or each.is_output == new.is_output)]
+    faults = {
+        "VARIADIC parameter must be the last input parameter": follows_variadic and new.is_input,
+        "VARIADIC parameter must be the last parameter": follows_variadic and is_procedure,
+        "VARIADIC parameter must be an array": new.mode is ArgumentMode.VARIADIC and not is_array,
+        f'parameter name "{new.name}" used more than once': new.name and namesakes,
+        "only input parameters can have default values": written.default is not None and not new.is_input,
+        "input parameters after one with a default value must also have defaults": follows_default and new.is_input and not written.default,
+        "procedure OUT parameters cannot appear after one with a default value": follows_default and is_procedure and not new.is_input,
+    }
+    for message, is_so in faults.items():
+        if is_so:
+            raise InvalidFunctionDefinitionError(message)
+
+
+def _default(text: str, argument: RoutineArgument, binder: StatementBinder) -> str:
+    """Check the default of an argument, and return its stored text."""
+
+    def bind(tree: exp.Expr) -> None:
+        bound = bind_scalar(tree, QueryScope((), ()), binder.context.within("DEFAULT"))
+        if argument.type.name in _POLYMORPHIC:
+            return
+        try:
+            coerce(bound, argument.type, CastContext.ASSIGNMENT)
+        except DatatypeMismatchError:
+            raise DatatypeMismatchError(f"argument of DEFAULT must be type {argument.type}, not type {type_of(bound)}") from None
+
+    try:
+        tree = parse_statements(f"SELECT ({text})")[0].tree
+        assert isinstance(tree, exp.Select), text
+        node = tree.expressions[0]
+        return text_to_store(node.this if isinstance(node, exp.Paren) else node, bind, binder)
+    except SqlError as error:
+        error.position = None  # it is one in another text
+        raise
+
+
+def _result(statement: CreateRoutineStatement, outputs: Sequence[RoutineArgument], names: Names) -> SqlType:
+    written = None if statement.result is None else named_type(statement.result, names)
+    if not outputs:
+        if written is None and not statement.is_procedure:
+            raise InvalidFunctionDefinitionError("function result type must be specified")
+        return written or SqlType(TypeName.VOID)
+    if len(outputs) == 1 and not statement.is_procedure:
+        needed = found = outputs[0].type
+    else:
+        fields = tuple([each.name or f"column{place}" for place, each in enumerate(outputs, start=1)])
+        needed, found = SqlType(TypeName.RECORD), SqlType(TypeName.RECORD, fields=RowFields(fields, tuple([each.type for each in outputs])))
+    if written is not None and written != needed:
+        raise InvalidFunctionDefinitionError(f"function result type must be {needed} because of OUT parameters")
+    return found

@@ -1,0 +1,1 @@
+"""The kinds of descriptors that the catalogue stores in one common way."""

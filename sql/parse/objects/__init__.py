@@ -1,0 +1,1 @@
+"""Parses the statements about routines, and those that all kinds of objects have."""
