@@ -15,9 +15,9 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, read_only_error
@@ -127,13 +127,16 @@ class Names:
         return len(parts) == 1
 
     def type(self, parts: Sequence[str]) -> SqlType | None:
-        """Find an enum type; None if there is none."""
+        """Find a type that a user has created; None if there is none."""
         database = self.catalog.database(self.database)
-        for schema_id in self._schema_ids(parts) if database is not None and database.types else ():
+        for schema_id in self._schema_ids(parts):
             place = 0 if schema_id == self.database_id else schema_id
             for labels in database.types if database is not None else ():
                 if (labels.schema_id, labels.name) == (place, parts[-1]):
                     return SqlType(TypeName.ENUM, labels=labels)
+            for member in self.catalog.members_named(schema_id, parts[-1]):
+                if member.defined_type is not None:
+                    return member.defined_type
         return None
 
     def routines(self, parts: Sequence[str]) -> list[RoutineDescriptor]:

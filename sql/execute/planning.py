@@ -52,7 +52,7 @@ from dsdb.sql.execute.locks.tables import LockPlan
 from dsdb.sql.execute.notifications.statements import ChannelPlan
 from dsdb.sql.execute.objects.comments import COMMENTED_OBJECTS, plan_object_comment
 from dsdb.sql.execute.objects.new_tables import plan_create_table
-from dsdb.sql.execute.objects.statements import plan_object
+from dsdb.sql.execute.objects.statements import PLANNERS, plan_object
 from dsdb.sql.execute.objects.views import RefreshPlan, plan_create_view
 from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.prepared.describe import describe_statement
@@ -77,6 +77,7 @@ from dsdb.sql.parse.constraint_words import SetConstraints
 from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.feed_statements import FeedStatement
 from dsdb.sql.parse.object_statements import ObjectStatement
+from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.parser import (
     Command,
     ParsedStatement,
@@ -299,6 +300,8 @@ def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: Ses
 
 def _plan_command(command: Command, binder: StatementBinder, session: SessionState) -> Plan:
     match command:
+        case Definition():
+            return PLANNERS[type(command)](command, binder)
         case ChannelStatement():
             return ChannelPlan(command)
         case SetConstraints():

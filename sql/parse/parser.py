@@ -43,6 +43,9 @@ from dsdb.sql.parse.missing_syntax import (
     without_read_only,
 )
 from dsdb.sql.parse.object_statements import OBJECT_VERBS, ObjectStatement, parse_object
+from dsdb.sql.parse.objects.common_statements import parse_common
+from dsdb.sql.parse.objects.definition import Definition
+from dsdb.sql.parse.objects.routine_statements import parse_routine
 from dsdb.sql.parse.operators.names import join_operators, mark_operators, name_operators
 from dsdb.sql.parse.operators.precedence import apply_precedence, join_negated_matches
 from dsdb.sql.parse.range_statements import ConfigureStatement, is_configure, parse_configure
@@ -131,6 +134,7 @@ Command: TypeAlias = (
     SessionCommand
     | ChannelStatement
     | ObjectStatement
+    | Definition
     | RoleStatement
     | RightsStatement
     | PolicyStatement
@@ -454,6 +458,8 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return None
     if verb in TRANSACTION_VERBS:
         return parse_transaction(words, verb)
+    if (definition := parse_common(words, verb, sql) or parse_routine(words, verb, sql)) is not None:
+        return definition
     if (feed := parse_feed(words, verb)) is not None:
         return feed
     if (role := parse_role(words, verb)) is not None:

@@ -9,12 +9,14 @@ Not here: the tokenizer for long texts (`long_texts`), and changes of single tok
 """
 
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 
 from sqlglot.errors import TokenError
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.long_texts import tokenize
+from dsdb.sql.parse.word_reader import keyword, keywords
 from dsdb.sql.scanner import Kind, Part, check_closed, replaced, value_of
 from dsdb.sql.types.sql_type import BIT
 from dsdb.sql.types.text_format import parse_text
@@ -56,10 +58,10 @@ def _quoted_token(sql: str, part: Part, place: Token) -> Token:
 
 
 def split_statements(tokens: Sequence[Token]) -> Iterable[list[Token]]:
-    """Yield the tokens of each statement, without the semicolons."""
+    """Yield the tokens of each statement, without the semicolons.  Those within BEGIN ATOMIC … END do not end a statement."""
     group: list[Token] = []
     for token in tokens:
-        if token.token_type is TokenType.SEMICOLON:
+        if token.token_type is TokenType.SEMICOLON and not _is_in_body(group):
             if group:
                 yield group
             group = []
@@ -67,3 +69,11 @@ def split_statements(tokens: Sequence[Token]) -> Iterable[list[Token]]:
             group.append(token)
     if group:
         yield group
+
+
+def _is_in_body(group: Sequence[Token]) -> bool:
+    """Tell whether the tokens of a statement so far have begun the body of a routine, and not ended it."""
+    if not group or group[0].token_type is not TokenType.CREATE or keywords(group[-2:]) in ([";", "END"], ["ATOMIC", "END"]):
+        return False
+    is_routine = not {"FUNCTION", "PROCEDURE"}.isdisjoint(keywords(group[1:4]))
+    return is_routine and ("BEGIN", "ATOMIC") in pairwise(map(keyword, group))

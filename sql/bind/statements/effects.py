@@ -25,6 +25,7 @@ from dsdb.sql.parse.object_statements import (
     RenameSchemaStatement,
     TruncateStatement,
 )
+from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, SessionCommand, SplitAtStatement, table_parts
 from dsdb.sql.parse.range_statements import ConfigureStatement
 from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement
@@ -98,6 +99,8 @@ def catalog_change(statement: ParsedStatement) -> str | None:
         return None
     if isinstance(tree, exp.Create | exp.Drop):
         return f"{tree.key.upper()} {str(tree.args.get('kind') or '').upper()}".strip()
+    if isinstance(tree, Definition):
+        return tree.tag
     if isinstance(tree, AlterStatement):
         return f"ALTER {tree.kind}"
     if isinstance(tree, ConfigureStatement):

@@ -11,10 +11,13 @@ from typing import ClassVar, Self
 
 import msgspec
 
-from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.types.sql_type import SqlType
+
+LANGUAGE_OIDS = {"sql": 14, "plpgsql": 13_563, "plpython3u": 13_600}
+"""The languages in which routines can be written."""
 
 
 class ArgumentMode(enum.StrEnum):
@@ -105,9 +108,9 @@ class RoutineDescriptor(Member, frozen=True, kw_only=True):
         arguments = [each if each.default is None else replace(each, default=changed(each.default)) for each in self.arguments]
         return replace(self, arguments=tuple(arguments))
 
-    def takes(self, types: Sequence[SqlType]) -> bool:
-        """Tell whether these are the types of its inputs."""
-        return [type_key(argument.type) for argument in self.inputs] == list(map(type_key, types))
+    def takes(self, types: Sequence[SqlType], *, with_outputs: bool = False) -> bool:
+        """Tell whether these are the types of its inputs, or of all its arguments."""
+        return [type_key(argument.type) for argument in (self.arguments if with_outputs else self.inputs)] == list(map(type_key, types))
 
     def clashes_with(self, other: Member) -> bool:
         """Tell whether another member of its name is a routine with the same inputs."""

@@ -1,11 +1,13 @@
 """Finds the plan of a statement about databases, schemas, types and relations."""
 
-from typing import assert_never
+from collections.abc import Callable, Mapping
+from typing import Any, assert_never
 
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
-from dsdb.sql.execute.objects.drop import plan_drop
+from dsdb.sql.execute.objects.drop import plan_drop, plan_drop_objects
 from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type, plan_drop_type
+from dsdb.sql.execute.objects.routines.create import CreateRoutinePlan, plan_alter_routine
 from dsdb.sql.execute.objects.schemas import (
     plan_create_database,
     plan_create_schema,
@@ -15,6 +17,7 @@ from dsdb.sql.execute.objects.schemas import (
     plan_rename_schema,
 )
 from dsdb.sql.execute.objects.truncate import plan_truncate
+from dsdb.sql.execute.services import Plan
 from dsdb.sql.parse.object_statements import (
     AlterTypeStatement,
     CreateDatabaseStatement,
@@ -29,6 +32,16 @@ from dsdb.sql.parse.object_statements import (
     RenameSchemaStatement,
     TruncateStatement,
 )
+from dsdb.sql.parse.objects.common_statements import DropObjects
+from dsdb.sql.parse.objects.definition import Definition
+from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
+
+PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
+    DropObjects: plan_drop_objects,
+    CreateRoutineStatement: CreateRoutinePlan,
+    AlterRoutineStatement: plan_alter_routine,
+}
+"""The function that plans each kind of `Definition`."""
 
 
 def plan_object(statement: ObjectStatement, binder: StatementBinder) -> DdlPlan:

@@ -10,14 +10,20 @@ from collections.abc import Sequence
 
 import msgspec
 
-from dsdb.sql.bind.definitions.routines import bind_signature, find_routine
+from dsdb.sql.bind.definitions.routines import bind_signature, find_routine, named_type
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.code.routines import RoutineDescriptor, type_key
+from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, RoutineDescriptor, type_key
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.errors import InsufficientPrivilegeError, InvalidParameterError, UndefinedObjectError, WrongObjectTypeError
+from dsdb.sql.errors import (
+    FeatureNotSupportedError,
+    InsufficientPrivilegeError,
+    InvalidParameterError,
+    UndefinedObjectError,
+    WrongObjectTypeError,
+)
 from dsdb.sql.errors.definitions import DuplicateFunctionError, InvalidFunctionDefinitionError
-from dsdb.sql.execute.objects.ddl_plan import DdlPlan
+from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.new_place import names_for_new
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.services import BlockNeededError, Execution
@@ -44,10 +50,6 @@ class CreateRoutinePlan(DdlPlan):
         if not execution.is_in_block:
             raise BlockNeededError
         result = await super().run(execution)
-        routine = execution.catalog.routine_by_id(self._routine_id)
-        assert routine is not None, "just created"
-        if routine.is_standard_body or execution.session.settings["check_function_bodies"] == "on":
-            await check_body(routine, execution)
         return result
 
     async def _create(self, editor: CatalogEditor) -> tuple[Notice, ...]:
@@ -125,9 +127,7 @@ def _with_options(routine: RoutineDescriptor, options: RoutineOptions, session: 
     return _replace(routine, settings=_with_settings(routine.settings, options.settings, session), **fields)
 
 
-def _with_settings(
-    known: Sequence[tuple[str, str]], clauses: Sequence[SetStatement], session: SessionState
-) -> tuple[tuple[str, str], ...]:
+def _with_settings(known: Sequence[tuple[str, str]], clauses: Sequence[SetStatement], session: SessionState) -> tuple[tuple[str, str], ...]:
     settings = dict(known)
     for clause in clauses:
         name = clause.name.lower()
