@@ -42,6 +42,8 @@ _UESCAPE = re.compile(r"uescape(?![\w$])", re.IGNORECASE)
 _BACKSLASH_ESCAPE = re.compile(
     r"''|(?P<bytes>(?:\\[0-7]{1,3}|\\x[0-9a-fA-F]{1,2})+)|(?P<points>(?:\\u[0-9a-fA-F]{4}|\\U[0-9a-fA-F]{8})+)|\\(?P<other>.)", re.DOTALL
 )
+_CREATE_ROUTINE = re.compile(r"create\s+(?:or\s+replace\s+)?(?:function|procedure)\b", re.IGNORECASE)
+_ATOMIC = re.compile(r"\bbegin\s+atomic\b", re.IGNORECASE)
 _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
 
@@ -118,6 +120,14 @@ def replaced(text: str, replacement: Callable[[Part], str]) -> str:
 def masked(text: str) -> str:
     """Return a text in which each comment is blanks, each literal `'##'` and each quoted name `"##"`, all of their own lengths."""
     return replaced(text, _mask)
+
+
+def is_in_body(statement: str) -> bool:
+    """Tell whether the text of a statement so far ends within BEGIN ATOMIC … END, where a semicolon does not end it."""
+    if _CREATE_ROUTINE.match(statement, after_comments(statement)) is None:
+        return False
+    body = _ATOMIC.split(masked(statement), maxsplit=1)[1:]
+    return bool(body) and body[0].rpartition(";")[2].strip().upper() != "END"
 
 
 def substituted(pattern: re.Pattern[str], text: str, replacement: Callable[[re.Match[str]], str | None]) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from dsdb.driver.errors import error_of
 from dsdb.sql.errors import SqlError
-from dsdb.sql.scanner import after_comments, masked, unquoted
+from dsdb.sql.scanner import after_comments, is_in_body, masked, unquoted
 
 _WORD = re.compile(r"[a-z]*", re.IGNORECASE)
 _RETURNING = re.compile(r"(?<![\w$])returning(?![\w$])", re.IGNORECASE)
@@ -54,7 +54,9 @@ def value_of(word: str) -> str:
 
 def has_several(sql: str) -> bool:
     """Return whether something follows the first statement of a text."""
-    return ";" in sql and ";" in masked(sql).rstrip().removesuffix(";")
+    if ";" not in sql:
+        return False
+    return any(not is_in_body(sql[: end.start()]) for end in re.finditer(";", masked(sql).rstrip().removesuffix(";")))
 
 
 def has_returning(sql: str) -> bool:

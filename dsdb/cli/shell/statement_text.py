@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from dsdb.driver.errors import Error
 from dsdb.sql.hidden_passwords import without_passwords
-from dsdb.sql.scanner import after_comments, first_part
+from dsdb.sql.scanner import after_comments, first_part, is_in_body
 
 _END = re.compile(r"[;\\]")
 """Ends a statement, or begins a backslash command."""
@@ -28,7 +28,7 @@ def is_farewell(line: str) -> bool:
 
 
 class StatementSplitter:
-    """Cuts lines into statements at `;`, and finds backslash commands, but not inside quotes, comments and $$ bodies.
+    """Cuts lines into statements at `;`, and finds backslash commands, but not inside quotes, comments and the bodies of routines.
 
     Takes whole lines, keeps the incomplete statement at their end, and reads each line once.
     """
@@ -45,7 +45,9 @@ class StatementSplitter:
         at = 0
         part = first_part(text, at)
         while (sign := _END.search(text, at, len(text) if part is None else part.start)) is not None or part is not None:
-            if sign is not None:
+            if sign is not None and sign[0] == ";" and is_in_body("".join([*self._pieces, text[start : sign.start()]])):
+                at = sign.end()
+            elif sign is not None:
                 self._pieces.append(text[start : sign.start()])
                 at = start = sign.end() if sign[0] == ";" else text.find("\n", sign.end()) + 1 or len(text)
                 statement = self.take_rest()

@@ -50,6 +50,10 @@ class CreateRoutinePlan(DdlPlan):
         if not execution.is_in_block:
             raise BlockNeededError
         result = await super().run(execution)
+        routine = execution.catalog.routine_by_id(self._routine_id)
+        assert routine is not None, "just created"
+        if routine.is_standard_body or execution.session.settings["check_function_bodies"] == "on":
+            pass  # check_body
         return result
 
     async def _create(self, editor: CatalogEditor) -> tuple[Notice, ...]:
