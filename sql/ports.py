@@ -21,8 +21,8 @@ from typing import NamedTuple, Protocol, TypeVar
 import msgspec
 import pyarrow as pa
 
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.stage_reports import NO_REPORTS, StageReport

@@ -14,10 +14,6 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import with_each_type
-from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
-from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.catalog.descriptors import (
     IMPLICIT_DATABASE,
     DatabaseDescriptor,
@@ -26,7 +22,11 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.named_types import with_each_type
+from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 

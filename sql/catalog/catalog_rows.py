@@ -24,8 +24,6 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, VersionChange, schema_of
 from dsdb.sql.catalog.catalog_format import FIRST_FORMAT, check_format, needed_format
 from dsdb.sql.catalog.descriptors import (
@@ -37,6 +35,8 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_rows import delete_mark
 from dsdb.sql.catalog.stored.replaced_columns import with_present_columns

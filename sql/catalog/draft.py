@@ -15,13 +15,13 @@ from collections.abc import Collection
 
 import msgspec
 
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, key_of, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.code.triggers import fire_alike
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of, type_ids_in
@@ -152,7 +152,10 @@ def changed_by_others(descriptor: AnyDescriptor | None, present: Catalog) -> Ser
 
 def _check_empty(schema: SchemaDescriptor, applied: Catalog) -> None:
     """Check that nothing is left in a dropped schema: others may have created something there."""
-    relations: list[TableDescriptor | SequenceDescriptor | Member] = [*applied.relations(schema.database_id), *applied.members(schema.database_id)]
+    relations: list[TableDescriptor | SequenceDescriptor | Member] = [
+        *applied.relations(schema.database_id),
+        *applied.members(schema.database_id),
+    ]
     for relation in relations:
         if relation.schema_id == schema.schema_id:
             raise SerializationError(
@@ -186,11 +189,15 @@ def _check_ids(changes: Changes, applied: Catalog) -> None:
     for database_id in sorted({old.database_id for old in drops if not isinstance(old, RoleDescriptor)}):
         tables += [each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)]
     dropped = {number for (kind, number), (_, new) in changes.items() if new is None and kind != "role"}
-    types = {labels.type_id for database in applied.databases() for labels in database.types} | {key[1] for key in applied.keys()}
+    types = {labels.type_id for database in applied.databases() for labels in database.types}
+
+    def is_missing(number: int) -> bool:
+        return number not in types and applied.member(number) is None and applied.table_by_id(number) is None
+
     for table in tables:
         for stored in texts_of(table):
             # A constant may have been written as a number that no object has.
-            if ids_in(stored.text) & dropped or type_ids_in(stored.text) - types:
+            if ids_in(stored.text) & dropped or any(map(is_missing, type_ids_in(stored.text))):
                 message = f'could not serialize access: an object that "{table.name}" uses was dropped at the same time'
                 raise SerializationError(message, hint=_AGAIN)
 

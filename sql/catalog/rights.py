@@ -12,8 +12,8 @@ from collections.abc import Collection, Iterable
 from functools import cached_property
 from typing import TypeAlias
 
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidAuthorizationError
 from dsdb.sql.ports import CatalogSnapshot

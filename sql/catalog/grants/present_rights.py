@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.catalog.catalog import Catalog, Fence
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 
 _FIELDS: dict[type, tuple[str, ...]] = {

@@ -14,10 +14,10 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.rights import Access, denied, kind_of_owned
 from dsdb.sql.catalog.roles import ROOT_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError
