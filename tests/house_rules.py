@@ -46,6 +46,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.ports",), "the Protocols of the layers below sql, in terms of descriptors"),
     (("dsdb.sql.catalog.descriptors", "dsdb.sql.catalog.placement_constraints"), "plain data about tables"),
     (("dsdb.sql.catalog.policies", "dsdb.sql.catalog.code"), "plain data about row-level security, functions and triggers"),
+    (("dsdb.sql.catalog.kinds.member", "dsdb.sql.catalog.kinds.named_types"), "what the descriptors of routines and types have in common"),
     (("dsdb.sql.catalog.roles", "dsdb.sql.catalog.references"), "plain data about roles, and about the names in stored queries"),
     (("dsdb.sql",), "types, errors, limits and names"),
     (("dsdb.storage.columnar",), "columnar blocks over the versions of keys"),
