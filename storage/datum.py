@@ -15,6 +15,7 @@ Each kind has one Python type.  None is NULL in all of them:
     INTERVAL      (months, days, microseconds): tuple of 3 ints   compared with 1 month = 30 days, 1 day = 24 h
     UUID          bytes of length 16
     ARRAY         tuple of datums                                 one dimension, whose first subscript is 1
+    ROW           tuple of datums                                 one for each field
 
 Not here: which SQL type has which kind (`dsdb.sql.types.sql_type`), and the Python values that the driver returns to users (`dsdb.driver`).
 """
@@ -43,6 +44,7 @@ class Kind(enum.IntEnum):
     INTERVAL = 10
     UUID = 11
     ARRAY = 12
+    ROW = 13
 
 
 INT32_MAX = 2**31 - 1

@@ -6,6 +6,7 @@
     TIME                            time                UUID          uuid.UUID
     an enum                         str                 arrays        list
     JSON, JSONB                     dict, list, str, int, float, bool or None
+    rows                            tuple
 
 A value that Python's type cannot hold, such as infinity, a year after 9999 or the time 24:00, raises DataError.
 """
@@ -19,6 +20,7 @@ from typing import Any, TypeAlias
 
 from dsdb.driver.errors import DataError
 from dsdb.protocol.messages import Column, decode_columns
+from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.time_format import format_date, format_timestamp
 from dsdb.storage.datum import MONTH_DAYS
@@ -105,10 +107,16 @@ def loader_of(type_: SqlType) -> Loader | None:
     """Return the conversion of a type's wire values; None if they are Python values already."""
     if type_.labels is not None:
         return type_.labels.label
+    if type_.is_row:
+        return row_function(type_, _field_loader, lambda _, items: tuple(items))
     if type_.element is None:
         return _LOADERS.get(type_.name)
     load = loader_of(type_.element)
     return None if load is None else lambda items: [None if item is None else load(item) for item in items]
+
+
+def _field_loader(type_: SqlType) -> Loader | None:
+    return loader_of(type_) or (list if type_.is_array else None)
 
 
 class Shape:

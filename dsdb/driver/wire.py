@@ -210,7 +210,9 @@ class Wire:
 
     def _shake_hands(self, target: Target, exchange: "ClientExchange | None") -> None:
         first = "" if exchange is None else exchange.first()
-        hello = Hello(user=target.user, database=target.database, options=dict(target.options), scram=first, takes_notifications=True)
+        hello = Hello(
+            user=target.user, database=target.database, options=dict(target.options), scram=first, takes_notifications=True, takes_rows=True
+        )
         self._socket.sendall(SQL_MAGIC + encode_message(hello))
         message = self.receive()
         if isinstance(message, Challenge) and exchange is not None:

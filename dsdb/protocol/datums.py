@@ -5,7 +5,7 @@
     DATE TIME TIMESTAMP                    int, the datum itself
     DECIMAL                                text: exact, with all its digits
     INTERVAL                               array of months, days, microseconds
-    ARRAY                                  array of its items
+    ARRAY ROW                              array of its items
     any                                    nil is NULL
 
 Types are sent separately, as a result's columns or one byte per parameter, so values do not carry them.  The byte is the type's number,
@@ -21,15 +21,19 @@ from typing import Any
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.json_text import normalised, parse_json
+from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
 from dsdb.storage.datum import DAY_MICROSECONDS, INT64_MAX, INT64_MIN, Datum, Kind
+from dsdb.storage.encoding.composite_codec import composite_decoder, encode_composite
 
 DECIMAL_DIGITS_MAX = 20_000
 """Maximum number of digits of a decimal, before and after its point together, including those that its exponent adds."""
 _INT32_MAX = 2**31 - 1
 
 ARRAY_BIT = 0x80
-_SQL_TYPES: dict[int, SqlType] = {int(name): SqlType(name) for name in TypeName if name not in (TypeName.ARRAY, TypeName.ENUM)}
+_SQL_TYPES: dict[int, SqlType] = {
+    int(name): SqlType(name) for name in TypeName if name not in (TypeName.ARRAY, TypeName.ENUM, TypeName.RECORD)
+}
 _SQL_TYPES |= {number | ARRAY_BIT: array_of(sql_type) for number, sql_type in _SQL_TYPES.items()}
 
 
@@ -87,6 +91,9 @@ def row_datums(columns: Sequence[Column], rows: list[tuple[Any, ...]]) -> list[t
 
 def _reader(sql_type: SqlType) -> Callable[[Any], Datum] | None:
     """Return the function that converts a value of a row to its datum; None if it is one already."""
+    if sql_type.is_row:
+        decode = composite_decoder(shape_of(sql_type))
+        return lambda row: decode(encode_composite(row))
     if sql_type.element is None:
         return _ROW_FORMS.get(sql_type.kind)
     read = _reader(sql_type.element)
@@ -165,7 +172,7 @@ _PARAMETER_KINDS: dict[Kind, Callable[[Any], Datum]] = {
     Kind.UUID: _uuid,
 }
 _PARAMETER_FORMS: dict[TypeName, Callable[[Any], Datum]] = {
-    name: _PARAMETER_KINDS[SqlType(name).kind] for name in TypeName if SqlType(name).kind is not Kind.ARRAY
+    name: _PARAMETER_KINDS[SqlType(name).kind] for name in TypeName if SqlType(name).kind not in (Kind.ARRAY, Kind.ROW)
 }
 _PARAMETER_FORMS |= {TypeName.JSON: _json, TypeName.JSONB: _jsonb}
 

@@ -77,6 +77,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
 
     options: settings, as SET takes them; scram: the first message of SCRAM-SHA-256 (`dsdb.sql.scram`), empty without a password;
     takes_notifications: the client knows the messages Listening and Notification.  Otherwise the node refuses LISTEN.
+    takes_rows: the client knows rows as values.  Otherwise it gets their text.
     """
 
     user: str
@@ -84,6 +85,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     options: dict[str, str] = {}
     scram: str = ""
     takes_notifications: bool = False
+    takes_rows: bool = False
 
 
 class Execute(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=2):

@@ -4,9 +4,10 @@ from dsdb.sql.functions.arrays import engine_array_to_text, engine_text_to_array
 from dsdb.sql.functions.casts import CAST_UDFS
 from dsdb.sql.functions.decimals import engine_name, precision_and_scale
 from dsdb.sql.functions.enums import engine_label, engine_number
+from dsdb.sql.functions.rows.general import ENGINE_ROW_CASTS
 from dsdb.sql.types.sql_type import NUMERIC, OBJECT_NAMES, TEXT, SqlType, TypeName, array_of
 
-_TEXTS = ("TEXT", "VARCHAR", "CHAR", "NAME", "INTERNAL_CHAR", "UNKNOWN", "BIT", "VARBIT", "RECORD", "JSON", "JSONB")
+_TEXTS = ("TEXT", "VARCHAR", "CHAR", "NAME", "INTERNAL_CHAR", "UNKNOWN", "BIT", "VARBIT", "JSON", "JSONB")
 _ENGINE_TYPES = {
     TypeName.BOOL: "BOOLEAN",
     TypeName.SMALLINT: "SMALLINT",
@@ -15,6 +16,7 @@ _ENGINE_TYPES = {
     TypeName.REAL: "FLOAT",
     TypeName.DOUBLE: "DOUBLE",
     TypeName.BYTEA: "BLOB",
+    TypeName.RECORD: "BLOB",
     TypeName.DATE: "DATE",
     TypeName.TIME: "TIME",
     TypeName.TIMESTAMP: "TIMESTAMP",
@@ -38,6 +40,8 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
 
     Raises: FeatureNotSupportedError.
     """
+    if source != target and ((source.element or source).is_row or (target.element or target).is_row):
+        return ENGINE_ROW_CASTS[explicit]([text], [source], target)
     if source.element is not None or target.element is not None:
         return _array_cast(text, source, target, explicit)
     if target.has_second_digits and source != target:

@@ -31,6 +31,7 @@ from dsdb.sql.types.calendar import DATE_INFINITY, TIMESTAMP_INFINITY
 from dsdb.sql.types.sql_type import DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.composite_codec import encode_composite
 
 _DUCKDB = Dialect.get_or_raise("duckdb")
 _OVERFLOWING = frozenset({"+", "-", "*", "/", "exp", "degrees", "power", "pow", "^"})
@@ -93,7 +94,7 @@ def _sort_key(node: exp.Expr, text: str) -> str:
 def _comparable(*nodes: exp.Expr) -> list[str]:
     """Print values so that the engine compares them correctly with one another."""
     narrow = [_narrow_constant(node) for node in nodes]
-    if type_of(nodes[0]).name is TypeName.JSONB or type_of(nodes[0]).is_array:
+    if type_of(nodes[0]).name in (TypeName.JSONB, TypeName.RECORD) or type_of(nodes[0]).is_array:
         return [engine_sort_key(render(node), type_of(node)) for node in nodes]
     is_plain = any(type_of(node) == NUMERIC for node in narrow)
     return [_comparison_key(render(node), type_of(node)) if is_plain else render(node) for node in narrow]
@@ -112,7 +113,7 @@ def _comparison_key(text: str, type_: SqlType) -> str:
 
 def _comparable_query(left: exp.Expr, query: exp.Expr) -> tuple[str, str]:
     """Print a value and a query so that the engine compares the value correctly with the query's values."""
-    if type_of(left).name is TypeName.JSONB or (type_of(left).is_array and type_of(left).has_spellings):
+    if type_of(left).name in (TypeName.JSONB, TypeName.RECORD) or (type_of(left).is_array and type_of(left).has_spellings):
         return engine_sort_key(render(left), type_of(left)), f"(SELECT {engine_sort_key('v', type_of(query))} FROM {_query(query)} AS q(v))"
     if NUMERIC not in (type_of(left), type_of(query)):
         return render(left), _query(query)
@@ -166,8 +167,10 @@ def render_constant(value: Datum, type_: SqlType) -> str:
     if type_.element is not None:
         assert isinstance(value, tuple)
         return f"CAST([{', '.join([render_constant(item, type_.element) for item in value])}] AS {engine_type(type_)})"
-    if type_.is_text or type_.is_bits or type_.is_json or name in (TypeName.UNKNOWN, TypeName.RECORD):
+    if type_.is_text or type_.is_bits or type_.is_json or name is TypeName.UNKNOWN:
         return quote_text(str(value))
+    if type_.is_row:
+        return f"unhex('{encode_composite(value).hex()}')"
     if type_ == NUMERIC:
         return quote_text(format_text(value, type_))
     if name is TypeName.ENUM:

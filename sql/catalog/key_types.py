@@ -20,6 +20,8 @@ def check_key_types(table: TableDescriptor) -> None:
 
 def check_key_type(type_: SqlType) -> None:
     """Raise FeatureNotSupportedError for an array, which has no form in keys."""
+    if type_.is_row:
+        raise FeatureNotSupportedError(f"a key or an index cannot have a column of type {type_}", hint="Index its fields, such as ((c).f).")
     if type_.is_array:
         raise FeatureNotSupportedError(
             f"a key or an index cannot have a column of type {type_}",

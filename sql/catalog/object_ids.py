@@ -2,7 +2,7 @@
 
     database, schema, table, sequence     16384 + id
     schema public                         2200, as in PostgreSQL
-    rule of a view, policy, label of an enum, array of an enum, default: each kind in a range of its own from 2²⁹ on
+    rule of a view, policy, label of an enum, array of a user's type, default, type of rows: each kind in a range of its own from 2²⁹ on
     index, constraint                     2³¹ + 512 · id of the table + a number within the table
 
 Invariants:
@@ -28,6 +28,7 @@ ROOT_OID = 10
 _KIND_OIDS = 1 << 28
 """Size of the range of each of the following kinds."""
 _RULES_FROM, _POLICIES_FROM, _ENUM_ARRAYS_FROM, _LABELS_FROM, _DEFAULTS_FROM = (number * _KIND_OIDS for number in range(2, 7))
+_ROW_TYPES_FROM = 7 * _KIND_OIDS
 _POLICIES_OF_TABLE = 64
 _LABELS_OF_TYPE = 4_096
 _COLUMNS_OF_TABLE = 1_600
@@ -52,6 +53,8 @@ def type_oid(type_: SqlType) -> int:
     """Return the oid of a type.  Those of an enum and of its arrays follow from its id."""
     if type_.element is not None and type_.element.labels is not None:
         return _ENUM_ARRAYS_FROM + type_.element.labels.type_id
+    if row_id := (type_.element or type_).row_type_id:
+        return (_ENUM_ARRAYS_FROM if type_.is_array else _ROW_TYPES_FROM) + row_id % _KIND_OIDS
     return entry_of(type_).oid if type_.labels is None else object_oid(type_.labels.type_id)
 
 

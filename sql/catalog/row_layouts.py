@@ -5,6 +5,7 @@ from collections.abc import Iterable
 import msgspec
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 
@@ -21,6 +22,7 @@ def layout_column(column_id: int, sql_type: SqlType) -> LayoutColumn:
         scale=(sql_type.scale or 0) if sql_type.name is TypeName.DECIMAL else 0,
         utc=sql_type.name is TypeName.TIMESTAMPTZ,
         element=None if sql_type.element is None else layout_column(0, sql_type.element),
+        shape=shape_of(sql_type) if sql_type.is_row else None,
     )
 
 

@@ -20,6 +20,7 @@ from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, Sequ
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, read_only_error
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -127,7 +128,7 @@ class Names:
         return len(parts) == 1
 
     def type(self, parts: Sequence[str]) -> SqlType | None:
-        """Find a type that a user has created; None if there is none."""
+        """Find a user's type, or the row type of a table or view; None if there is none."""
         database = self.catalog.database(self.database)
         for schema_id in self._schema_ids(parts):
             place = 0 if schema_id == self.database_id else schema_id
@@ -137,6 +138,8 @@ class Names:
             for member in self.catalog.members_named(schema_id, parts[-1]):
                 if member.defined_type is not None:
                     return member.defined_type
+            if (table := self.catalog.table(schema_id, parts[-1])) is not None:
+                return row_type_of(table)
         return None
 
     def routines(self, parts: Sequence[str]) -> list[RoutineDescriptor]:

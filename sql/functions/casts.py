@@ -21,8 +21,10 @@ from typing import Any
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, NumericOutOfRangeError
 from dsdb.sql.functions.infinite_times import with_infinities
 from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.rows.casts import cannot_cast_row, row_cast
 from dsdb.sql.types.calendar import check_date, check_timestamp, is_infinite_timestamp
 from dsdb.sql.types.json_text import json_typeof, normalised, sort_key, value_of
+from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import (
     BIT,
     DOUBLE,
@@ -92,6 +94,8 @@ def cast_context(source: SqlType, target: SqlType) -> CastContext | None:
     from_name, to_name = source.name, target.name
     if source.element is not None and target.element is not None:
         return cast_context(source.element, target.element)
+    if source.is_row and target.is_row:
+        return _row_context(source, target)
     if from_name is to_name:
         return None if source.is_other_enum(target) else CastContext.IMPLICIT
     if source.is_numeric and target.is_numeric:
@@ -101,13 +105,21 @@ def cast_context(source: SqlType, target: SqlType) -> CastContext | None:
         is_id = source.is_integer and to_name in _OBJECTS
         widens = is_id or _NUMERIC_ORDER.index(from_name) < _NUMERIC_ORDER.index(to_name)
         return CastContext.IMPLICIT if widens else CastContext.ASSIGNMENT
-    if to_name is TypeName.RECORD:
-        return None
     if from_name in _TEXTS:
         return CastContext.IMPLICIT if to_name in _TEXTS else CastContext.EXPLICIT
     if to_name in _TEXTS:
         return CastContext.ASSIGNMENT
     return _OTHERS.get((from_name, to_name))
+
+
+def _row_context(source: SqlType, target: SqlType) -> CastContext | None:
+    """Return the context of a cast between rows.  A row of a named type converts to no other named type."""
+    if source.fields is None or target.fields is None:
+        return CastContext.IMPLICIT
+    is_other = source.row_type_id and target.row_type_id not in (0, source.row_type_id)
+    if is_other or cannot_cast_row(source, target, cast_context):
+        return None
+    return max(filter(None, map(cast_context, source.fields.types, target.fields.types)), default=CastContext.IMPLICIT)
 
 
 def cast_function(source: SqlType, target: SqlType, *, explicit: bool = True) -> Callable[[Any], Any] | None:
@@ -119,6 +131,8 @@ def cast_function(source: SqlType, target: SqlType, *, explicit: bool = True) ->
         return None
     if source.element is not None and target.element is not None:
         return _of_items(cast_function(source.element, target.element, explicit=explicit))
+    if source.is_row and target.is_row:
+        return row_cast(source, target, partial(cast_function, explicit=explicit), cast_context)
     if target.has_second_digits:
         cast = cast_function(source, SqlType(target.name), explicit=explicit) if source.name is not target.name else None
         return lambda value: round_seconds(value if cast is None else cast(value), target)
@@ -314,6 +328,8 @@ def comparison_key(type_: SqlType) -> Callable[[Any], Any] | None:
     if type_.element is not None:
         item_key = comparison_key(type_.element) or (lambda item: item)
         return lambda items: tuple([(item is None, None if item is None else item_key(item)) for item in items])
+    if type_.is_row:
+        return row_function(type_, comparison_key, lambda _, keys: tuple([(key is None, key) for key in keys]))
     return sort_key if type_.name is TypeName.JSONB else None
 
 
@@ -335,7 +351,7 @@ def _define_cast_udfs() -> dict[tuple[TypeName, TypeName], str]:
     """Register the casts that the engine does differently than Postgres as Python UDFs.  Plain DECIMALs are passed as text."""
     names: dict[tuple[TypeName, TypeName], str] = {}
     for name in TypeName:
-        if name in (*_TEXTS, *OBJECT_NAMES, *VECTORS, TypeName.UNKNOWN, TypeName.ARRAY, TypeName.ENUM):
+        if name in (*_TEXTS, *OBJECT_NAMES, *VECTORS, TypeName.UNKNOWN, TypeName.ARRAY, TypeName.ENUM, TypeName.RECORD):
             continue
         target = SqlType(name)
         if name is TypeName.DECIMAL:

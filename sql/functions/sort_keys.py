@@ -7,6 +7,7 @@ Not here: the keys in Python (`casts.comparison_key`).
 """
 
 from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.rows.general import engine_row_key
 from dsdb.sql.types.json_text import sort_key
 from dsdb.sql.types.sql_type import BYTEA, JSONB, SqlType, TypeName
 
@@ -19,6 +20,8 @@ def engine_sort_key(text: str, type_: SqlType) -> str:
         return text
     if type_.element is not None:
         return f"list_transform({text}, lambda k: {engine_sort_key('k', type_.element)})"
+    if type_.is_row:
+        return engine_row_key([text], [type_], BYTEA)
     return f"{_JSONB_KEY}({text})" if type_.name is TypeName.JSONB else f"numeric_key({text})"
 
 

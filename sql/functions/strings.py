@@ -283,22 +283,6 @@ def _define_changes() -> None:
         )
 
 
-def _field(text: str | None) -> str:
-    """Return a column's value as in the text of a row."""
-    if text is None:
-        return ""
-    is_quoted = not text or re.search(r'[(),"\\\t-\r ]', text) is not None
-    return '"' + text.replace("\\", "\\\\").replace('"', '""') + '"' if is_quoted else text
-
-
-def _define_rows() -> None:
-    """Define the parts of a row's text.  Users cannot call functions with a name in upper case."""
-    plain = r"""regexp_full_match({0}, '[^(),"\\\t-\r ]+')"""
-    engine = f"(CASE WHEN {{0}} IS NULL THEN '' WHEN {plain} THEN {{0}} ELSE {{udf}} END)"
-    define("FIELD(text) -> text", engine=engine, evaluate=_field, strict=False, never_null=True)
-    define("RECORD(text) -> text", engine="{0}", evaluate=lambda text: text)
-
-
 def _define_parts() -> None:
     define("left(text, int4) -> text", engine="left({0}, {1})", evaluate=lambda text, count: text[:count])
     define(
@@ -394,7 +378,6 @@ def _define_digests() -> None:
 _define_measures()
 _define_changes()
 _define_parts()
-_define_rows()
 _define_joins()
 _define_patterns()
 _define_digests()

@@ -36,7 +36,7 @@ BOUND_CHARS = 64
 """Lower and upper bounds of texts are cut to this length."""
 PRIORITY = "priority"
 """Name of the sample's column of priorities.  No stored column has it."""
-_UNORDERED = (Kind.INTERVAL, Kind.UUID, Kind.ARRAY)
+_UNORDERED = (Kind.INTERVAL, Kind.UUID, Kind.ARRAY, Kind.ROW)
 
 
 class ColumnPart(msgspec.Struct, frozen=True, array_like=True):

@@ -17,6 +17,7 @@
     OID REGCLASS and alike   INT              int64                      BIGINT
     NAME "char"              TEXT             string                     VARCHAR
     INT[], TEXT[], …         ARRAY            list of the item's type    INTEGER[], VARCHAR[], …
+    a row                    ROW              binary                     BLOB, see `composite_codec`
     an enum                  INT              dictionary                 BIGINT, see `enum_labels`
 
 Invariants:
@@ -28,6 +29,7 @@ from collections.abc import Iterable
 
 import msgspec
 
+from dsdb.sql.names import quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.storage.datum import Kind
 
@@ -57,7 +59,7 @@ class TypeName(enum.IntEnum):
     BIT = 19
     VARBIT = 20
     RECORD = 21
-    """A row as a value.  Never the type of a column."""
+    """A row as a value.  `SqlType.fields` describes it."""
     ARRAY = 22
     """An array of one dimension.  `SqlType.element` is the type of its items."""
     JSON = 23
@@ -143,6 +145,8 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
             return f"{self.element}[]"
         if self.labels is not None:
             return str(self.labels)
+        if self.fields is not None and self.fields.type_id:
+            return quoted_name(self.fields.name)
         base = _POSTGRES_NAMES[self.name]
         if self.precision is not None:
             return f"{base}({self.precision},{self.scale or 0})"
@@ -192,10 +196,12 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def has_spellings(self) -> bool:
-        """Return whether equal values can be different texts in the engine: 1.5 and 1.50 as plain DECIMALs, or in JSONB."""
+        """Return whether equal values can be different texts in the engine: 1.5 and 1.50 as plain DECIMALs, in JSONB or in rows."""
         if self.element is not None:
             return self.element.has_spellings
-        return self.name is TypeName.JSONB or (self.name is TypeName.DECIMAL and self.precision is None and self.scale is None)
+        return self.name in (TypeName.JSONB, TypeName.RECORD) or (
+            self.name is TypeName.DECIMAL and self.precision is None and self.scale is None
+        )
 
     def is_other_enum(self, other: "SqlType") -> bool:
         """Return whether both types are enums, but not the same."""
@@ -206,7 +212,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         """Return the type without its length or precision."""
         if self.name is TypeName.ARRAY and self.element is not None:
             return array_of(self.element.plain)
-        return self if self.labels is not None or self.element is not None else SqlType(self.name)
+        return self if self.labels is not None or self.element is not None or self.fields is not None else SqlType(self.name)
 
     @property
     def is_json(self) -> bool:
@@ -217,6 +223,16 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     def is_array(self) -> bool:
         """Return whether the type is an array, or one of pg_catalog's vectors."""
         return self.element is not None
+
+    @property
+    def is_row(self) -> bool:
+        """Return whether the type is RECORD, a composite type or the row type of a table."""
+        return self.name is TypeName.RECORD
+
+    @property
+    def row_type_id(self) -> int:
+        """The id of a composite type, or of the table whose row type this is; 0 for other types."""
+        return 0 if self.fields is None else self.fields.type_id
 
     @property
     def is_bits(self) -> bool:
@@ -284,7 +300,7 @@ _KINDS = {
     TypeName.UNKNOWN: Kind.TEXT,
     TypeName.BIT: Kind.TEXT,
     TypeName.VARBIT: Kind.TEXT,
-    TypeName.RECORD: Kind.TEXT,
+    TypeName.RECORD: Kind.ROW,
     TypeName.JSON: Kind.TEXT,
     TypeName.JSONB: Kind.TEXT,
     TypeName.ENUM: Kind.INT,

@@ -24,6 +24,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.types.array_format import items_of_text, text_of_items
 from dsdb.sql.types.json_text import normalised, parse_json
+from dsdb.sql.types.record_format import row_reader, row_writer
 from dsdb.sql.types.sql_type import OBJECT_NAMES, VECTORS, SqlType, TypeName
 from dsdb.sql.types.time_fields import BLANKS
 from dsdb.sql.types.time_format import (
@@ -86,11 +87,13 @@ def format_text(value: Datum, type_: SqlType) -> str:
     if type_.labels is not None:
         assert isinstance(value, int), value
         return type_.labels.label(value)
-    return _FORMATTERS[type_.name](value)
+    return row_writer(type_, text_writer)(value) if type_.is_row else _FORMATTERS[type_.name](value)
 
 
 def text_writer(type_: SqlType) -> Callable[[Any], str]:
     """Return the function that does what `format_text` does, for one type."""
+    if type_.is_row:
+        return row_writer(type_, text_writer)
     if type_.element is None and type_.labels is None:
         return _FORMATTERS[type_.name]
     return lambda value: format_text(value, type_)
@@ -257,10 +260,6 @@ def _parse_enum(text: str, type_: SqlType) -> int:
     return type_.labels.number(text)
 
 
-def _parse_record(text: str, type_: SqlType) -> Datum:
-    raise FeatureNotSupportedError("a row cannot be read from text", hint="Write it as (a, b).")
-
-
 def _parse_vector(text: str, type_: SqlType) -> Datum:
     assert type_.element is not None, type_
     parse = text_reader(type_.element)
@@ -335,7 +334,7 @@ _PARSERS: dict[TypeName, Callable[[str, SqlType], Datum]] = {
     TypeName.UNKNOWN: _parse_string,
     TypeName.BIT: _parse_bits,
     TypeName.VARBIT: _parse_bits,
-    TypeName.RECORD: _parse_record,
+    TypeName.RECORD: lambda text, type_: row_reader(type_, text_reader)(text),
     TypeName.ENUM: _parse_enum,
     TypeName.JSON: lambda text, _: parse_json(text),
     TypeName.JSONB: lambda text, _: normalised(text),
@@ -418,7 +417,6 @@ _FORMATTERS: dict[TypeName, Callable[..., str]] = {
     TypeName.UNKNOWN: str,
     TypeName.BIT: str,
     TypeName.VARBIT: str,
-    TypeName.RECORD: str,
     TypeName.JSON: str,
     TypeName.JSONB: str,
     **dict.fromkeys((TypeName.OID, *OBJECT_NAMES), str),

@@ -4,9 +4,14 @@ Not here: the bytes around them, in rows (`row_codec`) and arrays (`array_codec`
 """
 
 import decimal
+import functools
+from collections.abc import Callable
 from typing import Any
 
+import msgspec
+
 from dsdb.storage.datum import CALENDAR_BOUNDS, INFINITIES, Kind
+from dsdb.storage.encoding.composite_codec import ValueShape, composite_decoder, encode_composite
 from dsdb.storage.encoding.row_arrow import (
     DECIMAL_PRECISION_MAX,
     DECIMAL_UNITS,
@@ -28,6 +33,12 @@ def _bytes_tail(value: bytes) -> bytes:
     if type(value) is not bytes:
         raise TypeError("not bytes")
     return value
+
+
+def _row_tail(value: tuple[Any, ...]) -> bytes:
+    if type(value) is not tuple:
+        raise TypeError("not a row")
+    return encode_composite(value)
 
 
 def _uuid(value: bytes) -> bytes:
@@ -54,6 +65,7 @@ ENCODER_SCOPE: dict[str, Any] = {
     "spelling": lambda value: plain_spelling(value).encode(),
     "text": _text_tail,
     "raw": _bytes_tail,
+    "row": _row_tail,
     "uuid": _uuid,
     "nanoseconds": _nanoseconds,
     "refuse": _refuse,
@@ -84,7 +96,7 @@ def fixed_terms(column: LayoutColumn, name: str) -> list[str]:
 
 def tail_term(column: LayoutColumn, name: str) -> str:
     """Return the expression for the bytes of a variable column."""
-    encoder = "spelling" if column.kind is Kind.DECIMAL else "text" if column.kind is Kind.TEXT else "raw"
+    encoder = {Kind.DECIMAL: "spelling", Kind.TEXT: "text", Kind.ROW: "row"}.get(column.kind, "raw")
     return f"{encoder}({name})"
 
 
@@ -92,7 +104,13 @@ def _fail(message: str) -> None:
     raise ValueError(message)
 
 
+@functools.lru_cache(1_024)
+def _row_decoder(shape: bytes) -> Callable[[bytes], Any]:
+    return composite_decoder(msgspec.msgpack.decode(shape, type=ValueShape))
+
+
 DECODER_SCOPE: dict[str, Any] = {
+    "row_decoder": _row_decoder,
     "Decimal": decimal.Decimal,
     "multiply": EXACT.multiply,
     **{f"unit{scale}": unit for scale, unit in enumerate(DECIMAL_UNITS)},
@@ -123,5 +141,7 @@ def tail_value(column: LayoutColumn, raw: str) -> str:
             return f"Decimal({raw}.decode())"
         case Kind.TEXT:
             return f"{raw}.decode()"
+        case Kind.ROW:
+            return f"row_decoder({encode_composite(column.shape)!r})({raw})"
         case _:
             return raw

@@ -13,6 +13,7 @@
     INTERVAL    month_day_nano_interval
     UUID        fixed_size_binary[16]
     ARRAY       list of the type of its items
+    ROW         binary, see `composite_codec`
 
 Invariants:
 - Conversions are exact, including NULL, NaN, infinities and dates after the year 9999.  A value that does not fit raises ValueRangeError.
@@ -33,6 +34,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.storage.datum import DAY_MICROSECONDS, INT32_MAX, Datum, Kind
+from dsdb.storage.encoding.composite_codec import ValueShape, composite_decoder, encode_composite
 from dsdb.storage.errors import ValueRangeError
 
 DECIMAL_PRECISION_MAX = 38
@@ -64,6 +66,8 @@ class LayoutColumn(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """Whether a TIMESTAMP is a TIMESTAMPTZ."""
     element: "LayoutColumn | None" = None
     """The form of an ARRAY's items; its column id means nothing.  None for other kinds."""
+    shape: ValueShape | None = None
+    """The fields of a ROW.  None for other kinds."""
 
     @property
     def is_unbounded(self) -> bool:
@@ -88,6 +92,7 @@ _PLAIN_TYPES = {
     Kind.TIME: pa.time64("us"),
     Kind.INTERVAL: pa.month_day_nano_interval(),
     Kind.UUID: pa.binary(16),
+    Kind.ROW: pa.binary(),
 }
 
 
@@ -170,6 +175,8 @@ def datums_to_arrow(column: LayoutColumn, values: Sequence[Datum]) -> pa.Array:
                 return _to_singles(values)
             case Kind.ARRAY:
                 return _to_lists(column, values)
+            case Kind.ROW:
+                return pa.array([None if value is None else encode_composite(value) for value in values], to_type)
             case _:
                 return pa.array(values, to_type, from_pandas=False)
     except (pa.ArrowException, TypeError, ValueError, AttributeError, ArithmeticError) as error:
@@ -186,6 +193,7 @@ _PYTHON_TYPES: Final[dict[Kind, frozenset[type]]] = {
     Kind.INTERVAL: frozenset({tuple, _NULL}),
     Kind.UUID: frozenset({bytes, _NULL}),
     Kind.ARRAY: frozenset({tuple, _NULL}),
+    Kind.ROW: frozenset({tuple, _NULL}),
     **dict.fromkeys((Kind.INT, Kind.DATE, Kind.TIME, Kind.TIMESTAMP), frozenset({int, _NULL})),
 }
 
@@ -258,6 +266,8 @@ def check_type(kind: Kind, array: pa.Array) -> None:
 
 def array_to_datums(column: LayoutColumn, array: pa.Array) -> list[Datum]:
     """Return the datums of an array, which may have any Arrow type of the column's kind.  Raises ValueRangeError."""
+    if column.shape is not None:
+        return _decoded_rows(column.shape, array)
     if column.kind is not Kind.ARRAY:
         return plain_datums(column.kind, array)
     check_type(column.kind, array)
@@ -266,8 +276,17 @@ def array_to_datums(column: LayoutColumn, array: pa.Array) -> list[Datum]:
     return [None if length is None else tuple(islice(items, length)) for length in array.value_lengths().to_pylist()]
 
 
+def _decoded_rows(shape: ValueShape, array: pa.Array) -> list[Datum]:
+    check_type(Kind.ROW, array)
+    decode = composite_decoder(shape)
+    try:
+        return [None if data is None else decode(data) for data in array.to_pylist()]
+    except ValueError as error:
+        raise ValueRangeError(f"not all are rows of the column's type: {error}") from error
+
+
 def plain_datums(kind: Kind, array: pa.Array) -> list[Datum]:
-    """Return the datums of an array of any kind but ARRAY.  Raises ValueRangeError."""
+    """Return the datums of an array of any kind but ARRAY and ROW.  Raises ValueRangeError."""
     check_type(kind, array)
     array = _with_integers(kind, array)
     match kind:

@@ -226,6 +226,6 @@ def checked(column: LayoutColumn, array: pa.Array, position: int) -> pa.Array:
         assert column.element is not None, column
         items = checked(column.element, array.flatten(), position)
         return with_items(array, items)
-    if column.kind is Kind.INTERVAL or column.is_unbounded:
+    if column.kind in (Kind.INTERVAL, Kind.ROW) or column.is_unbounded:
         return datums_to_arrow(column, array_to_datums(column, array))
     return array

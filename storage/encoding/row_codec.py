@@ -15,6 +15,7 @@
     INTERVAL               i32 months, i32 days, i64 nanoseconds, as in Arrow
     UUID                   16 bytes
     ARRAY                                                                see `array_bytes`
+    ROW                                                                  see `composite_codec`
 
 Invariants:
 - A layout id always means the same columns.  A NULL is stored as zeros or as no bytes, so a row has exactly one encoding.

@@ -157,7 +157,7 @@ def calls() -> Iterator[Case]:
 def _calls_of(overload: Overload) -> Iterator[Case]:
     codes = [*overload.arguments] + ([overload.arguments[-1]] * 2 if overload.variadic else [])
     has_other_types = any(code in ("anyarray", "oid") or code.startswith("reg") or code.endswith("[]") for code in codes)
-    if has_other_types or overload.name.startswith(("enum_", "jsonb_path_")) or overload.name in ("record", "array", "RECORD", "ARRAY"):
+    if has_other_types or overload.name.startswith(("enum_", "jsonb_path_", "ROW")) or overload.name in ("array", "ARRAY"):
         return  # scripts compare functions of arrays, enums, paths and the catalogue with PostgreSQL
     if codes and {"any", "each"} & set(codes):
         for code in COLUMN_TYPES:

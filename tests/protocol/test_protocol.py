@@ -69,7 +69,6 @@ BY_TYPE: dict[TypeName, st.SearchStrategy[Any]] = {
     TypeName.UNKNOWN: TEXT,
     TypeName.BIT: TEXT,
     TypeName.VARBIT: TEXT,
-    TypeName.RECORD: TEXT,
     TypeName.JSON: JSON_TEXTS,
     TypeName.JSONB: JSON_TEXTS,
 }

@@ -94,7 +94,7 @@ PLAIN_SHAPES = st.one_of(
     ),
     st.fixed_dictionaries({"kind": st.just(Kind.TIMESTAMP), "utc": st.booleans()}),
     st.fixed_dictionaries(
-        {"kind": st.sampled_from([kind for kind in Kind if kind not in (Kind.INT, Kind.FLOAT, Kind.TIMESTAMP, Kind.ARRAY)])}
+        {"kind": st.sampled_from([kind for kind in Kind if kind not in (Kind.INT, Kind.FLOAT, Kind.TIMESTAMP, Kind.ARRAY, Kind.ROW)])}
     ),
 )
 COLUMN_SHAPES = PLAIN_SHAPES | PLAIN_SHAPES.map(lambda shape: {"kind": Kind.ARRAY, "element": LayoutColumn(column_id=0, **shape)})

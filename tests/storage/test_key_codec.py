@@ -13,7 +13,7 @@ from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_to_datums, arrow
 from dsdb.storage.errors import KeyFormatError, ValueRangeError
 
 D = decimal.Decimal
-KINDS = [kind for kind in Kind if kind is not Kind.ARRAY]
+KINDS = [kind for kind in Kind if kind not in (Kind.ARRAY, Kind.ROW)]
 COLUMNS = st.builds(KeyColumn, kind=st.sampled_from(KINDS), descending=st.booleans(), nulls_first=st.booleans())
 
 

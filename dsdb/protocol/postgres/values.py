@@ -23,6 +23,7 @@ import numpy as np
 from dsdb.protocol.postgres.errors import InvalidBinaryError
 from dsdb.protocol.postgres.frames import decode_value
 from dsdb.protocol.postgres.messages import ColumnDescription
+from dsdb.protocol.postgres.row_values import row_receiver, row_sender
 from dsdb.sql.bind.scalars.session_formats import Formats, in_formats, text_parser
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid
 from dsdb.sql.errors import DatatypeMismatchError, DatetimeOverflowError, FeatureNotSupportedError, ProtocolViolationError
@@ -31,6 +32,7 @@ from dsdb.sql.functions.time_zones import text_in_zone
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.array_format import other_first_subscript, several_dimensions, text_of_items
 from dsdb.sql.types.long_arrays import parse_long_array
+from dsdb.sql.types.record_format import row_writer
 from dsdb.sql.types.sql_type import (
     BIGINT,
     INT,
@@ -38,7 +40,6 @@ from dsdb.sql.types.sql_type import (
     JSONB,
     OBJECT_NAMES,
     SMALLINT,
-    TIMESTAMPTZ,
     UNKNOWN,
     VECTORS,
     SqlType,
@@ -109,9 +110,9 @@ def encoder(type_: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[A
     if type_.element is not None:
         return _array_encoder(type_.element, formats, is_binary=is_binary)
     name, (zone, output) = type_.name, formats
+    if type_.is_row:
+        return _row_encoder(type_, formats, is_binary=is_binary)
     if is_binary:
-        if name is TypeName.RECORD:
-            raise FeatureNotSupportedError("a row is only sent as text", hint="Ask for the text format, or for the row's columns.")
         return _ENCODERS[name] if type_.labels is None else lambda value: format_text(value, type_).encode()
     if name is TypeName.TIMESTAMPTZ and zone != "UTC":
         return lambda value: text_in_zone(f":{zone}", value).encode()
@@ -123,6 +124,17 @@ def encoder(type_: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[A
         return b"%d".__mod__
     write = text_writer(type_)
     return lambda value: write(value).encode()
+
+
+def _row_encoder(type_: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[Any], bytes]:
+    def field_writer(field: SqlType) -> Callable[[Any], str]:
+        encode = encoder(field, formats, is_binary=False)
+        return lambda value: encode(value).decode()
+
+    if is_binary:
+        return row_sender(type_, lambda field: encoder(field, formats, is_binary=True))
+    write = row_writer(type_, field_writer)
+    return lambda row: write(row).encode()
 
 
 def _array_encoder(element: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[Any], bytes]:
@@ -229,7 +241,7 @@ def decode_parameter(data: bytes, type_: SqlType, formats: Formats, *, is_binary
         text = decode_value(data)
         if type_.element is not None and (items := parse_long_array(text, type_)) is not None:
             return items
-        if TIMESTAMPTZ in (type_, type_.element):
+        if (type_.element or type_).name in (TypeName.TIMESTAMPTZ, TypeName.RECORD):
             with in_formats(formats):
                 return text_parser(type_)(text)
         return parse_text(text, type_)
@@ -258,6 +270,8 @@ def binary_decoder(type_: SqlType) -> Callable[[bytes], Datum]:
         return lambda data: parse_text(decode_value(data), type_)
     if type_.element is not None:
         return partial(_decode_array, type_.element, binary_decoder(type_.element))
+    if type_.is_row:
+        return row_receiver(type_, binary_decoder)
     read, bounds = _DECODERS[type_.name], CALENDAR_BOUNDS.get(type_.kind)
 
     def decode(data: bytes) -> Datum:

@@ -13,10 +13,12 @@ import pyarrow as pa
 
 from dsdb.protocol.messages import SESSION_STREAM, Column, ErrorMessage, Rows, Schema, encode_columns, encode_message
 from dsdb.sql.errors import SqlError
-from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
+from dsdb.sql.execute.result import Result
+from dsdb.sql.functions.casts import cast_function
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.transaction_status import TransactionStatus
-from dsdb.sql.types.sql_type import plain_type
+from dsdb.sql.types.sql_type import TEXT, array_of, plain_type
 
 _NO_COLUMNS = encode_columns(())
 _COLUMNS_CACHED_MAX = 1_024
@@ -37,6 +39,30 @@ def _encode_columns(columns: tuple[ResultColumn, ...]) -> msgspec.Raw:
     raw = encode_columns([Column(column.name, plain_type(column.type)) for column in columns])
     _columns_cache[id(columns)] = (columns, raw)
     return raw
+
+
+def with_rows_as_text(result: Result) -> Result:
+    """Return a result in which rows as values are their text, for a released driver."""
+    targets = {
+        at: array_of(TEXT) if each.type.is_array else TEXT
+        for at, each in enumerate(result.columns)
+        if (each.type.element or each.type).is_row
+    }
+    if not targets:
+        return result
+    columns = tuple([msgspec.structs.replace(each, type=targets.get(at, each.type)) for at, each in enumerate(result.columns)])
+    casts = [cast_function(given.type, wanted.type) for given, wanted in zip(result.columns, columns)]
+
+    def converted(rows: list[Row]) -> list[Row]:
+        return [tuple([value if value is None or cast is None else cast(value) for cast, value in zip(casts, row)]) for row in rows]
+
+    async def batches(given: AsyncIterator[pa.RecordBatch]) -> AsyncIterator[pa.RecordBatch]:
+        async with closing(given):
+            async for batch in given:
+                yield batch_of_rows(converted(rows_of_batch(batch, result.columns)), columns)
+
+    rows = None if result.rows is None else converted(result.rows)
+    return msgspec.structs.replace(result, columns=columns, rows=rows, batches=None if result.batches is None else batches(result.batches))
 
 
 def rows_message(

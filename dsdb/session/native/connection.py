@@ -44,7 +44,17 @@ from dsdb.protocol.states import NodeSide
 from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
-from dsdb.session.native.answer import ArrowMessages, chain, closing, error_message, final_error, once, rows_message, schema_message
+from dsdb.session.native.answer import (
+    ArrowMessages,
+    chain,
+    closing,
+    error_message,
+    final_error,
+    once,
+    rows_message,
+    schema_message,
+    with_rows_as_text,
+)
 from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
@@ -69,11 +79,13 @@ class NativeConnection(ClientConnection[ClientMessage]):
         reader: FrameReader,
         side: NodeSide,
         inbox: deque[ClientMessage],
+        takes_rows: bool,
     ) -> None:
         super().__init__(stream, session, limits, inbox=inbox)
         self._state = session.state
         self._reader = reader
         self._side = side
+        self._takes_rows = takes_rows
         # Streams in the inbox that were cancelled before their turn.
         self._cancelled: set[int] = set()
         # Bytes of batches that the client still accepts, and an event that wakes a stream waiting for more.
@@ -237,6 +249,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
             await self._queue_due_notifications()
         if result.notices:
             self._queue_notices(stream, result)
+        if not self._takes_rows:
+            result = with_rows_as_text(result)
         if result.batches is not None:
             await self._answer_batches(message, result, more=more)
         elif result.rows is not None and len(result.rows) > message.inline_rows_max and result.columns:

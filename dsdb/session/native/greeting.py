@@ -74,7 +74,9 @@ class _Greeting:
         except BaseException:
             admission.remove(session)
             raise
-        return NativeConnection(self._stream, session, admission.limits, reader=self._reader, side=self._side, inbox=self._inbox)
+        return NativeConnection(
+            self._stream, session, admission.limits, reader=self._reader, side=self._side, inbox=self._inbox, takes_rows=hello.takes_rows
+        )
 
     async def _prove(self, exchange: ServerExchange) -> None:
         if not self._first:

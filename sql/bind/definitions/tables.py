@@ -46,7 +46,7 @@ from dsdb.sql.parse.sequence_options import SequenceOptions, identity_options
 from dsdb.sql.parse.tables.alter_actions import AddElement
 from dsdb.sql.parse.tables.storage_clauses import COMPRESSION, parameters_of
 from dsdb.sql.parse.word_reader import DESCENDING
-from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType, TypeName
+from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
 from dsdb.sql.types.type_ids import entry_of
 
 _replace = msgspec.structs.replace
@@ -344,8 +344,8 @@ def checked_compression(name: str, type_: SqlType) -> str:
 
 def check_storable(name: str, type_: SqlType) -> None:
     """Raise InvalidTableDefinitionError if no column of a table or view can have the type."""
-    if type_.name is TypeName.RECORD:
-        raise InvalidTableDefinitionError(f'column "{name}" has pseudo-type record')
+    if (item := type_.element or type_).is_row and not item.row_type_id:
+        raise InvalidTableDefinitionError(f'column "{name}" has pseudo-type {type_}')
 
 
 def checked_parts(parts: Sequence[str], binder: StatementBinder, *, is_temporary: bool) -> tuple[str, ...]:

@@ -298,7 +298,7 @@ def _named_relation(
             if (position := position_of(node)) is not None:
                 state.named[position] = named
     qualifier = () if alias or is_given(table) else (state.database, schema)
-    return Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), qualifier=qualifier)
+    return Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), qualifier=qualifier, row_type=table)
 
 
 def _schema_of(state: QueryState, table: TableDescriptor) -> str:

@@ -74,6 +74,13 @@ def output_name(node: exp.Expr, type_name: TypeName | None) -> str:
     return _name(node, type_name) or UNNAMED
 
 
+def _type_name(node: exp.Expr, type_name: TypeName | None) -> str | None:
+    """Return the name that a cast to a parsed type suggests."""
+    if type_name in (TypeName.RECORD, TypeName.ENUM) and isinstance(kind := node.args.get("kind"), exp.Expr):
+        return kind.name
+    return None if type_name is None else _CAST_NAMES.get(type_name)
+
+
 def _array_name(node: exp.Expr) -> str | None:
     """Return the name of the items' type for a parsed array type; None for other types."""
     if not isinstance(node, exp.DataType) or node.this is not exp.DType.ARRAY:
@@ -96,7 +103,7 @@ def _name(node: exp.Expr, type_name: TypeName | None) -> str | None:
             return _name(node.this, type_name)
         case exp.Cast():
             # sqlglot parses a typed literal (DATE '…') as a cast.
-            return _strong_name(node.this) or _array_name(node.to) or (_CAST_NAMES.get(type_name) if type_name is not None else None)
+            return _strong_name(node.this) or _array_name(node.to) or _type_name(node.to, type_name)
         case exp.Window() | exp.Filter() | exp.WithinGroup():
             return _name(node.this, None)
         case exp.Anonymous():

@@ -24,7 +24,7 @@ from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, Relati
 from dsdb.sql.bind.queries.select import bind_select, filler
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
-from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.overloads import canonical_value
 from dsdb.sql.bind.writes.bound_write import holder_of
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -212,7 +212,7 @@ def _canonical(state: QueryState, bound: BoundQuery) -> BoundQuery:
     bound = bound if _is_plain(bound) else _wrap(state, bound)
     for alias, found in zip(bound.tree.expressions, bound.columns):
         if found.type.has_spellings:
-            alias.set("this", make_call("CANONICAL", [alias.this], None))
+            alias.set("this", canonical_value(alias.this))
     return bound
 
 

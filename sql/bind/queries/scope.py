@@ -18,16 +18,16 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.row_security import guarded
-from dsdb.sql.bind.scalars.binder import ScopeColumn
+from dsdb.sql.bind.scalars.binder import ScopeColumn, WholeRow
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import (
     AmbiguousAliasError,
     AmbiguousColumnError,
     DuplicateAliasError,
-    FeatureNotSupportedError,
     SqlError,
     UndefinedColumnError,
     UndefinedTableError,
@@ -70,6 +70,22 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it is a function with one column.  Then its own name stands for that column too."""
     is_cte: bool = False
     """Whether it is a query of WITH."""
+    row_type: SqlType | TableDescriptor | None = None
+    """The named type of its rows, or the table or view that has it."""
+
+    def whole_row(self) -> WholeRow:
+        """Return its columns as the fields of a row."""
+        shown = [each for each in self.columns if (each.row_name or not each.hidden) and not each.is_system]
+        type_ = self.row_type
+        if isinstance(type_, TableDescriptor):
+            type_ = None if is_virtual(type_) or is_given(type_) else row_type_of(type_)
+        is_named = type_ is not None and type_.fields is not None and type_.fields.types == tuple([each.type for each in shown])
+        return WholeRow(
+            names=[each.row_name or each.name for each in shown],
+            columns=[each.scope_column() for each in shown],
+            type=type_ if is_named else None,
+            presence=[each.scope_column() for each in self.columns] if self.is_extended else (),
+        )
 
     def is_named(self, qualifiers: Sequence[str]) -> bool:
         """Return whether the name `[[database.]schema.]table` refers to this relation."""
@@ -253,20 +269,10 @@ class QueryScope:
                     return parts
         return None
 
-    def row_of(self, parts: tuple[str, ...]) -> tuple[Sequence[tuple[str, ScopeColumn]], Sequence[ScopeColumn]] | None:
-        """Return the columns of the relation that a name refers to, as `Scope.row_of` says."""
-        scope: QueryScope | None = self
-        while scope is not None:
-            if len(parts) == 1 and scope.has(parts[0]):
-                return None
-            found = next((relation for relation in scope.relations if relation.is_named(parts)), None)
-            if found is not None and found.is_scalar:
-                return None
-            if found is not None:
-                shown = [(each.row_name or each.name, each.scope_column()) for each in found.columns if each.row_name or not each.hidden]
-                return shown, [column.scope_column() for column in found.columns] if found.is_extended else []
-            scope = scope.parent
-        return None
+    def row_of(self, parts: tuple[str, ...]) -> WholeRow | None:
+        """Return the row of the relation that a name refers to, as `Scope.row_of` says."""
+        found = next((relation for scope in self.outwards() for relation in scope.relations if relation.is_named(parts)), None)
+        return None if found is None else found.whole_row()
 
     def has(self, name: str) -> bool:
         """Return whether this query, not an outer one, has a column of that name."""
@@ -294,8 +300,6 @@ class QueryScope:
         if qualifiers:
             return UndefinedTableError(f'missing FROM-clause entry for table "{qualifiers[-1]}"', position=position)
         scopes = list(self.outwards())
-        if any(relation.alias == name for scope in scopes for relation in scope.relations):
-            return FeatureNotSupportedError(f'"{name}" names a table: a whole row as a value is not supported', position=position)
         known = [column.name for scope in scopes for column in scope.visible if not column.hidden]
         return UndefinedColumnError(f'column "{name}" does not exist', hint=hint_of_like(name, known), position=position)
 

@@ -28,9 +28,8 @@ from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_
 from dsdb.sql.bind.queries.windows import inline_windows
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import refuse_equality
-from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.set_functions import member_fields
-from dsdb.sql.bind.scalars.special_syntax import record_fields
+from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
+from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.errors import (
     AmbiguousColumnError,
     FeatureNotSupportedError,
@@ -160,7 +159,7 @@ def bind_outputs(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope
 
 def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clause: Clause) -> list[_Item]:
     items: list[_Item] = []
-    for raw in [field for element in nodes for field in _fields(state, element, scope)]:
+    for raw in [field for element in nodes for field in _fields(state, element, scope, clause)]:
         star = _star(raw)
         if star is not None:
             if not scope.relations:
@@ -179,14 +178,9 @@ def _item(state: QueryState, raw: exp.Expr | None, bound: exp.Expr, name: str) -
     return _Item(raw=raw, bound=bound, column=output)
 
 
-def _fields(state: QueryState, raw: exp.Expr, scope: QueryScope) -> list[exp.Expr]:
-    """Replace `(record).*` by the fields of the record.  Return other expressions as they are."""
-    if not isinstance(raw, exp.Dot) or not isinstance(raw.expression, exp.Star) or not isinstance(raw.this, exp.Paren):
-        return [raw]
-    fields = member_fields(raw.this) or list(record_fields(state.scalar(raw.this, scope, Clause.SELECT)))
-    if not fields:
-        return [raw]
-    return [exp.Dot(this=raw.this.copy(), expression=exp.to_identifier(name)) for name in fields]
+def _fields(state: QueryState, raw: exp.Expr, scope: QueryScope, clause: Clause) -> list[exp.Expr]:
+    """Replace `(row).*` by the fields of the row.  Return other expressions as they are."""
+    return without_stars([raw], lambda row: state.scalar(row, scope, clause)) if isinstance(raw, exp.Dot) else [raw]
 
 
 def _star(raw: exp.Expr) -> tuple[str, ...] | None:
@@ -328,7 +322,7 @@ def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_compu
     else:
         shown = make_call("any_value", [bound.copy()], None) if has_spellings and grouping.is_plain else None
         key = GroupKey(bound.copy(), grouped_column(state.engine_name(), bound), shown)
-        value = make_call("CANONICAL", [bound.copy()], None) if has_spellings else bound.copy()
+        value = canonical_value(bound.copy()) if has_spellings else bound.copy()
         grouping.computed.append(as_output(value, key.column.name))
     grouping.keys.append(key)
     return key

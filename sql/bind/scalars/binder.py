@@ -36,6 +36,18 @@ class ScopeColumn(msgspec.Struct, frozen=True, kw_only=True):
     ordinal: int
 
 
+class WholeRow(msgspec.Struct, frozen=True, kw_only=True):
+    """The columns of a table or query in FROM, as the fields of one value.
+
+    type: None unless it is the row type of a table or view.  presence: all columns if a join may give a row of NULLs for it, else none.
+    """
+
+    names: Sequence[str]
+    columns: Sequence[ScopeColumn]
+    type: SqlType | None = None
+    presence: Sequence[ScopeColumn] = ()
+
+
 class Scope(Protocol):
     """The columns that an expression can refer to."""
 
@@ -45,11 +57,8 @@ class Scope(Protocol):
         Raises: UndefinedColumnError, AmbiguousColumnError, UndefinedTableError.
         """
 
-    def row_of(self, parts: tuple[str, ...]) -> tuple[Sequence[tuple[str, ScopeColumn]], Sequence[ScopeColumn]] | None:
-        """Return the columns of the table that a name refers to, by their names; None if a column has the name, or nothing.
-
-        The second list is empty, or has all columns if a join may give a row of NULLs for the table.
-        """
+    def row_of(self, parts: tuple[str, ...]) -> WholeRow | None:
+        """Return the row of the table that a dotted name refers to; None if there is no such table."""
 
 
 SubqueryBinder: TypeAlias = Callable[[exp.Expr, Scope], exp.Expr]

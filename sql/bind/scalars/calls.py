@@ -26,6 +26,8 @@ from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.operators import negated, row_of
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.records import place_of_field
+from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
@@ -118,6 +120,8 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
         if isinstance(argument, exp.PropertyEQ | exp.Kwarg):
             raise FeatureNotSupportedError("named arguments are not supported", position=position)
     bound = [binder.bind(argument) for argument in arguments]
+    if len(bound) == 1 and name not in BY_NAME and (place := place_of_field(type_of(bound[0]), name, position)) is not None:
+        return field_of(bound[0], place)
     target = None if name in BY_NAME else type_of_function(name, binder.context.find_type)
     return make_call(name, bound, position) if target is None else _bind_as_cast(node, bound, target)
 

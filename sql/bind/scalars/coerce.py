@@ -10,6 +10,7 @@ Invariants:
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
+from functools import partial
 
 from sqlglot import exp
 
@@ -29,13 +30,16 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.literal_parameters import UnfitLiteralError
-from dsdb.sql.bind.scalars.session_formats import cast_in_zone, escape, session_zone, text_parser
+from dsdb.sql.bind.scalars.row_conversions import common_row_type, has_json, with_open_fields
+from dsdb.sql.bind.scalars.row_values import items_of_row, make_row
+from dsdb.sql.bind.scalars.session_formats import cast_in_zone, escape, rows_in_formats, session_zone, text_parser
 from dsdb.sql.bind.stored.notes import note_type
-from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
+from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.functions.registry import TYPE_CODES
-from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of
+from dsdb.sql.functions.rows.casts import cannot_cast_row
+from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, RECORD, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of, row_of
 from dsdb.sql.types.text_format import parse_text, text_reader
 from dsdb.sql.types.time_format import CLOCK_WORDS
 from dsdb.storage.datum import Datum
@@ -89,6 +93,8 @@ def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.I
         return _determine_type(node, target)
     if target == NUMERIC and (source.name is TypeName.DECIMAL or source.is_integer):
         return _as_decimal(node, source)
+    if source.is_row and target.is_row and not source.row_type_id and target.fields is not None:
+        return _coerce_fields(node, target, context)
     if _is_same_value(source, target):
         return mark(node, target, nullable=nullable_of(node)) if has_value(node) or is_literal(node) else node
     needed = cast_context(source, target) if target.element is None or not is_text_list(node) else CastContext.IMPLICIT
@@ -103,6 +109,29 @@ def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.I
     return cast(node, target, explicit=context is CastContext.EXPLICIT)
 
 
+def _coerce_fields(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
+    """Convert a row without a named type.  The items of a written row convert one by one, so that literals get the types of the fields."""
+    assert target.fields is not None, target
+    items, source = items_of_row(node), type_of(node)
+
+    def can_cast(one: SqlType, other: SqlType) -> bool:
+        is_open = one.name is TypeName.UNKNOWN or (one.is_row and other.is_row and items is not None)
+        return is_open or (cast_context(one, other) or context + 1) <= context
+
+    given = source if items is None else row_of([""] * len(items), map(type_of, items))
+    if (error := cannot_cast_row(given, target, can_cast)) is not None:
+        raise _with_position(error, node)
+    if items is None:
+        return cast(node, target, explicit=context is CastContext.EXPLICIT)
+    return make_row([_as_field(item, type_, context) for item, type_ in zip(items, target.fields.types)], target)
+
+
+def _as_field(item: exp.Expr, type_: SqlType, context: CastContext) -> exp.Expr:
+    if context is CastContext.EXPLICIT and is_unknown(item) and type_.is_text:
+        item = coerce(item, TEXT)  # a text that is too long is cut
+    return coerce_exactly(coerce(item, type_, context), type_)
+
+
 def cast(node: exp.Expr, target: SqlType, *, explicit: bool) -> exp.Expr:
     """Cast a node whose type is known.  The cast must exist.  Constants are converted during binding."""
     source = type_of(node)
@@ -110,6 +139,8 @@ def cast(node: exp.Expr, target: SqlType, *, explicit: bool) -> exp.Expr:
         return cast(_object_name(node), target, explicit=explicit)
     if target != target.shown and (source.element or source).is_text:
         return _object_id(cast(node, target.shown, explicit=explicit), target)
+    if (formatted := rows_in_formats(node, target)) is not None:
+        return formatted
     if target.has_second_digits and type_of(node).name is not target.name:
         node = cast(node, SqlType(target.name), explicit=explicit)
     if type_of(node).name is TypeName.BYTEA and target.is_text:
@@ -154,19 +185,17 @@ def _cast(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
 def refuse_order(node: exp.Expr) -> exp.Expr:
     """Return a node whose values are sorted or compared by size.
 
-    Raises: FeatureNotSupportedError for rows as values, UndefinedFunctionError for JSON.
+    Raises: UndefinedFunctionError for JSON, also in a row.
     """
-    if type_of(node).name is TypeName.JSON:
-        raise UndefinedFunctionError("could not identify an ordering operator for type json", hint=_JSON_HINT, position=_position(node))
-    if type_of(node).name is TypeName.RECORD:
-        raise FeatureNotSupportedError("rows as values cannot be sorted", hint="Sort by their columns.")
+    if has_json(type_ := type_of(node)):
+        raise UndefinedFunctionError(f"could not identify an ordering operator for type {type_}", hint=_JSON_HINT, position=_position(node))
     return node
 
 
 def refuse_equality(node: exp.Expr) -> exp.Expr:
     """Return a node whose values are grouped or made distinct.  Raises UndefinedFunctionError for JSON."""
-    if type_of(node).name is TypeName.JSON:
-        raise UndefinedFunctionError("could not identify an equality operator for type json", hint=_JSON_HINT, position=_position(node))
+    if has_json(type_ := type_of(node)):
+        raise UndefinedFunctionError(f"could not identify an equality operator for type {type_}", hint=_JSON_HINT, position=_position(node))
     return node
 
 
@@ -197,6 +226,8 @@ def _is_same_value(source: SqlType, target: SqlType) -> bool:
     """Return whether all values of `source` are valid values of `target`, so that no cast is needed."""
     if source.element is not None and target.element is not None:
         return _is_same_value(source.element, target.element)
+    if target == RECORD:
+        return source.is_row
     if target.name in (TypeName.TEXT, TypeName.NAME):
         return source.name is not target.name and source.name in _RELABELLED
     if target.name in CLOCK_TYPES:
@@ -322,6 +353,8 @@ def common_type(types: Sequence[SqlType], what: str = "UNION") -> SqlType:
     result = known[0]
     for type_ in known[1:]:
         result = _common_pair(result, type_, what)
+    if result.fields is not None and UNKNOWN in result.fields.types:
+        result = row_of(result.fields.names, [TEXT if each == UNKNOWN else each for each in result.fields.types])
     return result if len(known) == len(types) else _without_largest_length(result)
 
 
@@ -331,10 +364,14 @@ def _without_largest_length(type_: SqlType) -> SqlType:
 
 
 def _common_pair(left: SqlType, right: SqlType, what: str) -> SqlType:
+    if TypeName.UNKNOWN in (left.name, right.name):  # fields of rows
+        return _without_largest_length(right if left.name is TypeName.UNKNOWN else left)
     if left == right:
         return left
     if left.element is not None and right.element is not None:
         return array_of(_common_pair(left.element, right.element, what))
+    if left.is_row and right.is_row and (row := common_row_type(left, right, partial(_common_pair, what=what))) is not None:
+        return row
     if left.name is right.name and left.name in CLOCK_TYPES:
         return SqlType(left.name)
     exact = left.is_numeric and right.is_numeric and not (left.is_float or right.is_float)
@@ -365,7 +402,7 @@ def unify(nodes: Sequence[exp.Expr], what: str) -> tuple[list[exp.Expr], SqlType
 
     Raises: DatatypeMismatchError, and the errors of `parse_text` for a literal.
     """
-    type_ = common_type([type_of(node) for node in nodes], what)
+    type_ = common_type([with_open_fields(node) for node in nodes], what)
     if type_.name is TypeName.DECIMAL and any(is_unknown(node) and is_constant(node) for node in nodes):
         # The digits of a quoted number count towards the common precision.
         nodes = [coerce(node, NUMERIC) if is_unknown(node) and is_constant(node) else node for node in nodes]
@@ -397,7 +434,8 @@ def coerce_exactly(node: exp.Expr, type_: SqlType) -> exp.Expr:
     Raises: DatatypeMismatchError, and the errors of `parse_text` for a literal.
     """
     node = coerce(node, type_, CastContext.ASSIGNMENT)
-    return cast(node, NUMERIC, explicit=False) if type_ == NUMERIC and type_of(node) != NUMERIC else node
+    is_wider = type_ == NUMERIC or (type_.element or type_) == RECORD
+    return cast(node, type_, explicit=False) if is_wider and type_of(node) != type_ else node
 
 
 def coerce_condition(node: exp.Expr, clause: str) -> exp.Expr:

@@ -10,19 +10,23 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
+from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, conjunction, constant, constant_of, is_constant, mark, type_of
-from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn
+from dsdb.sql.bind.bound import constant, constant_of, is_constant, mark, type_of
+from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, refuse_equality, with_blanks
-from dsdb.sql.bind.scalars.operators import row_of
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
+from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
+from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_printer
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.json.building import PIECES
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.json_text import quoted
-from dsdb.sql.types.sql_type import BOOL, INT, JSON, JSONB, TEXT, SqlType, TypeName, array_of
+from dsdb.sql.types.record_format import row_function
+from dsdb.sql.types.sql_type import INT, JSON, JSONB, TEXT, RowFields, SqlType, TypeName, array_of
 
 _TIMES = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
 
@@ -46,36 +50,34 @@ def _separated(parts: Sequence[exp.Expr], separator: str) -> list[exp.Expr]:
     return [part for place, each in enumerate(parts) for part in ((_text(separator), each) if place else (each,))]
 
 
-def is_row(raw: exp.Expr, binder: Binder) -> bool:
-    """Return whether an unbound value is a row: `t` or `t.*` for a table t, ROW(a, b) or (a, b)."""
-    return row_of(raw) is not None or _table_of(raw, binder) is not None
+def _piece_of_rows(value: exp.Expr) -> exp.Expr:
+    """Return the JSON text of a bound row, or of an array of rows.  A row that is written out is not built."""
+    fields, items = type_of(value).fields, items_of_row(value)
+    if fields is not None and items is not None:
+        return _row(list(zip(fields.names, map(_piece, items))))
+    if (joined := joined_row(value)) is not None:
+        return mark(exp.Case(ifs=[exp.If(this=joined[1], true=constant(None, TEXT))], default=_piece(joined[0])), TEXT)
+    return formatted_call("ROW_JSON", value, TEXT)
 
 
-def _table_of(raw: exp.Expr, binder: Binder) -> tuple[Sequence[tuple[str, ScopeColumn]], Sequence[ScopeColumn]] | None:
-    if not isinstance(raw, exp.Column):
-        return None
-    parts = tuple(part.name for part in raw.parts)
-    return binder.scope.row_of(parts[:-1] if isinstance(raw.this, exp.Star) else parts)
+def json_writer(type_: SqlType) -> Callable[[Any], str]:
+    """Return the function that does what `_piece` does, for values that are not NULL."""
+    if type_.is_row:
+        return row_function(type_, json_writer, _json_object)
+    if type_.element is not None:
+        write = json_writer(type_.element)
+        return lambda items: f"[{','.join(['null' if item is None else write(item) for item in items])}]"
+    if type_.name is TypeName.BOOL:
+        return lambda value: "true" if value else "false"
+    text_of, piece = text_printer(type_), PIECES[_piece_function(type_)]
+    return lambda value: piece(text_of(value))
 
 
-def piece_of(raw: exp.Expr, binder: Binder) -> exp.Expr:
-    """Return the JSON text of an unbound value."""
-    values, table = row_of(raw), _table_of(raw, binder)
-    if values is not None:
-        return _row([(f"f{place}", piece_of(value, binder)) for place, value in enumerate(values, start=1)])
-    if table is None:
-        return _piece(binder.bind(raw))
+def _json_object(fields: RowFields, pieces: Sequence[str | None]) -> str:
+    return "{" + ",".join([f"{quoted(name)}:{piece or 'null'}" for name, piece in zip(fields.names, pieces)]) + "}"
 
-    def bound(found: ScopeColumn) -> exp.Expr:
-        return column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal, position=position_of(raw))
 
-    columns, presence = table
-    row = _row([(name, _piece(bound(found))) for name, found in columns])
-    if not presence:
-        return row
-    # An outer join without a match gives NULL, not a row of NULLs.
-    absent = conjunction([mark(exp.Is(this=bound(found), expression=exp.Null()), BOOL, nullable=False) for found in presence])
-    return mark(exp.Case(ifs=[exp.If(this=absent, true=constant(None, TEXT))], default=row), TEXT)
+define_formatted("ROW_JSON", lambda type_, _: json_writer(type_))
 
 
 def _row(pieces: Sequence[tuple[str, exp.Expr]]) -> exp.Expr:
@@ -88,6 +90,8 @@ def _piece(value: exp.Expr) -> exp.Expr:
     """Return the JSON text of a bound value, by its type."""
     value = coerce(value, TEXT) if is_unknown(value) else with_blanks(value)
     type_ = type_of(value)
+    if (type_.element or type_).is_row:
+        return _piece_of_rows(value)
     if type_.element is not None:
         return make_call("JSON_ITEMS", [coerce(value, array_of(TEXT), CastContext.ASSIGNMENT), _text(_piece_function(type_.element))], None)
     text = value if type_ == TEXT else coerce(value, TEXT, CastContext.ASSIGNMENT)
@@ -110,15 +114,16 @@ def _built(node: exp.Expr, text: exp.Expr) -> exp.Expr:
 
 
 def _bind_value(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
-    if str(node.this) == "row_to_json" and arguments and not is_row(arguments[0], binder):
-        raise FeatureNotSupportedError("row_to_json takes a table of FROM or ROW(…)", position=position_of(node))
     if len(arguments) != 1:
         raise FeatureNotSupportedError(f"{node.this} takes one argument", position=position_of(node))
-    return _built(node, piece_of(arguments[0], binder))
+    value = binder.bind(arguments[0])
+    if str(node.this) == "row_to_json" and not type_of(value).is_row and not is_unknown(value):
+        raise UndefinedFunctionError(f"function row_to_json({type_of(value)}) does not exist", position=position_of(node))
+    return _built(node, _piece(value))
 
 
 def _bind_array(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
-    pieces = [_or_null(piece_of(argument, binder)) for argument in arguments]
+    pieces = [_or_null(_piece(binder.bind(argument))) for argument in arguments]
     return _built(node, _joined([_text("["), *_separated(pieces, ", "), _text("]")]))
 
 
@@ -131,15 +136,15 @@ def _bind_object(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
         )
     members = []
     for place in range(0, len(arguments), 2):
-        key, value = _key(arguments[place], binder, place + 1), _or_null(piece_of(arguments[place + 1], binder))
+        key, value = _key(arguments[place], binder, place + 1), _or_null(_piece(binder.bind(arguments[place + 1])))
         members.append(_joined([key, _text(" : "), value]))
     return _built(node, _joined([_text("{"), *_separated(members, ", "), _text("}")]))
 
 
 def _key(raw: exp.Expr, binder: Binder, place: int) -> exp.Expr:
     """Return the JSON text of an object's key, which must not be NULL.  place: among the arguments, for the error."""
-    value = None if is_row(raw, binder) else with_blanks(binder.bind(raw))
-    if value is None or type_of(value).is_array or type_of(value).is_json:
+    value = with_blanks(binder.bind(raw))
+    if type_of(value).is_row or type_of(value).is_array or type_of(value).is_json:
         raise InvalidParameterError("key value must be scalar, not array, composite, or json", position=position_of(raw))
     if type_of(value).name in _TIMES:
         value = make_call("JSON_AS_TEXT", [make_call("AS_JSON", [_piece(value)], None)], None)
@@ -171,7 +176,7 @@ JSON_AGGREGATES = frozenset({"json_agg", "jsonb_agg", "json_object_agg", "jsonb_
 def distinct_aggregate(name: str, arguments: Sequence[exp.Expr], order: exp.Expr | None, binder: Binder) -> exp.Expr:
     """Bind json_agg(DISTINCT value [ORDER BY value]), whose values are sorted."""
     items = [] if order is None else [item if isinstance(item, exp.Ordered) else exp.Ordered(this=item) for item in order.expressions]
-    if "object" in name or len(arguments) != 1 or any(item.this != arguments[0] for item in items) or is_row(arguments[0], binder):
+    if "object" in name or len(arguments) != 1 or any(item.this != arguments[0] for item in items):
         raise FeatureNotSupportedError(f"this form of {name}(DISTINCT …) is not supported", hint="Use a sub-query with SELECT DISTINCT.")
     direction = "DESC" if items and items[0].args.get("desc") else "ASC"
     value = refuse_equality(binder.bind(arguments[0]))
@@ -184,8 +189,9 @@ def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder) -
     if "object" in name:
         if len(arguments) != 2:
             raise SqlSyntaxError(f"{name} takes a key and a value")
-        return [_joined([_key(arguments[0], binder, 0), _text(" : "), _or_null(piece_of(arguments[1], binder))])]
+        return [_joined([_key(arguments[0], binder, 0), _text(" : "), _or_null(_piece(binder.bind(arguments[1])))])]
     if len(arguments) != 1:
         raise SqlSyntaxError(f"{name} takes one argument")
-    is_structured = is_row(arguments[0], binder) or type_of(binder.bind(arguments[0])).is_array
-    return [_or_null(piece_of(arguments[0], binder)), _text(", \n " if is_structured else ", ")]
+    value = binder.bind(arguments[0])
+    is_structured = type_of(value).is_row or type_of(value).is_array
+    return [_or_null(_piece(value)), _text(", \n " if is_structured else ", ")]

@@ -10,7 +10,13 @@ from dsdb.sql.bind.literal_parameters import SLOT, Slot
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import IN_UTC, cast
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedColumnError, UndefinedParameterError
+from dsdb.sql.bind.scalars.records import call_on_row, whole_row
+from dsdb.sql.errors import (
+    DatatypeMismatchError,
+    UndefinedColumnError,
+    UndefinedParameterError,
+    UndefinedTableError,
+)
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import BOOL, DATE, INT, UNKNOWN, SqlType
 from dsdb.sql.types.text_format import EXACT
@@ -20,17 +26,30 @@ from dsdb.sql.types.time_format import CLOCK_WORDS
 @rule(exp.Column)
 def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
     assert isinstance(node, exp.Column)
-    if isinstance(node.this, exp.Star):
-        raise FeatureNotSupportedError("a row of a table as a value is not supported", position=position_of(node))
     parts = tuple(part.name for part in node.parts)
     position = position_of(node)
+    if isinstance(node.this, exp.Star):
+        if (row := whole_row(parts[:-1], binder, position)) is None:
+            raise UndefinedTableError(f'missing FROM-clause entry for table "{parts[-2]}"', position=position)
+        return row
     try:
         found = binder.scope.resolve(parts, position)
     except UndefinedColumnError:
-        if parts == ("user",) and not node.this.args.get("quoted"):
-            return binder.bind(exp.CurrentUser())
-        raise
+        if (other := _other_than_column(node, parts, binder)) is None:
+            raise
+        return other
     return column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal, position=position)
+
+
+def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder) -> exp.Expr | None:
+    """Bind a name that no column has: USER, the row of a table, or `t.f` for the call f(t)."""
+    if parts == ("user",) and not node.this.args.get("quoted"):
+        return binder.bind(exp.CurrentUser())
+    if len(parts) == 1:
+        return whole_row(parts, binder, position_of(node))
+    row = node.copy()
+    row.set("this", exp.Star())
+    return call_on_row(parts[-1], row, binder) if binder.scope.row_of(parts[:-1]) is not None else None
 
 
 @rule(exp.Literal)

@@ -39,6 +39,9 @@ from dsdb.sql.bind.scalars.coerce import (
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
+from dsdb.sql.bind.scalars.records import without_stars
+from dsdb.sql.bind.scalars.row_conversions import check_comparable
+from dsdb.sql.bind.scalars.row_values import row_is_null
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
@@ -97,6 +100,8 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
         left, right = without_relabelling(left), without_relabelling(right)
     if is_unknown(right):
         return left, _coerce_unknown(right, one)
+    if one.is_row and other.is_row:
+        return _comparable_rows(left, right, position)
     if one == other or _compare_alike(one, other):
         return left, right
     if one.element is not None and other.element is not None:
@@ -114,6 +119,16 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
         raise UndefinedFunctionError(
             f"operator does not exist: {one} {symbol} {other}", hint="cast one of the operands", position=position
         ) from None
+    return nodes[0], nodes[1]
+
+
+def _comparable_rows(left: exp.Expr, right: exp.Expr, position: int | None) -> tuple[exp.Expr, exp.Expr]:
+    """Give two rows one type.  Unlike the items of two written rows, their fields must have the same types."""
+    refuse_equality(left)
+    check_comparable(left, right, position)
+    if type_of(left).row_type_id and type_of(right).row_type_id:
+        return left, right
+    nodes, _ = unify([left, right], "=")
     return nodes[0], nodes[1]
 
 
@@ -235,6 +250,7 @@ def _bind_row_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
     position = position_of(node)
     if left is None or right is None:
         raise FeatureNotSupportedError("a row can only be compared with a row", position=position)
+    left, right = without_stars(left, binder.bind), without_stars(right, binder.bind)
     if len(left) != len(right):
         raise SqlSyntaxError("unequal number of entries in row expressions", position=position)
     if not left and not isinstance(node, exp.NullSafeEQ | exp.NullSafeNEQ):
@@ -305,13 +321,14 @@ def _bind_is(node: exp.Expr, binder: Binder) -> exp.Expr:
     what, row = node.args["expression"], row_of(node.this)
     if row is not None and isinstance(what, exp.Null):
         # Both forms are about all values: a row with one NULL IS neither NULL nor NOT NULL.
-        parts = [binder.bind(exp.Is(this=part, expression=what, negate=node.args.get("negate"))) for part in row]
+        parts = [_is_null(binder.bind(part)) for part in without_stars(row, binder.bind)]
+        parts = list(map(negated, parts)) if node.args.get("negate") else parts
         return balanced(exp.And, parts) if parts else constant(True, BOOL)
     operand = binder.bind(node.this)
     if isinstance(what, exp.Null):
-        if is_unknown(operand):
-            operand = coerce(operand, TEXT)
-        result = mark(exp.Is(this=operand, expression=exp.Null()), BOOL, nullable=False)
+        if type_of(operand).is_row:
+            return row_is_null(operand, is_negated=bool(node.args.get("negate")))
+        result = _is_null(operand)
     elif isinstance(what, exp.Boolean):
         operand = binder.bind_condition(node.this, "IS TRUE" if what.this else "IS FALSE")
         result = compare(exp.NullSafeEQ, operand, constant(bool(what.this), BOOL))
@@ -323,6 +340,10 @@ def _bind_is(node: exp.Expr, binder: Binder) -> exp.Expr:
     return negated(result) if node.args.get("negate") else result
 
 
+def _is_null(operand: exp.Expr) -> exp.Expr:
+    return mark(exp.Is(this=coerce(operand, TEXT) if is_unknown(operand) else operand, expression=exp.Null()), BOOL, nullable=False)
+
+
 @rule(exp.In)
 def _bind_in(node: exp.Expr, binder: Binder) -> exp.Expr:
     query = node.args.get("query")
@@ -331,7 +352,7 @@ def _bind_in(node: exp.Expr, binder: Binder) -> exp.Expr:
         return mark(exp.In(this=operand, query=bound), BOOL)
     if node.args.get("unnest") is not None or node.args.get("field") is not None:
         raise FeatureNotSupportedError("IN takes a list or a sub-query", position=position_of(node))
-    if row_of(node.this) is not None:
+    if all(row_of(each) is not None for each in (node.this, *node.expressions)):
         rows = [compare_rows(node.this, item, binder) for item in node.expressions]
         return balanced(exp.Or, rows)
     operand = binder.bind(node.this)

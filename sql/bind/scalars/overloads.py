@@ -72,6 +72,8 @@ def fit_arguments(overload: Overload, arguments: Sequence[exp.Expr]) -> tuple[li
     common: SqlType | None = None
     if shared:
         nodes, common = unify([fitted[index] for index in shared], overload.name.upper())
+        if overload.name in ("min", "max") and common.is_row:
+            raise UndefinedFunctionError(f"function {overload.name}({common}) does not exist", hint="Use ORDER BY with LIMIT 1.")
         if overload.name in _SORTING:
             refuse_order(nodes[0])
         elif overload.name == "nullif":
@@ -104,7 +106,7 @@ def _fit_items(overload: Overload, arguments: list[exp.Expr]) -> tuple[list[exp.
         if item is not None and code in ("any", "anyarray") and not is_unknown(node) and not is_text_list(node)
     ]
     common = common_type(given, overload.name)
-    if overload.name == "array_to_string" and (common.labels is not None or common != common.shown):
+    if overload.name == "array_to_string" and (common.labels is not None or common != common.shown or common.is_row):
         common = TEXT
     if overload.name in _SORTING_ITEMS:
         refuse_order(arguments[0])
@@ -175,6 +177,14 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
     if position is not None:
         result.meta["start"] = position - 1
     return result
+
+
+def canonical_value(node: exp.Expr) -> exp.Expr:
+    """Give a bound value of a type that `has_spellings` the spelling that all equal values get."""
+    type_ = type_of(node)
+    if not (type_.element or type_).is_row:
+        return make_call("CANONICAL", [node], None)
+    return call(exp.Anonymous(this="ROW_CANONICAL", expressions=[node]), "ROW_CANONICAL(each)", type_, nullable=nullable_of(node))
 
 
 def arguments_of(node: exp.Expr) -> list[exp.Expr]:

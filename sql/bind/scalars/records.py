@@ -1,26 +1,18 @@
-"""Binds rows as values: ROW(a, b) or (a, b), as in SELECT DISTINCT (a, b); and the fields of what functions return: (jsonb_each(d)).key.
+"""Rules that bind rows as values: ROW(a, b) or (a, b), the row `t` or `t.*` of a table, and the fields `(x).f` and `(x).*`.
 
-    (id, name)   ─▶   '(' || FIELD(id) || ',' || FIELD(name) || ')'          (7,"two words")
-
-Invariants:
-- The value of a row is its text.  So its columns have types whose equal values have equal texts, and rows have no order.
-
-Not here: comparisons between two written rows, which compare column by column (`operators`).
+Not here: the nodes that they make (`row_values`); comparisons between two written rows, which compare column by column (`operators`).
 """
 
-from collections.abc import Mapping
-from typing import TypeVar
+from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, constant, type_of
-from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.calls import shown
-from dsdb.sql.bind.scalars.coerce import cast
-from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.set_functions import bind_set_columns, member_fields
-from dsdb.sql.bind.scalars.special_syntax import record_fields
+from dsdb.sql.bind.bound import column, conjunction, mark, type_of
+from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
+from dsdb.sql.bind.scalars.coerce import as_shown
+from dsdb.sql.bind.scalars.row_values import field_of, make_row, null_unless_joined
 from dsdb.sql.errors import (
+    AmbiguousColumnError,
     FeatureNotSupportedError,
     InvalidSchemaNameError,
     UndefinedColumnError,
@@ -28,25 +20,50 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import INT, RECORD, TEXT, TypeName
-
-T = TypeVar("T")
+from dsdb.sql.types.sql_type import BOOL, SqlType, row_of
 
 
 @rule(exp.Tuple)
-def bind_row(node: exp.Expr, binder: Binder) -> exp.Expr:
-    """Bind a row."""
-    texts = [constant("(", TEXT)]
-    for part in node.expressions:
-        value = binder.bind(part)
-        type_ = type_of(value)
-        if type_.is_float or type_.name in (TypeName.DECIMAL, TypeName.INTERVAL, TypeName.CHAR):
-            raise FeatureNotSupportedError(
-                f"a row as a value cannot have a column of type {type_}", hint="Select its columns one by one.", position=position_of(part)
-            )
-        texts += [make_call("FIELD", [shown(value)], None), constant(",", TEXT)]
-    joined = make_call("concat", [*(texts[:-1] if len(texts) > 1 else texts), constant(")", TEXT)], None)
-    return call(exp.Anonymous(this="RECORD", expressions=[joined]), "RECORD(text)", RECORD, nullable=False)
+def _bind_row(node: exp.Expr, binder: Binder) -> exp.Expr:
+    return make_row([as_shown(binder.bind(item)) for item in without_stars(node.expressions, binder.bind)])
+
+
+def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr]) -> list[exp.Expr]:
+    """Replace each `t.*` and `(x).*` in a parsed list by the fields that it stands for."""
+    found: list[exp.Expr] = []
+    for node in nodes:
+        is_of_table = isinstance(node, exp.Column) and isinstance(node.this, exp.Star)
+        if not is_of_table and not (isinstance(node, exp.Dot) and isinstance(node.expression, exp.Star)):
+            found.append(node)
+            continue
+        row = node if is_of_table else node.this
+        type_ = type_of(bind(row))
+        if type_.fields is None:
+            problem = "record type has not been registered" if type_.is_row else f"type {type_} is not composite"
+            raise WrongObjectTypeError(problem, position=position_of(node))
+        for place, name in enumerate(type_.fields.names):
+            found.append(exp.Dot(this=exp.Paren(this=row.unnest().copy()), expression=exp.to_identifier(name, quoted=True)))
+            found[-1].meta[_PLACE] = place
+    return found
+
+
+_PLACE = "place of the field"
+"""Mark of a field that `*` stands for, because another one may have the same name."""
+
+
+def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> exp.Expr | None:
+    """Bind the row of the table that a dotted name refers to; None if there is no such table."""
+    found = binder.scope.row_of(parts)
+    if found is None:
+        return None
+
+    def bound(each: ScopeColumn) -> exp.Expr:
+        return column(each.engine_name, each.type, nullable=each.nullable, ordinal=each.ordinal, position=position)
+
+    items = [as_shown(bound(each)) for each in found.columns]
+    row = make_row(items, found.type or row_of(found.names, map(type_of, items)))
+    is_absent = conjunction([mark(exp.Is(this=bound(each), expression=exp.Null()), BOOL, nullable=False) for each in found.presence])
+    return row if is_absent is None else null_unless_joined(row, is_absent)
 
 
 @rule(exp.Dot)
@@ -59,30 +76,41 @@ def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
         if not binder.context.has_schema(schema.name):
             raise InvalidSchemaNameError(f'schema "{schema.name}" does not exist', position=position_of(node))
         raise UndefinedFunctionError(f"function {schema.name}.{call.name}() does not exist", position=position_of(node))
-    if isinstance(schema, exp.Paren) and not isinstance(call, exp.Func):
-        field = "*" if isinstance(call, exp.Star) else call.name
-        if member_fields(schema):
-            return _named(dict(bind_set_columns(schema.unnest(), schema.unnest().expressions, binder)), field, position_of(node))
-        record = binder.bind(schema)
-        if record_fields(record):
-            return _field(record, field, position_of(node))
-        if type_of(record).name is TypeName.RECORD:
-            raise FeatureNotSupportedError("fields of a row as a value are not supported", position=position_of(node))
-        raise WrongObjectTypeError(
-            f"column notation .{field} applied to type {type_of(record)}, which is not a composite type",
-            position=position_of(node),
-        )
-    raise FeatureNotSupportedError(f"{node.sql(dialect='postgres')} is not supported", position=position_of(node))
+    if isinstance(schema, exp.Identifier) or isinstance(call, exp.Func):
+        raise FeatureNotSupportedError(f"{node.sql(dialect='postgres')} is not supported", position=position_of(node))
+    row = binder.bind(schema)
+    if isinstance(call, exp.Star) and type_of(row).is_row:
+        return row
+    place = node.meta.get(_PLACE)
+    place = place_of_field(type_of(row), call.name, position_of(node)) if place is None else place
+    if place is not None:
+        return field_of(row, place)
+    called = call_on_row(call.name, schema, binder)
+    if called is None:
+        raise no_such_field(type_of(row), "*" if isinstance(call, exp.Star) else call.name, position_of(node))
+    return called
 
 
-def _named(fields: Mapping[str, T], field: str, position: int | None) -> T:
-    if field not in fields:
-        raise UndefinedColumnError(f'column "{field}" not found in data type record', position=position)
-    return fields[field]
+def call_on_row(name: str, row: exp.Expr, binder: Binder) -> exp.Expr | None:
+    """Bind `row.name` as the call name(row); None if no function takes the parsed row."""
+    try:
+        return binder.bind(exp.Anonymous(this=name, expressions=[row.copy()]))
+    except UndefinedFunctionError:
+        return None
 
 
-def _field(record: exp.Expr, field: str, position: int | None) -> exp.Expr:
-    fields = record_fields(record)
-    type_ = _named(fields, field, position)
-    value = make_call("SUBSCRIPT", [record, constant([*fields].index(field) + 1, INT)], position)
-    return value if type_ is None or type_of(value) == type_ else cast(value, type_, explicit=True)
+def place_of_field(type_: SqlType, name: str, position: int | None) -> int | None:
+    """Return the place of a row's field; None if it has none of that name.  Raises AmbiguousColumnError."""
+    names = () if type_.fields is None else type_.fields.names
+    if names.count(name) > 1:
+        raise AmbiguousColumnError(f'column reference "{name}" is ambiguous', position=position)
+    return names.index(name) if name in names else None
+
+
+def no_such_field(type_: SqlType, name: str, position: int | None) -> UndefinedColumnError | WrongObjectTypeError:
+    """Return the error for a field that a type lacks."""
+    if not type_.is_row:
+        return WrongObjectTypeError(f"column notation .{name} applied to type {type_}, which is not a composite type", position=position)
+    if type_.row_type_id:
+        return UndefinedColumnError(f'column "{name}" not found in data type {type_}', position=position)
+    return UndefinedColumnError(f'could not identify column "{name}" in record data type', position=position)

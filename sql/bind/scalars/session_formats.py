@@ -22,13 +22,16 @@ from typing import Any, TypeAlias
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, constant, constant_of, is_constant, nullable_of, type_of
-from dsdb.sql.functions.casts import cast_function
+from dsdb.sql.functions.casts import cast_context, cast_function
+from dsdb.sql.functions.rows.casts import row_cast
+from dsdb.sql.functions.rows.general import define_of_rows
 from dsdb.sql.functions.strings import escaped
 from dsdb.sql.functions.time_zones import ZONE_CASTS, cast_items, moment_in_zone
 from dsdb.sql.functions.to_char import shows_zone
-from dsdb.sql.types.array_format import items_of_text
+from dsdb.sql.types.array_format import items_of_text, text_of_items
+from dsdb.sql.types.record_format import row_reader, row_writer
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName, array_of
-from dsdb.sql.types.text_format import text_reader
+from dsdb.sql.types.text_format import text_reader, text_writer
 from dsdb.sql.types.time_format import round_seconds
 from dsdb.sql.types.time_zone import UTC, TimeZone, time_zone
 from dsdb.storage.datum import Datum
@@ -110,7 +113,9 @@ def parse_moment(text: str, zone: TimeZone) -> int:
 
 def text_parser(type_: SqlType) -> Callable[[str], Datum]:
     """Return the function that parses text of a type, in the present zone if it is TIMESTAMPTZ."""
-    if type_.element is not None and type_.element.name is TypeName.TIMESTAMPTZ:
+    if type_.is_row:
+        return row_reader(type_, text_parser)
+    if type_.element is not None and type_.element.name in (TypeName.TIMESTAMPTZ, TypeName.RECORD):
         parse = text_parser(type_.element)
         return lambda text: tuple([None if item is None else parse(item) for item in items_of_text(text)])
     zone = session_zone() if type_.name is TypeName.TIMESTAMPTZ else None
@@ -121,12 +126,84 @@ def text_parser(type_: SqlType) -> Callable[[str], Datum]:
     return lambda text: parse_moment(text, zone)
 
 
+def text_printer(type_: SqlType) -> Callable[[Any], str]:
+    """Return the function that writes values of a type as clients get them, in the present formats."""
+    if type_.is_row:
+        return row_writer(type_, text_printer)
+    if type_.element is not None and type_.element.name in _FORMATTED:
+        write = text_printer(type_.element)
+        return lambda items: text_of_items([None if item is None else write(item) for item in items])
+    return (assignment_function(type_, TEXT) if type_.name in _FORMATTED else None) or text_writer(type_)
+
+
+_FORMATTED = (TypeName.TIMESTAMPTZ, TypeName.BYTEA, TypeName.RECORD)
+"""Types whose texts can depend on the formats."""
+
+
+def _has_formatted_rows(source: SqlType, target: SqlType) -> bool:
+    """Tell whether a cast is from or to rows, and depends on formats other than the defaults."""
+    has_rows = (source.element or source).is_row or (target.element or target).is_row
+    return has_rows and source != target and _formats.get() != DEFAULT_FORMATS and (_is_formatted(source) or _is_formatted(target))
+
+
+def _is_formatted(type_: SqlType) -> bool:
+    item = type_.element or type_
+    return item.name in _FORMATTED if item.fields is None else any(map(_is_formatted, item.fields.types))
+
+
+def _row_assignment(source: SqlType, target: SqlType) -> Callable[[Any], Any]:
+    if source.element is not None and target.element is not None:
+        cast = _row_assignment(source.element, target.element)
+        return lambda items: tuple([None if item is None else cast(item) for item in items])
+    if source.is_text:
+        return text_parser(target)
+    if not target.is_text:
+        return row_cast(source, target, assignment_function, cast_context) or (lambda row: row)
+    write, fit = text_printer(source), cast_function(TEXT, target, explicit=False) or str
+    return lambda value: fit(write(value))
+
+
+def rows_in_formats(node: exp.Expr, target: SqlType) -> exp.Expr | None:
+    """Cast a node from or to rows in the present formats; None if the cast does not depend on them."""
+    return formatted_call("ROW_IN_FORMATS", node, target) if _has_formatted_rows(type_of(node), target) else None
+
+
+def formatted_call(name: str, node: exp.Expr, result: SqlType) -> exp.Expr:
+    """Make a call of a function of `define_formatted`."""
+    arguments = [node, *(constant(setting, TEXT) for setting in _formats.get())]
+    return call(exp.Anonymous(this=name, expressions=arguments), f"{name}(each,text,text)", result, nullable=nullable_of(node))
+
+
+def define_formatted(name: str, make: Callable[[SqlType, SqlType], Callable[[Any], Any]]) -> None:
+    """Register a function of rows that depends on the formats.  make: returns it for (argument type, result type) in the present ones."""
+
+    def typed(types: Sequence[SqlType], result: SqlType) -> Callable[..., Any]:
+        functions: dict[Formats, Callable[[Any], Any]] = {}
+
+        def evaluate(value: Any, zone: str, output: str) -> Any:
+            # A value of RECORD has its own fields, whose functions are made when it is first seen.
+            token = enter_formats((zone, output))
+            try:
+                return (functions.get((zone, output)) or functions.setdefault((zone, output), make(types[0], result)))(value)
+            finally:
+                leave_formats(token)
+
+        return evaluate
+
+    define_of_rows(f"{name}(each, text, text) -> any", typed)
+
+
+define_formatted("ROW_IN_FORMATS", _row_assignment)
+
+
 def _escaped_to(fit: Callable[[str], Any], data: bytes) -> Any:
     return fit(escaped(data))
 
 
 def assignment_function(source: SqlType, target: SqlType) -> Callable[[Any], Any] | None:
     """Return the function that casts a value for an assignment, in the present zone; None if the value does not change."""
+    if _has_formatted_rows(source, target):
+        return _row_assignment(source, target)
     zone = session_zone()
     if _is_escaped() and source.name is TypeName.BYTEA and target.is_text:
         fit = cast_function(TEXT, target, explicit=False)

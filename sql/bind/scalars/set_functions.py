@@ -18,8 +18,8 @@ from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, is_unknown
 from dsdb.sql.bind.scalars.operators import negated
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.bind.scalars.session_formats import session_zone, to_local, to_moment
-from dsdb.sql.bind.scalars.special_syntax import record_of
 from dsdb.sql.errors import (
     AmbiguousFunctionError,
     DatatypeMismatchError,
@@ -49,6 +49,7 @@ from dsdb.sql.types.sql_type import (
     SqlType,
     TypeName,
     array_of,
+    row_of,
 )
 from dsdb.sql.types.time_zone import TimeZone
 
@@ -89,17 +90,13 @@ def bind_set_columns(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Bind
 def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:
     """Bind such a call as one value.  Raises FeatureNotSupportedError."""
     name, position = node.name if isinstance(node, exp.Anonymous) else UNNEST, position_of(node)
-    first, *others = [value for _, value in bind_set_columns(node, arguments, binder)]
-    if not others:
-        return first
-    if name == _RIGHTS:
-        return mark(make_call("string_to_array", [first.this.expressions[0], constant(",", TEXT)], position), record_of(TEXT, 4))
-    element = type_of(first)
-    if name == PAIRS and (element.is_integer or element.is_text):
-        number = cast(others[0], TEXT if element.is_text else element, explicit=True)
-        return call(exp.Anonymous(this="ARRAY", expressions=[first, number]), "ARRAY(any...)", record_of(element, 2), nullable=False)
-    hint = f"Use it in FROM, or select its fields: ({name}(…)).*" if member_fields(node) else "Use it in FROM."
-    raise FeatureNotSupportedError(f"{name} returns several columns", hint=hint, position=position)
+    columns = bind_set_columns(node, arguments, binder)
+    values = [value for _, value in columns]
+    if len(columns) == 1:
+        return values[0]
+    if name == UNNEST:
+        raise _no_such_function(name, list(map(binder.bind, arguments)), position, "It takes several arrays only in FROM.")
+    return make_row(values, row_of([field for field, _ in columns], map(type_of, values)), has_free_items=True)
 
 
 def _is_coalesce(node: exp.Expr | None) -> bool:
@@ -261,15 +258,6 @@ _JSON_PARTS: dict[str, tuple[str, tuple[tuple[str, SqlType | None], ...]]] = {
     "path_query": ("PATH_QUERY", (("", None),)),
 }
 """The function that returns all rows as a JSON array, and the columns with their types; None for the type of the argument."""
-
-
-def member_fields(node: exp.Expr) -> list[str]:
-    """Return the names of the columns of a parsed call of jsonb_each or its like, perhaps in parentheses; none for other nodes."""
-    node = node.unnest()
-    if not isinstance(node, exp.Anonymous) or SET_FUNCTIONS.get(node.name) is not _of_json:
-        return []
-    _, columns = _JSON_PARTS[node.name.partition("_")[2]]
-    return [name for name, _ in columns] if len(columns) > 1 else []
 
 
 def _of_json(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:

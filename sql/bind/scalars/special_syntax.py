@@ -1,7 +1,5 @@
 """Rules that bind special syntax: CASE, CAST, EXTRACT, SUBSTRING … FROM, TRIM, INTERVAL '…', CURRENT_DATE and the like."""
 
-from collections.abc import Mapping
-
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import constant, constant_of, is_constant, is_literal, mark, nullable_of, type_of
@@ -22,13 +20,11 @@ from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import (
     BIT,
-    BOOL,
     DATE,
     INT,
     INTERVAL,
     NAME,
     NUMERIC,
-    OID,
     TEXT,
     TIME,
     TIMESTAMP,
@@ -232,24 +228,6 @@ def _bind_collate(node: exp.Expr, binder: Binder) -> exp.Expr:
     if not type_of(operand).is_text and not is_unknown(operand):
         raise DatatypeMismatchError(f"collations are not supported by type {type_of(operand)}", position=position_of(node))
     return operand
-
-
-_FIELDS: Mapping[int, Mapping[str, SqlType | None]] = {
-    2: {"x": None, "n": INT},
-    4: {"grantor": OID, "grantee": OID, "privilege_type": TEXT, "is_grantable": BOOL},
-}
-"""The fields of the records that functions return in a SELECT list, by their number: _pg_expandarray and aclexplode."""
-
-
-def record_of(element: SqlType, fields: int) -> SqlType:
-    """Return the type that stands for such a record: an array that has a length.  element: the type of its items before their cast."""
-    return SqlType(TypeName.ARRAY, length=fields, element=element)
-
-
-def record_fields(node: exp.Expr) -> Mapping[str, SqlType | None]:
-    """Return the fields of a bound record by name, with the types to cast them to; none if the node is no record."""
-    type_ = type_of(node)
-    return _FIELDS[type_.length] if type_.name is TypeName.ARRAY and type_.length is not None else {}
 
 
 @rule(exp.HexString, exp.BitString)

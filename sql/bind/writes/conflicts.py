@@ -36,7 +36,7 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
     names = {name: write.state.engine_name() for name in (*relation.source.positions, *relation.computed)}
     proposed = {each.engine_name: column(names[each.engine_name], each.type, nullable=True, ordinal=0) for each in relation.source.columns}
     columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name]) for each in relation.relation.columns])
-    relations = (relation.relation, Relation(alias=EXCLUDED, columns=columns))
+    relations = (relation.relation, Relation(alias=EXCLUDED, columns=columns, row_type=relation.named))
     scope = QueryScope(relations, relation.relation.columns + columns, None, outer.ctes)
     action, where = write.update(node.expressions, scope), node.args.get("where")
     if where is not None:

@@ -74,7 +74,7 @@ class WrittenRelation:
         self.named = find_relation([part.name for part in node.parts], state.names, verb, position=self._position)
         columns, alias = self._open(self.named), node.alias
         qualifier = () if alias else (state.database, schema_name(state.catalog, self.named))
-        self.relation = Relation(alias=alias or self.named.name, columns=columns, qualifier=qualifier)
+        self.relation = Relation(alias=alias or self.named.name, columns=columns, qualifier=qualifier, row_type=self.named)
         self.table = self.source.table
         state.note_names(self.relation)
 

@@ -35,12 +35,12 @@ def _time(text: str) -> str:
     return f'"{text}"'
 
 
-_PIECES: dict[str, Callable[[str], str]] = {"": str, "JSON_NUMBER": _number, "JSON_TIME": _time, "JSON_STRING": quoted}
+PIECES: dict[str, Callable[[str], str]] = {"": str, "JSON_NUMBER": _number, "JSON_TIME": _time, "JSON_STRING": quoted}
 
 
 def _items(texts: Sequence[str | None], piece: str) -> str:
     """Return the JSON array of an array, whose items were cast to text.  piece: the function that makes JSON of each."""
-    return f"[{','.join(['null' if text is None else _PIECES[piece](text) for text in texts])}]"
+    return f"[{','.join(['null' if text is None else PIECES[piece](text) for text in texts])}]"
 
 
 def _object(keys: Sequence[str | None], values: Sequence[str | None] | None = None) -> str:

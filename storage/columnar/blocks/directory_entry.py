@@ -170,7 +170,7 @@ def zone_of(column: LayoutColumn, slot: int, array: pa.Array, *, is_dictionary: 
 
 
 def _least_and_most(column: LayoutColumn, array: pa.Array) -> tuple[ZoneBound, ZoneBound]:
-    if array.null_count == len(array) or column.kind in (Kind.INTERVAL, Kind.UUID, Kind.ARRAY) or column.is_unbounded:
+    if array.null_count == len(array) or column.kind in (Kind.INTERVAL, Kind.UUID, Kind.ARRAY, Kind.ROW) or column.is_unbounded:
         return None, None
     if column.kind is Kind.FLOAT:
         numbers = array.drop_null().to_numpy()

@@ -159,7 +159,7 @@ CREATE TYPE
 
 SELECT 'a'::s.feeling, 'sad'::feeling;
 ---
-?column? | ?column?
+feeling | feeling
 a | sad
 SELECT 1
 

@@ -198,13 +198,17 @@ hint: there is avg(interval), avg(int2), avg(int4), avg(int8)
 
 SELECT max((a, id)) FROM r;
 ---
-0A000 rows as values cannot be sorted
-hint: Sort by their columns.
+42883 function max(record) does not exist
+hint: Use ORDER BY with LIMIT 1.
 
 SELECT (a, id) AS x FROM r ORDER BY x;
 ---
-0A000 rows as values cannot be sorted
-hint: Sort by their columns.
+x
+(2,1)
+(2,2)
+(10,4)
+(,3)
+SELECT 4
 
 SELECT (a, id) FROM r ORDER BY (a, id);
 ---
@@ -217,8 +221,12 @@ SELECT 4
 
 SELECT (id, f) FROM r;
 ---
-0A000 a row as a value cannot have a column of type double precision
-hint: Select its columns one by one.
+row
+(1,1.5)
+(2,2.5)
+(3,1)
+(4,1)
+SELECT 4
 
 INSERT INTO r (id) VALUES ((SELECT (10, 11)));
 ---

@@ -379,12 +379,12 @@ SELECT 1
 
 SELECT (jsonb_each('{}')).name;
 ---
-42703 column "name" not found in data type record
+42703 could not identify column "name" in record data type
 
 SELECT jsonb_each('{}');
 ---
-0A000 jsonb_each returns several columns
-hint: Use it in FROM, or select its fields: (jsonb_each(…)).*
+jsonb_each
+SELECT 0
 
 SELECT 1 WHERE (jsonb_each('{}')).key = 'a';
 ---

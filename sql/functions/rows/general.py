@@ -1,0 +1,78 @@
+"""Makes rows, takes their fields, and gives the engine their casts and keys.
+
+Users cannot call these functions, because function names are folded to lower case.  The binder sets the types of their results.
+"""
+
+from collections.abc import Callable, Sequence
+from decimal import Decimal
+from typing import Any
+
+from dsdb.sql.functions.casts import cast_function, comparison_key
+from dsdb.sql.functions.decimals import canonical
+from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.rows.engine import Maker, engine_rule
+from dsdb.sql.types.json_text import canonical_numbers
+from dsdb.sql.types.record_format import row_function
+from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.storage.encoding import key_parts
+
+
+def define_of_rows(signature: str, make: Maker, *, strict: bool = True) -> None:
+    """Register an overload that takes or returns rows.  make: returns its function for (argument types, result type)."""
+    rule = engine_rule(signature.partition("(")[0], _strict(make) if strict else make)
+    define(signature, engine=rule, evaluate=make, typed=True, strict=strict)
+
+
+def _strict(make: Maker) -> Maker:
+    def strict_function(types: Sequence[SqlType], result: SqlType) -> Callable[..., Any]:
+        function = make(types, result)
+        return lambda *values: None if None in values else function(*values)
+
+    return strict_function
+
+
+def _is_null(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, bool], bool]:
+    """Return the test that all fields are NULL, or that none is.  So a row with one NULL IS neither NULL nor NOT NULL."""
+    nulls_of = row_function(types[0], lambda _: None, lambda _, items: {item is None for item in items})
+    return lambda row, is_negated: not is_negated if row is None else is_negated not in nulls_of(row)
+
+
+def _canonical(type_: SqlType) -> Callable[[Any], Any] | None:
+    """Return the function that gives equal values the same spelling."""
+    if not type_.has_spellings:
+        return (lambda value: value + 0.0) if type_.is_float else None
+    if type_.element is not None:
+        of_item = _canonical(type_.element) or (lambda item: item)
+        return lambda items: tuple([None if item is None else of_item(item) for item in items])
+    if type_.is_row:
+        return None if type_.fields is None else row_function(type_, _canonical, lambda _, items: tuple(items))
+    return canonical if type_.name is TypeName.DECIMAL else canonical_numbers
+
+
+def _key(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], bytes]:
+    key = comparison_key(types[0])
+    assert key is not None, types
+    return lambda row: _ordered(key(row))
+
+
+def _ordered(key: Any) -> bytes:
+    """Return bytes that compare as a result of `comparison_key` does."""
+    if isinstance(key, tuple):
+        return b"".join([b"\x01" + _ordered(part) for part in key]) + b"\x00"
+    if isinstance(key, str | bytes):
+        return key_parts.escape(key.encode() if isinstance(key, str) else key)
+    return b"" if key is None else key_parts.decimal_bytes(Decimal(key))
+
+
+def _cast(*, explicit: bool) -> Maker:
+    return _strict(lambda types, result: cast_function(types[0], result, explicit=explicit) or (lambda value: value))
+
+
+define_of_rows("ROW(each...) -> any", lambda *_: lambda *values: values, strict=False)
+define_of_rows("ROW_FIELD(each, int4) -> any", lambda *_: tuple.__getitem__)
+define_of_rows("ROW_IS_NULL(each, bool) -> bool", _is_null, strict=False)
+define_of_rows("ROW_CANONICAL(each) -> any", lambda types, _: _canonical(types[0]) or (lambda value: value))
+engine_row_key = engine_rule("ROW_KEY", _strict(_key))
+"""Prints the BLOB by which the engine compares a row."""
+ENGINE_ROW_CASTS = {explicit: engine_rule("ROW_CAST" if explicit else "ROW_ASSIGN", _cast(explicit=explicit)) for explicit in (True, False)}
+"""Print a cast from or to rows, by whether it is explicit."""
