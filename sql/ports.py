@@ -180,6 +180,9 @@ class Transaction(Protocol):
     def begin_statement(self) -> None:
         """Under READ COMMITTED, let the next read take a new timestamp.  No read may be in progress."""
 
+    def nested_statement(self) -> AbstractContextManager[None]:
+        """Under READ COMMITTED, read and write at a new timestamp, and then return to that of the statement around (rule 47)."""
+
     def checked(self) -> AbstractContextManager[None]:
         """Read for a constraint: the commit fails if these rows have changed.  Under SERIALIZABLE that holds for all reads anyway.
 

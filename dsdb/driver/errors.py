@@ -23,6 +23,7 @@ class Error(Exception):
     sqlstate: five characters, as in PostgreSQL, or None.  detail, hint: more text, or None.
     position: the place in the statement, in characters from 1, or None.
     schema_name, table_name, column_name, constraint_name: what a violated constraint is about, as in psycopg's `diag`, or None.
+    context: the calls of functions in which it arose, a line for each, or None.
     rows_done: how many rows of an `executemany` in autocommit are committed; the later ones are not, unless the SQLSTATE is 40003.
     """
 
@@ -45,6 +46,7 @@ class Error(Exception):
         self.table_name: str | None = None
         self.column_name: str | None = None
         self.constraint_name: str | None = None
+        self.context: str | None = None
         self.rows_done: int | None = None
 
     def __str__(self) -> str:
@@ -53,6 +55,8 @@ class Error(Exception):
             parts.append(f"DETAIL: {self.detail}")
         if self.hint:
             parts.append(f"HINT: {self.hint}")
+        if self.context:
+            parts.append(f"CONTEXT: {self.context}")
         return "\n".join(parts)
 
 

@@ -51,6 +51,7 @@ def error_of_message(message: ErrorMessage, sql: str = "", *, has_parameters: bo
     error = error_of(message.sqlstate, message.message, detail=message.detail, hint=hint, position=message.position)
     error.schema_name, error.table_name = message.schema, message.table
     error.column_name, error.constraint_name = message.column, message.constraint
+    error.context = message.context
     return error
 
 

@@ -103,10 +103,12 @@ def enable_keepalive(sock: socket.socket) -> None:
 
 
 class NoticeText(str):
-    """The text of a notice, with its SQLSTATE and its severity: NOTICE or WARNING."""
+    """The text of a notice, with its SQLSTATE and its severity (such as NOTICE or WARNING), and perhaps a detail and a hint."""
 
     sqlstate: str
     severity: str
+    detail: str | None = None
+    hint: str | None = None
 
 
 def _context_of(target: Target, *, has_password: bool) -> "ssl.SSLContext | None":
@@ -256,7 +258,7 @@ class Wire:
                     self.transaction = message.transaction
                     return message
                 if type(message) is Notice:
-                    self.keep_notice(message.message, message.sqlstate, message.severity)
+                    self.keep_notice(message.message, message.sqlstate, message.severity, message.detail, message.hint)
                     continue
                 if type(message) is Notification or type(message) is Listening:
                     self.backlog.add(message)
@@ -311,10 +313,10 @@ class Wire:
             rest = rest[count:]
         return frame[LENGTH_BYTES:]
 
-    def keep_notice(self, message: str, sqlstate: str, severity: str) -> None:
+    def keep_notice(self, message: str, sqlstate: str, severity: str, detail: str | None = None, hint: str | None = None) -> None:
         """Add a notice to `notices`.  The oldest one is dropped if there are too many."""
         text = NoticeText(message)
-        text.sqlstate, text.severity = sqlstate, severity
+        text.sqlstate, text.severity, text.detail, text.hint = sqlstate, severity, detail, hint
         self.notices.append(text)
         if len(self.notices) > _NOTICES_KEPT_MAX:
             del self.notices[0]

@@ -251,18 +251,22 @@ class ErrorMessage(msgspec.Struct, frozen=True, kw_only=True, array_like=True, t
     table: str | None = None
     column: str | None = None
     constraint: str | None = None
+    context: str | None = None
+    """The calls of functions in which it arose, a line for each."""
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=70):
     """A message for the user that is no error.
 
-    severity: NOTICE or WARNING.
+    severity: DEBUG, LOG, INFO, NOTICE or WARNING.
     """
 
     stream: int
     message: str
     sqlstate: str = "00000"
     severity: str = "NOTICE"
+    detail: str | None = None
+    hint: str | None = None
 
 
 class Pong(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=71):

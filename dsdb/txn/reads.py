@@ -111,6 +111,20 @@ class TxnReads(TxnWrites, eq=False):
             self._start_ts = self.start_ts
             self._snapshot = self._weak.begin_statement()
 
+    @contextlib.contextmanager
+    def nested_statement(self) -> Iterator[None]:
+        """Under READ COMMITTED, read at a new timestamp, and then return to the present one (rule 47).  Not within `checked`."""
+        weak = self._weak
+        if weak is None or weak.isolation is not Isolation.READ_COMMITTED or self._snapshot is not weak.statement:
+            yield
+            return
+        self._start_ts = self.start_ts
+        self._snapshot = weak.begin_nested()
+        try:
+            yield
+        finally:
+            self._snapshot = weak.end_nested()
+
     def checked(self) -> AbstractContextManager[None]:
         """Read at a fresh timestamp, and check these reads at the commit (rule 36).  Under SERIALIZABLE nothing changes."""
         return _NO_CONTEXT if self._weak is None else self._checked(self._weak)
@@ -415,7 +429,7 @@ class TxnReads(TxnWrites, eq=False):
 
     def _forget_values(self) -> None:
         """Empty the caches of values, because flushed writes have changed."""
-        for snapshot in (self._snapshot,) if self._weak is None else (self._weak.statement, *self._weak.checked):
+        for snapshot in (self._snapshot,) if self._weak is None else (self._weak.statement, *self._weak.outer, *self._weak.checked):
             snapshot.values.clear()
 
     def _plan(self, snapshot: ReadSnapshot, deadline: Timestamp | None, *, has_writes: bool = True) -> CommitPlan:

@@ -1,6 +1,12 @@
-"""The base of all SQL errors, with the fields that clients receive."""
+"""The base of all SQL errors, and notices, with the fields that clients receive."""
 
+from collections.abc import Sequence
 from typing import ClassVar, Protocol, TypeVar
+
+import msgspec
+
+CONTEXT_CHARS_MAX = 20_000
+"""The context of an error leaves out the outer calls beyond this length."""
 
 
 class NamedTable(Protocol):
@@ -15,6 +21,20 @@ class NamedTable(Protocol):
         """Id of its schema, 0 for `public`."""
 
 
+class Notice(msgspec.Struct, frozen=True, array_like=True):
+    """A message for the user that is no error.  severity: DEBUG, LOG, INFO, NOTICE or WARNING.  The rest is as in `SqlError`."""
+
+    message: str
+    sqlstate: str = "00000"
+    severity: str = "NOTICE"
+    detail: str | None = None
+    hint: str | None = None
+    context: str | None = None
+
+    def __str__(self) -> str:
+        return self.message
+
+
 class SqlError(Exception):
     """Base of all SQL errors.
 
@@ -25,6 +45,8 @@ class SqlError(Exception):
     """
 
     sqlstate: str = "XX000"
+    notices: Sequence[Notice] = ()
+    """Those of the statement before the error, which the client receives first."""
     routine: ClassVar[str | None] = None
     """The function of PostgreSQL that raises it, if clients tell errors apart by that."""
 
@@ -45,7 +67,8 @@ class SqlError(Exception):
 
     def add_context(self, line: str) -> None:
         """Note a call that the error passes on its way to the client."""
-        self.context = line if self.context is None else f"{self.context}\n{line}"
+        if self.context is None or len(self.context) < CONTEXT_CHARS_MAX:
+            self.context = line if self.context is None else f"{self.context}\n{line}"
 
 
 ErrorT = TypeVar("ErrorT", bound=SqlError)

@@ -14,7 +14,7 @@ from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, check_unfenced, finish_error, translate_errors
 from dsdb.sql.execute.result import Parameter, Result, value_of_parameter
-from dsdb.sql.execute.services import Execution, Plan
+from dsdb.sql.execute.services import BlockNeededError, Execution, Plan
 from dsdb.sql.execute.setting_changes import MissingRoleError
 from dsdb.sql.execute.transactions.as_of import check_rows_stayed, is_of_past
 from dsdb.sql.functions.arrays import forget_hashed_arrays
@@ -45,10 +45,13 @@ async def run_attempt(
     try:
         cached = planner.known_plan(session, statement, parameters, catalog)
         cached = cached or await planner.plan_in_thread(session, statement, parameters, catalog)
+        execution.tables, execution.plan = cached.tables, cached.plan
+        if planner.needing_blocks and not execution.is_in_block and not session.reads_past and cached.plan in planner.needing_blocks:
+            raise BlockNeededError
         if not session.reads_past:
             session.locks.of_transaction.update(cached.locks)
         if catalog.fences or session.reads_past or execution.services.watches.by_table:
-            await _enter_tables(cached, execution)
+            await enter_tables(cached, execution)
         is_heavy, number = cached.is_long or are_heavy(list(map(value_of_parameter, parameters))), session.caller.number
         mark_statement(is_heavy)
         session.caller.reader = StatementReader(execution)
@@ -64,18 +67,17 @@ async def run_attempt(
                 result = await NextRuns(cached, execution, (now, number)).run()
             else:
                 result = await cached.plan.run(execution)
-                if execution.unchecked_keys:
-                    await enforce_foreign_keys(execution)
+            await finish_statement(cached, execution)
         finally:
             leave_formats(formats)
-        if execution.is_in_block and execution.txn.is_full:
-            await execution.flush()
-        if catalog.fences or session.locks.claims or execution.services.watches.by_table:
-            await _check_tables_again(cached, execution, catalog)
         if finish is not None and (finishing := finish(execution, cached.plan)) is not None:
             await finishing
         if audit is not None and audit.is_on and not execution.is_replay:
             note_statement(audit, execution, statement, cached.tables)
+    except BlockNeededError:
+        if execution.nesting is not None:
+            planner.needing_blocks.add(cached.plan)
+        raise
     except UnknownLayoutError as error:
         await _retry_unknown_layout(error, execution, catalog)
         raise
@@ -97,7 +99,17 @@ async def run_attempt(
     return cached, result if is_plain else _for_client(result, execution, catalog)
 
 
-async def _enter_tables(cached: CachedPlan, execution: Execution) -> None:
+async def finish_statement(cached: CachedPlan, execution: Execution) -> None:
+    """Do the work that follows the plan of a statement, also of a nested one."""
+    if execution.unchecked_keys:
+        await enforce_foreign_keys(execution)
+    if execution.is_in_block and execution.txn.is_full:
+        await execution.flush()
+    if execution.held.fences or execution.session.locks.claims or execution.services.watches.by_table:
+        await _check_tables_again(cached, execution, execution.held)
+
+
+async def enter_tables(cached: CachedPlan, execution: Execution) -> None:
     """Wait for the table locks of a statement, and check that it may use its tables."""
     check_unfenced(cached.tables, execution.catalog, execution.txn)
     if not execution.session.reads_past:
@@ -119,6 +131,7 @@ async def _fail(error: SqlError, execution: Execution, statement: ParsedStatemen
     if await _is_of_old_catalog(error, execution, execution.held):
         raise DeadlineExceededError("the catalogue's lease has run out") from error
     finish_error(error, execution.catalog, execution.access)
+    error.notices = [notice for notice in execution.notices if execution.session.shows(notice.severity)]
     audit = execution.services.audit
     if audit is not None and audit.is_on and not execution.is_replay:
         note_failure(audit, execution, statement, error)

@@ -44,6 +44,8 @@ from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.execute.prepared.execute import CALLS, check_columns, resolve_execute
 from dsdb.sql.execute.result import Parameter, Result, as_batches
+from dsdb.sql.execute.routines.procedure_run import ProcedureRun
+from dsdb.sql.execute.routines.runner import NestedStatements
 from dsdb.sql.execute.services import Execution, Plan, Services
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.transactions.as_of import past_timestamp
@@ -51,6 +53,7 @@ from dsdb.sql.execute.transactions.conflicts import shortened
 from dsdb.sql.execute.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.execute.transactions.session_transaction import SessionTransactions
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.session.procedure_calls import CallStatement, DoStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
 from dsdb.sql.ports import (
     FREE_SPACE_HINT,
@@ -86,6 +89,7 @@ class StatementExecutor:
         self._services = services
         self._planner = StatementPlanner()
         self._transactions = SessionTransactions(services, self._planner)
+        services.nested = NestedStatements(self._planner)
         services.run_alone = self._transactions.run_alone
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread
@@ -136,6 +140,9 @@ class StatementExecutor:
             result = await self._transactions.run(session, statement, parameters, begin)
             if result is not None:
                 return result
+        if isinstance(statement.tree, CallStatement | DoStatement):
+            session.next_runs = ()
+            return await ProcedureRun(self._services, self._planner, self._transactions, session).run(statement, parameters)
         if runs_in_block(statement) or (session.temporary.empties_at_commit and writes_rows(statement)):
             # Each run needs its own commit, which empties temporary tables.
             session.next_runs = ()
@@ -172,7 +179,7 @@ class StatementExecutor:
                 except (PortError, CorruptionError) as error:
                     raise to_sql_error(error, catalog, execution.access) from error
             except BlockNeededError:
-                needs_block = True
+                needs_block, session.next_runs = True, ()
             except StatementRetryError:
                 needs_block, session.next_runs, session.retry_start_ts = True, (), txn.start_ts
             except (TransactionRetryError, DeadlineExceededError, FencedTableError) as error:
@@ -185,10 +192,10 @@ class StatementExecutor:
                     await trio.sleep(min(_PAUSE_SECONDS * 2**attempt, _PAUSE_SECONDS_MAX))
                 attempt += not isinstance(error, FencedTableError)
             session.locks.undo_attempt()
-            if needs_block:
-                return await self._transactions.run_alone(session, statement, parameters)
-            start_ts = txn.start_ts
             calls.restart_transaction()
+            if needs_block:
+                return await self._transactions.run_alone(session, statement, parameters, calls=calls)
+            start_ts = txn.start_ts
         raise SerializationError(
             f"could not serialize access: {tables_in([statement])} changed by others at each of {attempt} attempts",
             hint="Run the statement again.",

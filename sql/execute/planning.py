@@ -12,6 +12,7 @@ from contextlib import closing
 from copy import copy
 from functools import partial
 from typing import Any, assert_never
+from weakref import WeakSet
 
 import msgspec
 
@@ -63,6 +64,7 @@ from dsdb.sql.execute.result import Parameter, type_of_parameter
 from dsdb.sql.execute.roles.policies import plan_policy
 from dsdb.sql.execute.roles.session_roles import follow_roles
 from dsdb.sql.execute.roles.statements import plan_role
+from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.execute.sequences.definitions import AlterSequencePlan, plan_create_sequence
 from dsdb.sql.execute.services import Plan
 from dsdb.sql.execute.session_state import SessionState
@@ -92,6 +94,7 @@ from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSeq
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement
+from dsdb.sql.parse.session.procedure_calls import CallStatement, DoStatement
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.tables.lock_statement import LockStatement
@@ -124,6 +127,8 @@ class StatementPlanner:
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
         self._descriptions = SizedCache[PreparedStatement](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX)
         """Of queries and writes, for one version of the catalogue.  Some drivers ask for it before each run."""
+        self.needing_blocks: WeakSet[Plan] = WeakSet()
+        """Plans whose functions have needed a transaction block.  Their next runs begin one at once."""
 
     def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
@@ -184,7 +189,7 @@ class StatementPlanner:
             follow_roles(session, statement, catalog)
         context = _context_of(session, parameters)
         shared = statement.literals and shared_plan(statement.literals, lambda key: self._cached_plan((key, context), catalog))
-        return shared or self._cached_plan((statement.text, context), catalog)
+        return shared or self._cached_plan((statement.key or statement.text, context), catalog)
 
     def _cached_plan(self, key: object, catalog: Catalog) -> CachedPlan | None:
         plans = self._plans if catalog.version >= 0 else self._draft_plans
@@ -216,7 +221,7 @@ def _keyed_plan(
     """Plan a statement.  Return its key in the cache, and the plan."""
     context, plan = _context_of(session, parameters), partial(_make_plan, session, parameters=parameters, catalog=catalog)
     key, made = (None, plan(statement)) if statement.literals is None else make_shared_plan(statement, statement.literals, plan)
-    return (key or statement.text, context), made
+    return (key or statement.key or statement.text, context), made
 
 
 def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
@@ -304,6 +309,10 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
             return PLANNERS[type(command)](command, binder)
         case ChannelStatement():
             return ChannelPlan(command)
+        case CallStatement():
+            return CallPlan()
+        case DoStatement():
+            return DoPlan(command, binder)
         case SetConstraints():
             return SetConstraintsPlan(command)
         case _ if isinstance(command, FeedStatement):

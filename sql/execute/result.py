@@ -14,6 +14,7 @@ from operator import attrgetter
 import msgspec
 import pyarrow as pa
 
+from dsdb.sql.errors.base import Notice as Notice
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
@@ -29,17 +30,6 @@ class Parameter(msgspec.Struct, frozen=True, array_like=True):
 
 type_of_parameter: Callable[[Parameter], SqlType] = attrgetter("type")
 value_of_parameter: Callable[[Parameter], Datum] = attrgetter("value")
-
-
-class Notice(msgspec.Struct, frozen=True, array_like=True):
-    """A message for the user that is no error.  severity: NOTICE or WARNING, as in PostgreSQL."""
-
-    message: str
-    sqlstate: str = "00000"
-    severity: str = "NOTICE"
-
-    def __str__(self) -> str:
-        return self.message
 
 
 class Result(msgspec.Struct, eq=False):

@@ -7,11 +7,11 @@
 Each retry of a statement gets a new Execution.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence, Set
 from contextlib import suppress
 from copy import copy
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import msgspec
 import pyarrow as pa
@@ -32,6 +32,7 @@ from dsdb.sql.execute.locks.keeper import LockKeeper
 from dsdb.sql.execute.locks.watches import Watches
 from dsdb.sql.execute.notifications.listeners import Listeners
 from dsdb.sql.execute.result import Notice, Parameter, Result
+from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.sequences.client import IssuerRoute, Sequences
 from dsdb.sql.execute.sequences.own_sequences import OwnSequences
 from dsdb.sql.execute.session_state import SessionState
@@ -44,6 +45,7 @@ from dsdb.sql.parse.transfer.backup_statements import BackupRequest
 from dsdb.sql.plan.operators import EngineQuery
 from dsdb.sql.ports import DeadlineExceededError, Isolation, LockStrength, RowWait, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
+from dsdb.sql.sized_cache import SizedCache
 from dsdb.sql.statistics.source import StatisticsSource
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.storage.datum import Datum
@@ -54,6 +56,8 @@ WAITING_SHARE = 64
 """The rest of a result that waits while other statements run has this part of a query's memory.  More goes to files."""
 LOCKED_ROWS_MAX = 100_000
 """Rows that one statement may lock."""
+BODIES_MAX = 1_024
+BODIES_BYTES_MAX = 64 << 20
 REPLAY_WAIT_S = 5.0
 """Longest wait of a replay for a lock.  The client has not asked for it, and may itself be what the holder waits for."""
 
@@ -224,6 +228,10 @@ class Services:
         self.commits = commits or RecentCommits()
         self.run_alone: Callable[[SessionState, ParsedStatement, Sequence[Parameter], TransactionJob], Awaitable[Result]] | None = None
         """Runs the statement of a job.  The executor sets it."""
+        self.nested: object = None
+        """The `routines.frame.NestedRunner`.  The executor sets it."""
+        self.bodies = SizedCache[Any](bytes_max=BODIES_BYTES_MAX, entries_max=BODIES_MAX)
+        """Compiled routines (`routines.invoke`)."""
         self.is_stopping = False
         """Whether the node is about to end, so that others should continue its schema changes."""
         self.temporary_schemas: set[int] = set()
@@ -237,7 +245,7 @@ class Services:
 
 
 class BlockNeededError(Exception):
-    """The statement must run in a transaction block, because it changes the catalogue and many rows."""
+    """The statement must run in a transaction block, because it changes the catalogue and many rows, or its functions write."""
 
 
 class Execution(msgspec.Struct, eq=False):
@@ -282,6 +290,47 @@ class Execution(msgspec.Struct, eq=False):
     """Under EXPLAIN ANALYZE: runs the queries of the engine, and notes what they did."""
     written: set[int] = set()
     """Ids of the tables whose rows the statement has changed."""
+    tables: Set[int] = frozenset()
+    """Ids of the tables in its plan."""
+    plan: "Plan | None" = None
+    outermost: "Execution | None" = None
+    caller: "Execution | None" = None
+    """Of a nested statement, or a copy: the execution of the client's statement, and the one from which it was made."""
+    nesting: Nesting | None = None
+    """Of the client's statement, once it has called a routine."""
+
+    @property
+    def root(self) -> "Execution":
+        """The execution of the client's statement."""
+        return self.outermost or self
+
+    @property
+    def whole_txn(self) -> Transaction:
+        """The transaction with all its writes.  `txn` may be a reader of it."""
+        session = self.session
+        return (session.statement_txn or self.txn) if session.transaction is None else session.transaction.txn
+
+    def outwards(self) -> "Iterator[Execution]":
+        """Yield this execution, and then those of the statements around it."""
+        execution: Execution | None = self
+        while execution is not None:
+            yield execution
+            execution = execution.caller
+
+    def forget_statement(self) -> None:
+        """Make a copy ready for a nested statement."""
+        self.next_parameters, self.unchecked_keys, self.explain_stages = (), None, None
+        self.locked_ahead, self.unique_keys_locked = (frozenset(), LockStrength.KEY_SHARE), 0
+
+    def use_draft(self, draft: CatalogDraft | None, catalog: Catalog) -> None:
+        """Give this statement, and those around it, the schema changes after a nested statement or a rollback."""
+        for execution in self.outwards():
+            execution.draft, execution.catalog = draft, catalog
+
+    def take_transaction_of(self, other: "Execution") -> None:
+        """Go on in the next transaction of a procedure."""
+        self.txn, self.catalog, self.held, self.draft = other.txn, other.catalog, other.held, other.draft
+        self.own_sequences, self.written, self.has_locked = other.own_sequences, other.written, False
 
     @property
     def access(self) -> Access:
@@ -300,13 +349,13 @@ class Execution(msgspec.Struct, eq=False):
     def within(self, txn: Transaction) -> "Execution":
         """Return an execution that reads in another transaction."""
         other = copy(self)
-        other.txn = txn
+        other.txn, other.outermost, other.caller = txn, self.root, self
         return other
 
     def with_parameters(self, parameters: Sequence[Datum]) -> "Execution":
         """Return an execution with other parameters."""
         other = copy(self)
-        other.parameters = parameters
+        other.parameters, other.outermost, other.caller = parameters, self.root, self
         return other
 
     @property

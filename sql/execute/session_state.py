@@ -172,7 +172,8 @@ class SessionState:
 
     def shows(self, severity: str) -> bool:
         """Tell whether the client gets messages of a severity (client_min_messages)."""
-        return SEVERITIES.index(severity.lower()) >= SEVERITIES.index(self.settings["client_min_messages"])
+        level = "debug1" if severity == "DEBUG" else severity.lower()
+        return level == "info" or SEVERITIES.index(level) >= SEVERITIES.index(self.settings["client_min_messages"])
 
     @property
     def search_path(self) -> tuple[str, ...]:

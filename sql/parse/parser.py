@@ -72,6 +72,7 @@ from dsdb.sql.parse.session.prepared import (
     parse_execute,
     parse_prepare,
 )
+from dsdb.sql.parse.session.procedure_calls import CallStatement, DoStatement, parse_call, parse_do
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement, parse_discard, parse_set, parse_show
 from dsdb.sql.parse.sqlglot_log import without_warnings
 from dsdb.sql.parse.statement_tokens import split_statements, tokenize_statements
@@ -153,6 +154,8 @@ Command: TypeAlias = (
     | AlterStatement
     | TableStatement
     | LockStatement
+    | CallStatement
+    | DoStatement
 )
 """Statements that are typed values once they are parsed.  Their names are looked up when they run."""
 OwnStatement: TypeAlias = Command | TransactionStatement | ExplainStatement | PrepareStatement | ExecuteStatement | DeclareStatement
@@ -165,6 +168,7 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     rows: the rows of a bulk INSERT, as `bulk_values.ValuesText` describes them; the tree has a single row with a NULL in their place.
     as_of: the text after AS OF SYSTEM TIME, which the tree lacks.
     start: the offset of its text when it was parsed.  literals: if the tree is that of another text of its fingerprint (`text_cache`).
+    key: identifies it in the cache of plans, if its text does not.
     """
 
     text: str
@@ -174,6 +178,7 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     as_of: str | None = None
     start: int = 0
     literals: Literals | None = None
+    key: object = None
 
     @property
     def is_general(self) -> bool:
@@ -282,7 +287,10 @@ def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
         tokens, parameters = _number_parameters(tokens)
         execute = parse_execute(Words(tokens), lambda rest: _parse_tree(rest, sql))
         return ParsedStatement(text=text, tree=execute, parameters=parameters)
-    own = _parse_own(tokens, sql, verb)
+    if verb == "CALL":
+        tokens, parameters = _number_parameters(tokens)
+        return ParsedStatement(text=text, tree=parse_call(Words(tokens), lambda rest: _parse_tree(rest, sql)), parameters=parameters)
+    own = parse_do(Words(tokens)) if verb == "DO" else _parse_own(tokens, sql, verb)
     if isinstance(own, ExplainStatement | DeclareStatement):
         inner = own.statement if isinstance(own, ExplainStatement) else own.query
         return ParsedStatement(text=text, tree=own, parameters=inner.parameters, as_of=inner.as_of)

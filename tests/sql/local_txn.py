@@ -120,6 +120,16 @@ class LocalTransaction:
             self._start_ts, self._read_ts, self._read_spans = self.start_ts, None, []
 
     @contextlib.contextmanager
+    def nested_statement(self) -> Iterator[None]:
+        outer = self._read_ts, self._read_spans
+        self.begin_statement()
+        try:
+            yield
+        finally:
+            if self.isolation is Isolation.READ_COMMITTED:
+                self._read_ts, self._read_spans = outer
+
+    @contextlib.contextmanager
     def checked(self) -> Iterator[None]:
         if self.isolation is Isolation.SERIALIZABLE:
             yield

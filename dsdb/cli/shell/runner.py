@@ -286,6 +286,7 @@ class Shell:
         notices = self.connection.notices
         for notice in notices:
             self.err.write(f"{notice.severity}: {notice}\n")
+            self.err.writelines(f"{name}: {text}\n" for name, text in (("DETAIL", notice.detail), ("HINT", notice.hint)) if text)
         notices.clear()
         while (notify := self.connection.next_notify(reads=False)) is not None:
             payload = f' with payload "{notify.payload}"' if notify.payload else ""

@@ -25,6 +25,7 @@ import msgspec
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.postgres.frames import DROPPED, Fields, NotUtf8Error, decode_text, message
 from dsdb.sql.errors import SqlError
+from dsdb.sql.errors.base import Notice
 from dsdb.sql.transaction_status import TransactionStatus
 
 VERSION_3 = 3
@@ -442,14 +443,16 @@ def error_response(error: SqlError, *, is_fatal: bool = False) -> bytes:
         b"t": error.table,
         b"c": error.column,
         b"n": error.constraint,
+        b"d": error.datatype,
+        b"W": error.context,
         b"R": error.routine,
     }
-    return _report(b"E", severity, error.sqlstate, error.message, optional)
+    return b"".join(map(notice_response, error.notices)) + _report(b"E", severity, error.sqlstate, error.message, optional)
 
 
-def notice_response(text: str, *, sqlstate: str, severity: str) -> bytes:
+def notice_response(notice: Notice) -> bytes:
     """Encode a message for the user that is no error."""
-    return _report(b"N", severity, sqlstate, text, {})
+    return _report(b"N", notice.severity, notice.sqlstate, notice.message, {b"D": notice.detail, b"H": notice.hint, b"W": notice.context})
 
 
 def notification_response(pid: int, channel: str, payload: str) -> bytes:

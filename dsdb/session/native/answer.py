@@ -154,6 +154,7 @@ def error_message(stream: int, error: SqlError, transaction: TransactionStatus =
         table=error.table,
         column=error.column,
         constraint=error.constraint,
+        context=error.context,
     )
 
 

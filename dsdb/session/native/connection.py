@@ -9,7 +9,7 @@ Not here: the exchange of messages (`dsdb.protocol.messages`), reading beside a 
 """
 
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 
 import msgspec
 import pyarrow as pa
@@ -59,6 +59,7 @@ from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
+from dsdb.sql.errors.base import Notice as SqlNotice
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.memory_budget import FREE_BYTES
 from dsdb.sql.notifications import Notification
@@ -216,6 +217,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
     def _error(self, stream: int, error: SqlError) -> ErrorMessage:
         # A statement may fail after a commit.
         self._tell_listening()
+        self._queue_notices(stream, error.notices)
         return error_message(stream, error, self._state.status)
 
     # Tables that come with a statement.
@@ -248,7 +250,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
             self._tell_listening()
             await self._queue_due_notifications()
         if result.notices:
-            self._queue_notices(stream, result)
+            self._queue_notices(stream, result.notices)
         if not self._takes_rows:
             result = with_rows_as_text(result)
         if result.batches is not None:
@@ -326,9 +328,12 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._outbox.append(data)
         self._outbox_bytes += len(data)
 
-    def _queue_notices(self, stream: int, result: Result) -> None:
-        for notice in result.notices:
-            self._queue(Notice(stream=stream, message=notice.message, sqlstate=notice.sqlstate, severity=notice.severity))
+    def _queue_notices(self, stream: int, notices: Sequence[SqlNotice]) -> None:
+        for notice in notices:
+            message, sqlstate, severity = notice.message, notice.sqlstate, notice.severity
+            self._queue(
+                Notice(stream=stream, message=message, sqlstate=sqlstate, severity=severity, detail=notice.detail, hint=notice.hint)
+            )
 
     def _tell_listening(self) -> None:
         """Tell the client if the session has begun or ceased to listen.  One that is disconnected must count as a listener to the end."""

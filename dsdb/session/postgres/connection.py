@@ -293,7 +293,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if state.transaction is None:
             self._is_implicit = False
         for notice in notices:
-            self.queue(notice_response(notice.message, sqlstate=notice.sqlstate, severity=notice.severity))
+            self.queue(notice_response(notice))
         return result
 
     async def _commit_implicit(self, running_id: int) -> None:

@@ -28,12 +28,14 @@ LATEST_AGE_MAX_S = 0.1
 class WeakLevel:
     """One for each attempt below SERIALIZABLE."""
 
-    __slots__ = ("_buffer", "_latest_at_s", "_noted_to", "checked", "checks", "isolation", "latest", "statement")
+    __slots__ = ("_buffer", "_latest_at_s", "_noted_to", "checked", "checks", "isolation", "latest", "outer", "statement")
 
     def __init__(self, isolation: Isolation, statement: ReadSnapshot, buffer: WriteBuffer) -> None:
         self.isolation = isolation
         self.statement = statement
         """The snapshot of plain reads.  Under REPEATABLE READ all statements share it."""
+        self.outer: list[ReadSnapshot] = []
+        """The snapshots of the statements around a nested one, the outermost first."""
         self.checked: list[ReadSnapshot] = []
         """The snapshots of checked reads in progress, the innermost last."""
         self.checks = Checks()
@@ -49,6 +51,7 @@ class WeakLevel:
     def oldest(self) -> Timestamp | None:
         """The timestamp since which garbage collection must keep versions (rule 31)."""
         oldest = min(self.checks.oldest if self.checks else MAX_TIMESTAMP, self.statement.ts or self.latest or MAX_TIMESTAMP)
+        oldest = min(oldest, *[snapshot.ts or oldest for snapshot in self.outer]) if self.outer else oldest
         return None if oldest == MAX_TIMESTAMP else oldest
 
     def note_timestamp(self, ts: Timestamp, now_s: float) -> None:
@@ -86,6 +89,17 @@ class WeakLevel:
         if self.isolation is Isolation.READ_COMMITTED:
             self.note_writes()
             self.statement = ReadSnapshot()
+        return self.statement
+
+    def begin_nested(self) -> ReadSnapshot:
+        """Return the snapshot of a statement within the present one."""
+        self.outer.append(self.statement)
+        return self.begin_statement()
+
+    def end_nested(self) -> ReadSnapshot:
+        """Return the snapshot of the statement around a nested one, which has ended."""
+        self.note_writes()
+        self.statement = self.outer.pop()
         return self.statement
 
     def close(self, checked: ReadSnapshot) -> None:

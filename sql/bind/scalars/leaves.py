@@ -11,6 +11,7 @@ from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import IN_UTC, cast
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import call_on_row, whole_row
+from dsdb.sql.bind.scalars.variables import VARIABLE, bind_variable
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     UndefinedColumnError,
@@ -26,6 +27,8 @@ from dsdb.sql.types.time_format import CLOCK_WORDS
 @rule(exp.Column)
 def _bind_column(node: exp.Expr, binder: Binder) -> exp.Expr:
     assert isinstance(node, exp.Column)
+    if node._meta and VARIABLE in node._meta and (variable := bind_variable(node, binder)) is not None:
+        return variable
     parts = tuple(part.name for part in node.parts)
     position = position_of(node)
     if isinstance(node.this, exp.Star):

@@ -16,6 +16,7 @@ from dsdb.sql.execute.services import Execution, Plan
 from dsdb.sql.parse.session.cursors import CloseStatement, CursorOptions, FetchStatement, Way
 from dsdb.sql.rows.result_columns import ResultColumn
 
+DECLARE_TAG = "DECLARE CURSOR"
 _ERRORS_OF_ROWS = ("21", "22")
 """Classes of the errors that FETCH reports, as in PostgreSQL, even if DECLARE has computed the rows."""
 
@@ -50,7 +51,7 @@ class DeclarePlan:
             statement=self._text,
         )
         cursors.add(options.name, cursor)
-        return Result("DECLARE CURSOR", notices=notices)
+        return Result(DECLARE_TAG, notices=notices)
 
     async def _begin(self, execution: Execution) -> tuple[tuple[ResultColumn, ...], WaitingBatches, tuple[Notice, ...]]:
         query, options = self._query, self._options

@@ -54,6 +54,8 @@ class SessionLocks:
         """Whether the running statement must `settle`."""
         self.is_newer_than_reads = False
         """Whether a lock was granted since the open transaction's read timestamp was last moved for one."""
+        self.changes = 0
+        """How often session locks were taken or released."""
         self._counts: dict[Lock, int] = {}
         """How often each session lock was taken and not released."""
         self._counts_before: dict[Lock, int] = {}
@@ -121,6 +123,7 @@ class SessionLocks:
             self._count(lock, 0)
 
     def _count(self, lock: Lock, count: int) -> None:
+        self.changes += 1
         self._counts_before.setdefault(lock, self._counts.pop(lock, 0))
         if count:
             self._counts[lock] = count

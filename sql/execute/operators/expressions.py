@@ -13,8 +13,10 @@ from typing import Any, TypeAlias, assert_never, cast
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, type_of
+from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
-from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
+from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
@@ -42,6 +44,15 @@ def positions_of(columns: Sequence[str]) -> dict[str, int]:
 def has_effects(scalars: Iterable[exp.Expr]) -> bool:
     """Tell whether evaluating some planned scalars has effects, so that it must be done for one row after another."""
     return any(any(map(is_effect, node.walk())) or any(subplan.has_effects for subplan in subplans_in(node)) for node in scalars)
+
+
+def compile_single_value(query: WholeQuery) -> Compiled | None:
+    """Compile a query that is `SELECT expression` and need not wait; None for any other."""
+    tree = query.tree
+    if type(tree) is not exp.Select or len(tree.expressions) != 1 or len(query.columns) != 1 or sum(map(bool, tree.args.values())) != 1:
+        return None
+    value = tree.expressions[0].unalias()
+    return compile_scalar(value, {}) if is_immediate(value) and is_evaluable(value) else None
 
 
 def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Awaited:

@@ -8,14 +8,17 @@ Invariants:
 
 from collections.abc import AsyncGenerator, Coroutine
 from contextlib import aclosing
+from functools import cached_property
 from typing import Any
 
 import pyarrow as pa
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.engine import Trials
+from dsdb.sql.execute.operators.expressions import compile_single_value
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import Run, begin_run
 from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
@@ -62,9 +65,15 @@ class QueryPlan:
         self.sleeps = SLEEP in calls
         self._makes_long_values = not _LENGTHENING.isdisjoint(calls)
         self.has_effects = not query.effects.is_repeatable
+        self.is_locking = query.effects.locks
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self._trees: dict[tuple[str, bool, bool], CompiledTree] = {}
         """By the setting `executor`, and by whether they use indexes and read the past."""
+
+    @cached_property
+    def scalar(self) -> Compiled | None:
+        """The function for the value of `SELECT expression`, if that takes no operators and little time."""
+        return None if self._fetching or self._makes_long_values else compile_single_value(self.query)
 
     async def tree(self, execution: Execution) -> CompiledTree:
         """Return the operators for a run.  Raises FeatureNotSupportedError."""

@@ -77,20 +77,7 @@ class BlockAttempts:
         txn = transaction.txn
         if transaction.calls.results:
             transaction.calls.restart(ADVISORY_FUNCTIONS)
-        execution = Execution(
-            self._services,
-            session,
-            catalog if transaction.draft is None else transaction.draft.catalog,
-            catalog,
-            txn,
-            is_in_block=True,
-            is_alone=transaction.is_alone,
-            may_wait=transaction.may_wait,
-            holds_catalog=is_held,
-            draft=transaction.draft,
-            own_sequences=transaction.own_sequences,
-            calls=transaction.calls,
-        )
+        execution = self.new_execution(session, transaction, catalog, is_held=is_held)
         # With a draft, this is the check of deferred constraints after the job's statement.
         if transaction.job is not None and transaction.draft is None:
             try:
@@ -106,18 +93,45 @@ class BlockAttempts:
         if result.batches is not None:
             result.batches = waiting = self._services.waiting(result.batches, result.columns)
             session.cursors.note_result(waiting)
-        is_query = not cached.plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
-        if not is_query or txn.isolation is not Isolation.READ_COMMITTED:
-            transaction.used |= shared_tables(cached.tables, execution.catalog)
+        await self.note_statement(transaction, execution, is_held=is_held)
+        return cached.plan, result
+
+    def new_execution(self, session: SessionState, transaction: OpenTransaction, catalog: Catalog, *, is_held: bool) -> Execution:
+        """Return the execution of the transaction's next statement."""
+        return Execution(
+            self._services,
+            session,
+            catalog if transaction.draft is None else transaction.draft.catalog,
+            catalog,
+            transaction.txn,
+            is_in_block=True,
+            is_alone=transaction.is_alone,
+            may_wait=transaction.may_wait,
+            holds_catalog=is_held,
+            draft=transaction.draft,
+            own_sequences=transaction.own_sequences,
+            calls=transaction.calls,
+        )
+
+    async def note_statement(self, transaction: OpenTransaction, execution: Execution, *, is_held: bool) -> None:
+        """Add to a transaction what a statement and its nested ones have used.  Raises SerializationError."""
+        plan, nesting, has_newer_reads = execution.plan, execution.nesting, execution.has_locked and not is_held
+        assert plan is not None, "it has run"
+        is_query = not plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
+        if not is_query or transaction.txn.isolation is not Isolation.READ_COMMITTED or nesting is not None:
+            transaction.used |= shared_tables(execution.tables, execution.catalog)
+        if nesting is not None:
+            transaction.used |= shared_tables(nesting.tables, execution.catalog)
+            transaction.has_written |= nesting.is_writing
+            has_newer_reads |= nesting.has_left_catalog and (execution.has_locked or nesting.has_newer_reads)
         if execution.written:
             transaction.written |= execution.written
-            transaction.writers |= dict.fromkeys(execution.written, shortened(statement.text))
+            transaction.writers |= dict.fromkeys(execution.written, shortened(execution.text))
         transaction.draft = execution.draft
-        if execution.has_locked and not is_held and transaction.catalog is not None:
-            await self._check_catalog_after_locks(session, transaction, transaction.catalog)
-        transaction.has_rows |= cached.plan.is_reading or cached.plan.is_writing
-        transaction.has_written |= cached.plan.is_writing
-        return cached.plan, result
+        if has_newer_reads and transaction.catalog is not None:
+            await self._check_catalog_after_locks(execution.session, transaction, transaction.catalog)
+        transaction.has_rows |= plan.is_reading or plan.is_writing
+        transaction.has_written |= plan.is_writing
 
     async def _read_after_locks(self, session: SessionState, transaction: OpenTransaction) -> Catalog:
         """Move the reads above the commits of the last holders of the session's locks.  Return the catalogue to use from now on."""
@@ -151,7 +165,8 @@ class BlockAttempts:
 
 async def _keep_catalog(transaction: OpenTransaction, execution: Execution, plan: Plan) -> None:
     """Give a transaction the catalogue of its first statement that needs one."""
-    if plan.is_reading or plan.is_writing or execution.draft is not None:
+    has_kept = execution.nesting is not None and execution.nesting.has_left_catalog
+    if not has_kept and (plan.is_reading or plan.is_writing or execution.draft is not None):
         # This version is still held, so it was valid at the read timestamp of the whole transaction.
         await execution.check_lease()
         transaction.use_catalog(execution.held)

@@ -19,7 +19,7 @@ import pyarrow as pa
 
 from dsdb.sql.call_record import RESULTS_MAX, CallRecord
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.result import Parameter, value_of_parameter
+from dsdb.sql.execute.result import Notice, Parameter, value_of_parameter
 from dsdb.sql.execute.setting_values import Settings
 from dsdb.sql.memory_budget import FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.parse.parser import ParsedStatement
@@ -59,6 +59,7 @@ class Outcome(msgspec.Struct, eq=False):
     is_whole: bool = True
     """Whether the end of the rows was read."""
     failure: Failure | None = None
+    notices: Sequence[Notice] = ()
 
 
 class Ran(msgspec.Struct, eq=False):
@@ -103,6 +104,7 @@ class Journal(msgspec.Struct, eq=False):
         size = STEP_BYTES + CHAR_BYTES * len(step.statement.text) + VALUE_BYTES * (step.calls.results + len(step.sequence_values))
         if step.parameters:
             size += _size_of([list(map(value_of_parameter, step.parameters)), *step.next_runs])
+        size += sum([STEP_BYTES + len(notice.message) for notice in step.outcome.notices])
         if step.outcome.rows:
             size += _size_of(step.outcome.rows)
         if self.take(size):

@@ -204,7 +204,12 @@ class OpenTransaction(msgspec.Struct, eq=False):
 
     def set_savepoint(self, name: str, settings: Settings, *, cursors: int, locks: int) -> None:
         """Set a savepoint.  It hides an earlier one of the same name until it is released.  cursors, locks: so far."""
-        savepoint = Savepoint(
+        self.journal.mark(Verb.SAVEPOINT, len(self.savepoints))
+        self.savepoints.append(self.new_savepoint(name, settings, cursors=cursors, locks=locks))
+
+    def new_savepoint(self, name: str, settings: Settings, *, cursors: int, locks: int) -> Savepoint:
+        """Return a savepoint that the client cannot name."""
+        return Savepoint(
             name=name,
             mark=self.txn.savepoint(),
             settings=settings,
@@ -215,8 +220,6 @@ class OpenTransaction(msgspec.Struct, eq=False):
             cursors=cursors,
             locks=locks,
         )
-        self.journal.mark(Verb.SAVEPOINT, len(self.savepoints))
-        self.savepoints.append(savepoint)
 
     def release(self, name: str) -> None:
         """Forget a savepoint and all later ones.  The writes stay, but READ ONLY is reset to its value at the savepoint.
@@ -238,15 +241,19 @@ class OpenTransaction(msgspec.Struct, eq=False):
             # Waits for locks may have moved the transaction to a newer catalogue since.
             draft = draft.onto(self.catalog)
         del self.savepoints[position + 1 :]
-        self.txn.rollback_to(savepoint.mark)
-        self._unlock_after(savepoint)
+        self.undo(savepoint)
         self.journal.mark(Verb.ROLLBACK_TO, position)
+        self.status, self.draft = TransactionStatus.ACTIVE, draft
+        return savepoint
+
+    def undo(self, savepoint: Savepoint, *, keeps_locks: bool = False) -> None:
+        """Return to the state at a savepoint, except for the draft."""
+        self.txn.rollback_to(savepoint.mark)
+        if not keeps_locks:
+            self._unlock_after(savepoint)
         self.end_imports(ImportEnd.FAILED, "rolled back", begin=savepoint.imports)
-        self.status = TransactionStatus.ACTIVE
         self.read_only = savepoint.read_only
         self.constraint_modes = savepoint.constraint_modes
-        self.draft = draft
-        return savepoint
 
     def _position(self, name: str) -> int:
         for position in range(len(self.savepoints) - 1, -1, -1):

@@ -20,6 +20,8 @@ from dsdb.sql.table.table_rows import Row
 
 async def is_same(result: Result, outcome: Outcome) -> bool:
     """Tell whether a result shows the client what it has got before.  Reads and closes its batches."""
+    if tuple(result.notices) != tuple(outcome.notices):
+        return False
     if not result.has_rows:
         return outcome.failure is None and not outcome.columns and result.row_count == outcome.row_count
     if result.rows is not None and not outcome.batches and outcome.is_whole:

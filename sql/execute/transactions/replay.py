@@ -29,14 +29,15 @@ from dsdb.sql.catalog.draft import OutdatedTableError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.client_inputs import NO_INPUTS
 from dsdb.sql.execute.cursors.open_cursors import OpenCursors
-from dsdb.sql.execute.cursors.plans import DeclarePlan
+from dsdb.sql.execute.cursors.plans import DECLARE_TAG, DeclarePlan
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.dml.deferred_constraints import SetConstraintsPlan
 from dsdb.sql.execute.notifications.statements import ChannelPlan
 from dsdb.sql.execute.port_failures import FencedTableError
 from dsdb.sql.execute.prepared.prepare import PreparePlan
 from dsdb.sql.execute.query.query_plan import QueryPlan
-from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.result import Notice, Parameter, Result
+from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.execute.services import Plan, Services
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.show.show import ShowPlan
@@ -68,7 +69,7 @@ PAUSE_SECONDS = 0.005
 """Back-off for each earlier replay, unless the transaction holds locks."""
 
 CONFLICTS = (TransactionRetryError, DeadlineExceededError, FencedTableError, OutdatedTableError)
-_REPLAYED = (QueryPlan, DeclarePlan, SetConstraintsPlan, ShowPlan, ChannelPlan)
+_REPLAYED = (QueryPlan, CallPlan, DoPlan, DeclarePlan, SetConstraintsPlan, ShowPlan, ChannelPlan)
 """Plans whose only effects are writes of the transaction and recorded calls."""
 _OF_CHANCE = ("08", "40", "53", "55P03", "57", "58")
 """Beginnings of the SQLSTATEs that tell the client nothing about rows, such as that of a timeout."""
@@ -216,15 +217,17 @@ class Replayer:
     async def _run_all(self, session: SessionState, transaction: OpenTransaction, step: Ran) -> Result:
         """Run a statement for all its lists of parameters.  Return what the client would get."""
         catalogs, parameters, left, changed = self._services.catalogs, step.parameters, step.next_runs, 0
+        notices: tuple[Notice, ...] = ()
         while True:
             session.next_runs, cursors = left, session.cursors.opened
             catalog = transaction.catalog or session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
             _, result = await self._attempt(session, transaction, catalog, step.statement, parameters)
             if not step.next_runs:
                 return _shown(session, result, cursors)
+            notices += result.notices
             changed, left = changed + (result.row_count or 0), left[result.runs - 1 :]
             if not left:
-                return Result(result.tag, row_count=changed)
+                return Result(result.tag, row_count=changed, notices=notices)
             parameters, left = [Parameter(first.type, value) for first, value in zip(step.parameters, left[0])], left[1:]
 
 
@@ -255,10 +258,10 @@ def _uses_attempt(plan: Plan, transaction: OpenTransaction) -> bool:
 
 def _shown(session: SessionState, result: Result, cursors: int) -> Result:
     """Return a statement's result, or the rows of the cursor that it has opened.  cursors: opened before."""
-    if session.cursors.opened == cursors:
+    if session.cursors.opened == cursors or result.tag != DECLARE_TAG:
         return result
     _, cursor = session.cursors.named()[-1]
-    return Result(result.tag, columns=cursor.columns, batches=cursor.batches)
+    return Result(result.tag, columns=cursor.columns, batches=cursor.batches, notices=result.notices)
 
 
 def _record(session: SessionState, transaction: OpenTransaction, step: Ran, plan: Plan, result: Result) -> None:
@@ -270,7 +273,7 @@ def _record(session: SessionState, transaction: OpenTransaction, step: Ran, plan
     is_plain_read = isinstance(plan, QueryPlan) and not plan.has_effects
     if is_plain_read and transaction.txn.isolation is Isolation.READ_COMMITTED and not journal.has_statements:
         return  # it has a snapshot of its own, and cannot rely on a lock of the transaction
-    outcome.columns, outcome.row_count = result.columns, result.row_count
+    outcome.columns, outcome.row_count, outcome.notices = result.columns, result.row_count, result.notices
     if result.rows is not None:
         outcome.rows = tuple(result.rows)
     elif batches is not None:

@@ -118,16 +118,24 @@ class SessionTransactions:
             raise
 
     async def run_alone(
-        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], job: TransactionJob | None = None
+        self,
+        session: SessionState,
+        statement: ParsedStatement,
+        parameters: Sequence[Parameter],
+        job: TransactionJob | None = None,
+        *,
+        calls: CallRecord | None = None,
     ) -> Result:
         """Run a statement that both changes the catalogue and writes rows in a transaction of its own.  Raises SqlErrors.
 
         If others disturb it, the next attempt first closes the tables that it changes, so that it cannot fail again and again.
+        calls: of an attempt outside a block, whose values of sequences it uses.
         """
         closed: Sequence[TableDescriptor] = ()
+        calls = calls or CallRecord()
         for attempt in range(1, ALONE_ATTEMPTS_MAX + 1):
             transaction = self.begin(session, is_implicit=False)
-            transaction.is_alone, transaction.job = True, job
+            transaction.is_alone, transaction.job, transaction.calls = True, job, calls
             # The fence belongs to this transaction, so the statement must not be repeated in another one.
             if closed:
                 transaction.journal.close()
@@ -137,7 +145,7 @@ class SessionTransactions:
                     assert result is not None, "nothing that must be alone"
                     if job is not None:
                         job.end(transaction.txn)
-                    await self._commit(session)
+                    await self.commit(session)
                 return result
             except SerializationError:
                 if attempt == ALONE_ATTEMPTS_MAX or session.inputs.is_spent:
@@ -145,6 +153,7 @@ class SessionTransactions:
             finally:
                 await self.end(session)
             session.locks.undo_attempt()
+            calls.restart_transaction()
             closed = closed if transaction.draft is None else transaction.draft.fenced(is_alone=False)
             await trio.sleep(PAUSE_SECONDS * attempt)
         raise AssertionError("the last attempt raises or returns")
@@ -162,7 +171,7 @@ class SessionTransactions:
             result = await self._run_within(session, statement, parameters)
             if transaction.deferred_keys or transaction.txn.channel_commands is not None:
                 return None
-            await self._commit(session)
+            await self.commit(session)
             return result
         except (UnknownOutcomeError, CannotConnectNowError):
             raise
@@ -194,7 +203,7 @@ class SessionTransactions:
                 check_reads_only(statement, session)
             if must_be_alone(change):
                 _refuse_change(change, transaction)
-                await self._commit(session)
+                await self.commit(session)
                 return None
         if statement.as_of is not None:
             raise FeatureNotSupportedError(
@@ -226,7 +235,7 @@ class SessionTransactions:
             catalogs.release(present := catalogs.acquire_nowait() or await catalogs.acquire())
             if present.version != transaction.rights_version:
                 transaction.use_rights_of(present)
-        transaction.calls, renewals = CallRecord(), 0
+        transaction.calls, renewals = transaction.calls if transaction.is_alone and not transaction.has_queried else CallRecord(), 0
         while True:
             began = self._services.clock()
             mark = transaction.txn.savepoint(is_kept=False)
@@ -274,7 +283,7 @@ class SessionTransactions:
             case Verb.COMMIT:
                 if transaction is None:
                     return Result("COMMIT", notices=(_NOT_IN_PROGRESS,))
-                await self._commit(session)
+                await self.commit(session)
                 return Result("COMMIT")
             case Verb.ROLLBACK:
                 await self.end(session)
@@ -352,7 +361,8 @@ class SessionTransactions:
         if statement.read_only is not None:
             transaction.read_only = statement.read_only
 
-    async def _commit(self, session: SessionState) -> None:
+    async def commit(self, session: SessionState) -> None:
+        """Commit the open transaction.  Raises SqlErrors."""
         is_committed = False
         try:
             if session.cursors:

@@ -1,0 +1,101 @@
+"""Binds the variables of routines, which are parameters of their statements (`dsdb.sql.execute.routines.nested`).
+
+Invariants:
+- Only queries and changes of rows have variables, also within EXPLAIN, DECLARE, CALL and CREATE TABLE … AS.
+"""
+
+from collections.abc import Callable
+from typing import TypeAlias
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
+from dsdb.sql.bind.scalars.coerce import cast, coerce
+from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, position_of
+from dsdb.sql.parse.session.procedure_calls import CallStatement
+from dsdb.sql.types.sql_type import TEXT, SqlType
+
+VARIABLE = "variable"
+"""Key in the `meta` of a name that may be a variable: the number of its parameter, and the rule for conflicts with columns."""
+
+_Name: TypeAlias = tuple[str, ...]
+_replace = msgspec.structs.replace
+
+
+class Assigned(exp.Expression):
+    """A value that is converted to the type in its `meta`, as an assignment of PL/pgSQL does."""
+
+
+def mark_variables(
+    statement: ParsedStatement, is_variable: Callable[[_Name], bool], conflict: str
+) -> tuple[ParsedStatement, tuple[_Name, ...]]:
+    """Give each variable in a statement's tree a parameter.  Return the statement, and the variables by the order of these.
+
+    Raises UndefinedParameterError.
+    """
+    tree = statement.tree
+    if isinstance(tree, ExplainStatement):
+        inner, names = mark_variables(tree.statement, is_variable, conflict)
+        return _replace(statement, tree=_replace(tree, statement=inner), parameters=len(names)), names
+    if isinstance(tree, DeclareStatement):
+        inner, names = mark_variables(tree.query, is_variable, conflict)
+        return _replace(statement, tree=_replace(tree, query=inner), parameters=len(names)), names
+    part = tree.query if isinstance(tree, CallStatement) else tree.expression if isinstance(tree, exp.Create) else tree
+    if not isinstance(part, exp.Expr):
+        return statement, ()
+    numbers: dict[_Name, int] = {}
+    for node in list(part.find_all(exp.Column, exp.Parameter, bfs=False)):
+        if isinstance(node, exp.Parameter):
+            name: _Name = (f"${node.this.this}",)
+            if not is_variable(name):
+                raise UndefinedParameterError(f"there is no parameter {name[0]}", position=position_of(node))
+            node.this.set("this", str(numbers.setdefault(name, len(numbers) + 1)))
+        elif is_variable(name := tuple([each.name for each in node.parts])):
+            _mark(node, numbers.setdefault(name, len(numbers) + 1), conflict)
+    return _replace(statement, parameters=len(numbers)), tuple(numbers)
+
+
+def _mark(node: exp.Column, number: int, conflict: str) -> None:
+    if not isinstance(node.this, exp.Star):
+        node.meta[VARIABLE] = (number, conflict)
+        return
+    query = node.find_ancestor(exp.Select, exp.Update, exp.Delete)
+    if query is None or all(each.alias_or_name != node.table for each in query.find_all(exp.Table, exp.Subquery)):
+        node.replace(exp.Dot(this=exp.Paren(this=exp.Parameter(this=exp.Literal.number(number))), expression=exp.Star()))
+
+
+def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
+    """Bind a name that is marked as a variable; None if it means a column.  Raises AmbiguousColumnError."""
+    number, conflict = node.meta[VARIABLE]
+    parts = tuple([part.name for part in node.parts])
+    if conflict != "use_variable":
+        try:
+            binder.scope.resolve(parts, position_of(node))
+        except (UndefinedColumnError, UndefinedTableError):
+            pass
+        else:
+            if conflict == "use_column":
+                return None
+            detail = "It could refer to either a PL/pgSQL variable or a table column."
+            raise AmbiguousColumnError(f'column reference "{".".join(parts)}" is ambiguous', detail=detail, position=position_of(node))
+    return parameter_node(number, binder.context.parameters.get(number), binder.context.parameters)
+
+
+def assignment_query(target: SqlType) -> exp.Select:
+    """Return a query that converts its parameter to a type."""
+    node = Assigned(this=exp.Parameter(this=exp.Literal.number(1)))
+    node.meta["target"] = target
+    return exp.Select(expressions=[node])
+
+
+@rule(Assigned)
+def _bind_assigned(node: exp.Expr, binder: Binder) -> exp.Expr:
+    value, target = binder.bind(node.this), node.meta["target"]
+    try:
+        return coerce(value, target, CastContext.ASSIGNMENT)
+    except DatatypeMismatchError:
+        return cast(value if type_of(value) == TEXT else cast(value, TEXT, explicit=True), target, explicit=True)

@@ -1,0 +1,58 @@
+"""CALL and DO.
+
+Not here: the transactions of a procedure that commits (`procedure_run`).
+"""
+
+from typing import Any
+
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.execute.result import Result
+from dsdb.sql.execute.routines.invoke import call_routine
+from dsdb.sql.execute.routines.languages import check_body, language_named
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.parse.session.procedure_calls import DoStatement
+from dsdb.sql.types.sql_type import VOID
+
+BLOCK_NAME = "inline_code_block"
+"""The name of the procedure that DO runs, as PostgreSQL's errors have it."""
+
+
+class CallPlan:
+    """CALL.  Its result is a row of the procedure's output arguments, if it has any."""
+
+    is_writing = False
+    is_reading = True
+
+    async def run(self, execution: Execution) -> Any:
+        """Call the procedure."""
+        raise FeatureNotSupportedError("CALL is not supported")
+
+
+class DoPlan:
+    """DO: calls a procedure without arguments that is not in the catalogue."""
+
+    is_writing = False
+    is_reading = True
+
+    def __init__(self, statement: DoStatement, binder: StatementBinder) -> None:
+        language_named(statement.language)
+        if statement.language == "sql":
+            raise FeatureNotSupportedError('language "sql" does not support inline code execution')
+        self._routine = RoutineDescriptor(
+            routine_id=0,
+            database_id=binder.database.database_id,
+            name=BLOCK_NAME,
+            arguments=(),
+            result=VOID,
+            language=statement.language,
+            body=statement.body,
+            is_procedure=True,
+        )
+
+    async def run(self, execution: Execution) -> Result:
+        """Run the block.  The check also refuses a language that the user may not use."""
+        await check_body(self._routine, execution)
+        await call_routine(execution, RoutineCall(self._routine, (), VOID), ())
+        return Result("DO")

@@ -1,0 +1,158 @@
+"""One call of a routine: all that the compiled body of any language can do.
+
+Invariants:
+- A function that is not VOLATILE only reads, and sees the rows as the calling statement does.
+- No handler of a routine catches a conflict or a cancellation: the statement or its transaction is repeated, or fails.
+"""
+
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Protocol, cast
+
+import msgspec
+
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.errors import SerializationError, SqlError
+from dsdb.sql.errors.routine_calls import InvalidTransactionTerminationError
+from dsdb.sql.execute.client_inputs import NO_INPUTS, StatementInputs
+from dsdb.sql.execute.operators.run import ALL
+from dsdb.sql.execute.result import Notice, Parameter, Result
+from dsdb.sql.execute.routines.nested import NestedStatement, assignment_to
+from dsdb.sql.execute.routines.nesting import Nesting
+from dsdb.sql.execute.routines.pauses import leave_catalog, yield_now
+from dsdb.sql.execute.routines.subtransactions import subtransaction
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Datum
+
+NOTICES_MAX = 100_000
+"""Notices of one statement.  They wait in memory until it ends; further ones are dropped."""
+WORK_MAX = 200
+"""Other tasks run after so many turns of loops, which take about a millisecond."""
+TURNS_WITH_CATALOG_MAX = 10_000
+"""After so many turns of loops a statement releases the catalogue, so that it delays no schema change."""
+
+_TOO_MANY_NOTICES = Notice(f"the statement has sent {NOTICES_MAX} notices, so further ones are dropped", "01000", "WARNING")
+
+
+class TriggerEvent(msgspec.Struct, frozen=True, kw_only=True):
+    """Why a trigger's function is called.
+
+    when: BEFORE, AFTER or INSTEAD OF; level: ROW or STATEMENT; operation: INSERT, UPDATE, DELETE or TRUNCATE; schema: of the table.
+    """
+
+    name: str
+    when: str
+    level: str
+    operation: str
+    table: TableDescriptor
+    schema: str
+    arguments: tuple[str, ...]
+    row_type: SqlType
+    old: Row | None = None
+    new: Row | None = None
+    transition_tables: Mapping[str, Sequence[Row]] = {}
+
+
+class NestedRunner(Protocol):
+    """Runs nested statements (implemented by `runner`)."""
+
+    async def run(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter], wanted: int) -> Result:
+        """See `Frame.run`."""
+
+    def parts(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter]) -> AsyncGenerator[Result, None]:
+        """See `Frame.parts`."""
+
+    def evaluate_nowait(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
+        """See `Frame.evaluate_nowait`."""
+
+
+class Frame(msgspec.Struct, eq=False):
+    """One call of a routine.  execution: of the calling statement; inputs: tables that its statements can read by their names."""
+
+    execution: Execution
+    nesting: Nesting
+    call: RoutineCall
+    trigger: TriggerEvent | None = None
+    inputs: StatementInputs = NO_INPUTS
+
+    @property
+    def is_volatile(self) -> bool:
+        """Whether its statements may write, and see the writes of the calling statement."""
+        return self.call.routine.volatility == "v"
+
+    @property
+    def _runner(self) -> NestedRunner:
+        return cast(NestedRunner, self.execution.services.nested)
+
+    async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL) -> Result:
+        """Run a statement.  If it has rows, the result has `rows`: all, or at least as many as are wanted.  Raises SqlErrors."""
+        return await self._runner.run(self, statement, parameters, wanted)
+
+    def parts(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> AsyncGenerator[Result, None]:
+        """Run a statement to its end, then yield its result with a part of the rows at a time; at least once.  Close the generator.
+
+        Many rows wait in Arrow form, in a file if need be.  The caller may run statements, and commit, between two parts.
+        """
+        return self._runner.parts(self, statement, parameters)
+
+    def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
+        """Return the type and the value of `SELECT expression`; None if it takes `run`: for a table, a call, or a large value."""
+        return self._runner.evaluate_nowait(self, statement, parameters)
+
+    async def evaluate(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum]:
+        """Return the type and the value of a query of one column and at most one row.  Raises SqlErrors."""
+        found = self._runner.evaluate_nowait(self, statement, parameters)
+        if found is not None:
+            return found
+        result = await self.run(statement, parameters, 1)
+        return result.columns[0].type, result.rows[0][0] if result.rows else None
+
+    async def convert(self, value: Datum, source: SqlType, target: SqlType) -> Datum:
+        """Convert a value by an assignment cast, or else through its text, and check the constraints of a domain.  Raises SqlErrors."""
+        if source == target or (value is None and target.domain is None):
+            return value
+        return (await self.evaluate(assignment_to(target), (Parameter(source, value),)))[1]
+
+    def binder(self) -> StatementBinder:
+        """Return a binder for names in the present catalogue."""
+        return StatementBinder(self.execution.root.catalog, self.execution.session, (), 0)
+
+    def subtransaction(self) -> AbstractAsyncContextManager[None]:
+        """Undo all that the statements within have done if a SqlError ends it.  Any exception goes on."""
+        return subtransaction(self.execution, self.nesting)
+
+    async def end_transaction(self, *, commit: bool, chain: bool = False) -> None:
+        """Commit or roll back, and begin the next transaction.  Raises InvalidTransactionTerminationError, and the errors of COMMIT."""
+        nesting = self.nesting
+        if nesting.control is None or nesting.atomic:
+            raise InvalidTransactionTerminationError("invalid transaction termination")
+        if nesting.subtransactions:
+            raise InvalidTransactionTerminationError(f"cannot {'commit' if commit else 'roll back'} while a subtransaction is active")
+        await nesting.control.end_transaction(commit=commit, chain=chain)
+        for execution in self.execution.outwards():
+            execution.take_transaction_of(self.execution.root)
+
+    def notice(self, notice: Notice) -> None:
+        """Send a notice to the client when the outermost statement ends, unless client_min_messages hides it."""
+        notices = self.execution.notices
+        if len(notices) <= NOTICES_MAX and self.execution.session.shows(notice.severity):
+            notices.append(notice if len(notices) < NOTICES_MAX else _TOO_MANY_NOTICES)
+
+    async def pause(self) -> None:
+        """Count a turn of a loop, and let other tasks run now and then.  *Cancellation*: this is where a loop ends."""
+        nesting = self.nesting
+        nesting.work += 1
+        nesting.turns += 1
+        if nesting.work >= WORK_MAX:
+            await yield_now(nesting)
+            if nesting.turns >= TURNS_WITH_CATALOG_MAX and not nesting.has_left_catalog:
+                await leave_catalog(self.execution.root, nesting)
+
+
+def is_catchable(error: SqlError) -> bool:
+    """Tell whether a routine's handler may catch an error.  After a conflict or a lost node the transaction cannot go on."""
+    return not isinstance(error, SerializationError) and type(error).sqlstate[:2] not in ("08", "57") and type(error).sqlstate != "40003"

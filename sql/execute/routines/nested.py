@@ -1,0 +1,70 @@
+"""The statements in the body of a routine, with its variables as their parameters.
+
+    SELECT a FROM t WHERE b = x + new.c      ─▶      SELECT a FROM t WHERE b = $1 + $2      variables: (x,), (new, c)
+
+A name stays in the tree, with the number of its parameter, because only the binder knows whether it is also a column.
+
+Invariants:
+- Statements share plans only if they have the same text and the same variables.
+"""
+
+from collections.abc import Callable
+from functools import lru_cache
+from typing import TypeAlias
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.scalars.variables import assignment_query, mark_variables
+from dsdb.sql.bind.statements.effects import catalog_change
+from dsdb.sql.parse.parser import ParsedStatement, parse_general
+from dsdb.sql.types.sql_type import SqlType
+
+VariableName: TypeAlias = tuple[str, ...]
+"""A dotted name as it is written: ("x",), ("new", "id"), ("rec", "*"), ("$1",)."""
+
+ASSIGNMENTS_MAX = 1_024
+"""Size of the cache of `assignment_to`."""
+
+
+class NestedStatement(msgspec.Struct, frozen=True):
+    """A statement of a routine.  variables: the names whose values are its parameters, in their order."""
+
+    parsed: ParsedStatement
+    variables: tuple[VariableName, ...]
+
+    @property
+    def text(self) -> str:
+        """Its text, with the names of the variables."""
+        return self.parsed.text
+
+    @property
+    def is_query(self) -> bool:
+        """Whether it is a SELECT, VALUES or TABLE."""
+        return isinstance(self.parsed.tree, exp.Query | exp.Values)
+
+    @property
+    def changes_catalog(self) -> bool:
+        """Whether it is a schema change."""
+        return catalog_change(self.parsed) is not None
+
+
+def nested_statements(text: str, *, is_variable: Callable[[VariableName], bool], conflict: str = "error") -> tuple[NestedStatement, ...]:
+    """Parse the statements of a text.  Raises as `parse_statements` does, and UndefinedParameterError.
+
+    conflict: the meaning of a name that is both a variable and a column: `error`, `use_variable` or `use_column`.
+    """
+    return tuple([nested_statement(parsed, is_variable, conflict) for parsed in parse_general(text)])
+
+
+def nested_statement(parsed: ParsedStatement, is_variable: Callable[[VariableName], bool], conflict: str = "error") -> NestedStatement:
+    """Do the same as `nested_statements` for a parsed statement, whose tree this changes."""
+    marked, variables = mark_variables(parsed, is_variable, conflict)
+    return NestedStatement(msgspec.structs.replace(marked, key=(parsed.text, variables, conflict)), variables)
+
+
+@lru_cache(maxsize=ASSIGNMENTS_MAX)
+def assignment_to(target: SqlType) -> NestedStatement:
+    """Return the query that converts its parameter as PL/pgSQL does: by an assignment cast, or else through its text."""
+    parsed = ParsedStatement(text=f"SELECT $1::{target}", tree=assignment_query(target), parameters=1, key=("assignment", target))
+    return NestedStatement(parsed, (("$1",),))

@@ -1,0 +1,41 @@
+"""What the routines of one client's statement, and their nested statements, have in common."""
+
+from typing import Protocol
+
+import msgspec
+
+
+class TransactionControl(Protocol):
+    """Ends the transactions of a procedure (implemented by `procedure_run`)."""
+
+    async def end_transaction(self, *, commit: bool, chain: bool) -> None:
+        """Commit or roll back, and begin the next transaction.  chain: with the same level and access mode.  Raises SqlErrors."""
+
+
+class Nesting(msgspec.Struct, eq=False):
+    """Belongs to the outermost statement of an attempt."""
+
+    control: TransactionControl | None = None
+    """None unless the statement is CALL or DO outside a transaction block."""
+    depth: int = 0
+    """Number of calls in progress."""
+    atomic: int = 0
+    """Number of those that must not end the transaction: functions, and procedures with SECURITY DEFINER or SET."""
+    subtransactions: int = 0
+    trigger_depth: int = 0
+    security_definers: int = 0
+    work: int = 0
+    """Work since other tasks have last run, in turns of a loop."""
+    turns: int = 0
+    """Turns of all loops."""
+    has_left_catalog: bool = False
+    """Whether the statement has released the catalogue, after checking that the lease covers its read timestamp."""
+    has_newer_reads: bool = False
+    """Whether nested statements have read at later timestamps than that."""
+    is_writing: bool = False
+    tables: set[int] = set()
+    """Ids of the tables in the nested statements."""
+
+    def begin_transaction(self) -> None:
+        """Forget what the statements of an ended transaction have done."""
+        self.has_newer_reads, self.is_writing, self.tables = False, False, set()

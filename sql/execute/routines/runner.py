@@ -1,0 +1,287 @@
+"""Runs the statements of routines in the transaction of the client's statement, with plans from the node's cache.
+
+    frame ─▶ plan ▸ may it run here? ▸ an Execution of its own ▸ plan.run ▸ the statement's end ▸ tell the outermost statement
+
+Outside a transaction block only queries run.  For any other statement the client's statement starts again in a block of its own.
+
+Invariants:
+- A nested statement sees the writes of all earlier ones.  Under READ COMMITTED it has a snapshot of its own (rule 47).
+- It is checked as a client's statement is: rights, read-only transactions, table locks, foreign keys, the audit log.
+- It does not change the structure of a table that a statement around it is using.
+- A statement that a replay cannot repeat closes the transaction's journal.
+"""
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing, nullcontext
+from copy import copy
+
+import pyarrow as pa
+
+from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
+from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, is_always_serializable, may_use_rows, must_be_alone
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError
+from dsdb.sql.errors.routine_calls import TableInUseError
+from dsdb.sql.execute.attempt import enter_tables, finish_statement
+from dsdb.sql.execute.audited import note_failure, note_statement
+from dsdb.sql.execute.notifications.statements import ChannelPlan
+from dsdb.sql.execute.pg_catalog.reader import StatementReader
+from dsdb.sql.execute.plan_cache import CachedPlan
+from dsdb.sql.execute.planning import StatementPlanner
+from dsdb.sql.execute.port_failures import finish_error, to_sql_error
+from dsdb.sql.execute.prepared.execute import CALLS, resolve_execute
+from dsdb.sql.execute.query.engine_runs import row_parts, table_of
+from dsdb.sql.execute.query.query_plan import QueryPlan
+from dsdb.sql.execute.result import Parameter, Result, value_of_parameter
+from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
+from dsdb.sql.execute.routines.frame import WORK_MAX, Frame
+from dsdb.sql.execute.routines.nested import NestedStatement
+from dsdb.sql.execute.routines.pauses import commits_with_catalog, leave_catalog, yield_now
+from dsdb.sql.execute.routines.subtransactions import InnerSavepoint
+from dsdb.sql.execute.services import BlockNeededError, Execution, Plan
+from dsdb.sql.execute.transactions.statement_snapshots import RUNS_MAX
+from dsdb.sql.memory_budget import HeldRows
+from dsdb.sql.parse.copy_statement import CopyStatement
+from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
+from dsdb.sql.parse.session.settings import ShowStatement
+from dsdb.sql.parse.transaction_statements import TransactionStatement
+from dsdb.sql.parse.transfer.import_statement import ImportStatement
+from dsdb.sql.ports import Isolation, RowLockedError, StatementRetryError
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.worker_thread import are_heavy, is_statement_heavy, mark_statement
+from dsdb.storage.datum import Datum
+
+STATEMENT_WORK = 25
+"""The work of a statement, in turns of a loop."""
+
+_REPLAYED = (QueryPlan, ChannelPlan, CallPlan, DoPlan)
+"""Plans whose only effects are writes of the transaction, recorded calls, and those of their own nested statements."""
+
+
+class NestedStatements:
+    """Implements `NestedRunner` for a node."""
+
+    def __init__(self, planner: StatementPlanner) -> None:
+        self._planner = planner
+
+    def evaluate_nowait(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
+        """See `Frame.evaluate_nowait`."""
+        execution = frame.execution
+        session = execution.session
+        inputs, session.inputs = session.inputs, frame.inputs
+        try:
+            cached = self._planner.plan(session, statement.parsed, parameters, (execution.outermost or execution).catalog)
+            plan = cached.plan
+            if type(plan) is not QueryPlan or plan.scalar is None:
+                return None
+            values = cached.values(parameters, session.now, session.caller.number)
+            return None if are_heavy(values) else (plan.columns[0].type, plan.scalar((), values))
+        except SqlError as error:
+            error.position = None
+            raise
+        finally:
+            session.inputs = inputs
+
+    async def run(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int) -> Result:
+        """See `Frame.run`."""
+        result, found = await self._run(frame, statement.parsed, parameters)
+        if found is not None:
+            rows: HeldRows[Row] = HeldRows("the rows of a function's statement need")
+            async with aclosing(row_parts(found.slice(0, min(wanted, len(found))), result.columns)) as parts:
+                async for part in parts:
+                    rows.take(part)
+            result.rows = rows
+        return result
+
+    async def parts(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> AsyncGenerator[Result, None]:
+        """See `Frame.parts`."""
+        result, found = await self._run(frame, statement.parsed, parameters)
+        if found is None or not len(found):
+            result.rows = result.rows if found is None else []
+            yield result
+            return
+        async with aclosing(row_parts(found, result.columns)) as parts:
+            del found
+            async for part in parts:
+                yield Result(result.tag, result.columns, part, row_count=result.row_count)
+
+    async def _run(self, frame: Frame, statement: ParsedStatement, parameters: Sequence[Parameter]) -> tuple[Result, pa.Table | None]:
+        """Run a statement to its end.  Return its result, and its rows as a table if the result does not have them."""
+        execution, nesting = frame.execution, frame.nesting
+        session, root = execution.session, execution.root
+        nesting.work += STATEMENT_WORK
+        if nesting.work >= WORK_MAX:
+            await yield_now(nesting)
+        of_caller = session.inputs, session.next_runs, is_statement_heavy()
+        session.inputs, session.next_runs = frame.inputs, ()
+        try:
+            if isinstance(statement.tree, CALLS) and (call := await resolve_execute(root.services, session, statement, parameters)):
+                statement, parameters = call.statement, call.parameters
+            _check_allowed(statement, frame)
+            if not nesting.has_left_catalog and (root.is_in_block or not commits_with_catalog(root)):
+                await leave_catalog(root, nesting)
+            cached = self._planner.known_plan(session, statement, parameters, root.catalog)
+            cached = cached or await self._planner.plan_in_thread(session, statement, parameters, root.catalog)
+            await _prepare_transaction(statement, cached, frame)
+            if not frame.is_volatile or root.txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
+                return await _run_once(statement, cached, parameters, frame)
+            return await _run_at_own_snapshot(statement, cached, parameters, frame)
+        except RowLockedError as error:
+            raise to_sql_error(error, root.catalog, execution.access) from error
+        except SqlError as error:
+            error.position = None
+            finish_error(error, root.catalog, execution.access)
+            if root.services.audit is not None and root.services.audit.is_on and not root.is_replay and error.context is None:
+                note_failure(root.services.audit, execution, statement, error)
+            raise
+        finally:
+            session.inputs, session.next_runs = of_caller[:2]
+            mark_statement(of_caller[2])
+
+
+def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:
+    """Refuse a statement that no routine can run, or not this one."""
+    tree, session, change = statement.tree, frame.execution.session, catalog_change(statement)
+    if isinstance(tree, TransactionStatement):
+        raise FeatureNotSupportedError(f"{tree.tag} is not allowed in a function", hint="Use a block with an EXCEPTION clause instead.")
+    if isinstance(tree, CopyStatement | ImportStatement):
+        raise FeatureNotSupportedError("cannot COPY to/from client in a function")
+    if statement.as_of is not None:
+        raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a function", hint="Give it to the calling statement.")
+    if change is not None and must_be_alone(change):
+        raise ActiveTransactionError(f"{change} cannot be executed from a function")
+    if session.reads_past or (session.read_only if session.transaction is None else session.transaction.read_only):
+        check_reads_only(statement, session)
+
+
+def _check_only_reads(statement: ParsedStatement, plan: Plan) -> None:
+    """Refuse a statement of a function that is not VOLATILE, unless it only reads."""
+    if isinstance(plan, QueryPlan) and not plan.is_writing:
+        if not plan.is_locking:
+            return
+        what = "SELECT FOR UPDATE"
+    elif plan.is_writing or catalog_change(statement) or isinstance(plan, CallPlan | DoPlan | ChannelPlan):
+        what = catalog_change(statement) or statement.text.split(None, 1)[0].upper()
+    elif statement.text[:3].upper() == "SET":
+        what = "SET"
+    else:
+        return
+    raise FeatureNotSupportedError(f"{what} is not allowed in a non-volatile function")
+
+
+async def _prepare_transaction(statement: ParsedStatement, cached: CachedPlan, frame: Frame) -> None:
+    """Make the transaction ready for a statement.  Raises BlockNeededError if there must be a block, and there is none."""
+    nesting, root, plan = frame.nesting, frame.execution.root, cached.plan
+    session, transaction = root.session, root.session.transaction
+    if not frame.is_volatile:
+        _check_only_reads(statement, plan)
+    if session.reads_past and plan.is_writing:
+        raise ReadOnlyTransactionError("cannot change rows in a statement AS OF SYSTEM TIME")
+    reads_after_locks = session.locks.is_newer_than_reads and nesting.has_left_catalog and may_use_rows(statement)
+    if transaction is None:
+        is_query = type(plan) is QueryPlan and not plan.is_locking and (nesting.has_left_catalog or not plan.has_effects)
+        if not session.reads_past and (not is_query or reads_after_locks):
+            raise BlockNeededError
+        if not is_query:
+            raise FeatureNotSupportedError("a function can only run queries in a statement AS OF SYSTEM TIME")
+        return
+    if not isinstance(plan, _REPLAYED) and not isinstance(statement.tree, ShowStatement):
+        transaction.journal.close()
+    if session.cursors:
+        await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))
+    if root.services.catalogs.is_old:
+        # The statement's end compares its catalogue with the node's, which must be the present one.
+        await root.services.catalogs.renew()
+    if reads_after_locks:
+        if transaction.txn.isolation is Isolation.SERIALIZABLE and not transaction.is_historical:
+            await transaction.txn.advance()
+            nesting.has_newer_reads = True
+        session.locks.is_newer_than_reads = False
+    transaction.note_statement(statement)
+
+
+async def _run_at_own_snapshot(
+    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame
+) -> tuple[Result, pa.Table | None]:
+    """Under READ COMMITTED: run a statement at a new snapshot, and again if a row changes under it."""
+    root = frame.execution.root
+    if not root.is_in_block and cached.tables and not root.session.reads_past:
+        # Only a block checks its catalogue again after reads at later timestamps.
+        raise BlockNeededError
+    frame.nesting.has_newer_reads = True
+    savepoint, notices, runs = InnerSavepoint(frame.execution), len(root.notices), 0
+    locks = root.session.locks.changes
+    try:
+        while True:
+            runs += 1
+            try:
+                with root.whole_txn.nested_statement():
+                    return await _run_once(statement, cached, parameters, frame)
+            except StatementRetryError:
+                # Only a new run of the outermost statement can undo locks of the session.
+                if runs == RUNS_MAX or locks != root.session.locks.changes:
+                    raise
+                await savepoint.roll_back(keeps_locks=True)
+                del root.notices[notices:]
+    finally:
+        savepoint.release()
+
+
+async def _run_once(
+    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame
+) -> tuple[Result, pa.Table | None]:
+    caller, nesting, plan = frame.execution, frame.nesting, cached.plan
+    root, session = caller.root, caller.session
+    execution, before = _execution_within(caller, frame.is_volatile), root.catalog
+    execution.text, execution.tables, execution.plan = statement.text, cached.tables, plan
+    execution.parameters = cached.values(parameters, session.now, session.caller.number)
+    mark_statement(cached.is_long or are_heavy(list(map(value_of_parameter, parameters))))
+    nesting.tables |= cached.tables
+    nesting.is_writing |= plan.is_writing
+    if not session.reads_past:
+        session.locks.of_transaction.update(cached.locks)
+    await enter_tables(cached, execution)
+    reader, session.caller.reader = session.caller.reader, StatementReader(execution)
+    formats = enter_formats(session.settings.formats)
+    try:
+        with execution.txn.checked() if execution.is_weak and is_always_serializable(statement) else nullcontext():
+            result = await plan.run(execution)
+            found = None if result.batches is None else await table_of(result, execution)
+            await finish_statement(cached, execution)
+    finally:
+        leave_formats(formats)
+        session.caller.reader = reader
+        root.has_locked |= execution.has_locked
+    if found is not None:
+        result.batches, result.row_count = None, len(found)
+    if execution.catalog is not before and not isinstance(plan, CallPlan | DoPlan):
+        _check_unused(caller, before, execution.catalog, statement)
+        caller.use_draft(execution.draft, execution.catalog)
+        session.caller.reader = StatementReader(caller)
+    if root.services.audit is not None and root.services.audit.is_on and not root.is_replay:
+        note_statement(root.services.audit, execution, statement, cached.tables)
+    for notice in result.notices:
+        frame.notice(notice)
+    return result, found
+
+
+def _execution_within(caller: Execution, is_volatile: bool) -> Execution:
+    """Return the execution of a nested statement.  It shares the notices and the written tables with its caller."""
+    root, execution = caller.root, copy(caller)
+    execution.outermost, execution.caller = root, caller
+    execution.txn = root.whole_txn if is_volatile else caller.txn
+    execution.catalog, execution.draft = root.catalog, root.draft
+    execution.holds_catalog = execution.is_alone = execution.has_locked = False
+    execution.forget_statement()
+    return execution
+
+
+def _check_unused(caller: Execution, before: Catalog, after: Catalog, statement: ParsedStatement) -> None:
+    """Refuse a schema change of a table that a running statement reads or writes, because its plan has the old structure."""
+    for table_id in sorted({table_id for execution in caller.outwards() for table_id in execution.tables}):
+        old, new = before.table_by_id(table_id), after.table_by_id(table_id)
+        if old is not None and (new is None or (old.columns, old.primary, old.indexes) != (new.columns, new.primary, new.indexes)):
+            what = (catalog_change(statement) or "change").replace("TRUNCATE TABLE", "TRUNCATE")
+            raise TableInUseError(f'cannot {what} "{old.name}" because it is being used by active queries in this session')
