@@ -16,8 +16,9 @@ from datetime import UTC
 from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.errors import DatabaseError
-from dsdb.driver.values import Loader, Shape, shape_of
+from dsdb.driver.values import Loader, Shape, python_error, shape_of
 from dsdb.protocol.messages import Batch, Column, Complete, Rows, Schema, ServerMessage
+from dsdb.sql.errors import SqlError
 from dsdb.sql.types.sql_type import TypeName
 
 if TYPE_CHECKING:
@@ -173,7 +174,10 @@ def loaded_rows(shape: Shape, batch: "pa.RecordBatch") -> list[tuple[Any, ...]]:
     if not shape.columns:
         return [()] * batch.num_rows
     loaders = shape.loaders or [None] * len(shape.columns)
-    return list(zip(*[_loaded_column(*column) for column in zip(shape.columns, batch.columns, loaders)]))
+    try:
+        return list(zip(*[_loaded_column(*column) for column in zip(shape.columns, batch.columns, loaders)]))
+    except SqlError as error:
+        raise python_error(error) from None
 
 
 def _loaded_column(column: Column, array: "pa.Array", loader: Loader | None) -> Sequence[Any]:

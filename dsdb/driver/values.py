@@ -11,112 +11,27 @@
 A value that Python's type cannot hold, such as infinity, a year after 9999 or the time 24:00, raises DataError.
 """
 
-import datetime
-import decimal
-import json
-import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, TypeAlias
 
 from dsdb.driver.errors import DataError
 from dsdb.protocol.messages import Column, decode_columns
-from dsdb.sql.types.record_format import row_function
+from dsdb.sql.errors import SqlError
 from dsdb.sql.types.sql_type import SqlType, TypeName
-from dsdb.sql.types.time_format import format_date, format_timestamp
-from dsdb.storage.datum import MONTH_DAYS
 
 Loader: TypeAlias = Callable[[Any], Any]
 Description: TypeAlias = tuple[tuple[str, TypeName, None, int | None, int | None, int | None, None], ...]
 
-_EPOCH_ORDINAL = datetime.date(1970, 1, 1).toordinal()
-_EPOCH = datetime.datetime(1970, 1, 1)
-_EPOCH_UTC = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 _SHAPES_CACHED_MAX = 1_024
-YEAR_DAYS = 365
-"""Days of a year in an interval, as in PostgreSQL's drivers."""
-
-
-def _load_date(value: int) -> datetime.date:
-    try:
-        return datetime.date.fromordinal(value + _EPOCH_ORDINAL)
-    except (ValueError, OverflowError):
-        raise _out_of_range("date", format_date(value)) from None
-
-
-def _load_time(value: int) -> datetime.time:
-    seconds, microsecond = divmod(value, 1_000_000)
-    minutes, second = divmod(seconds, 60)
-    try:
-        return datetime.time(minutes // 60, minutes % 60, second, microsecond)
-    except ValueError:
-        raise _out_of_range("time", "24:00:00") from None
-
-
-def _load_timestamp(value: int) -> datetime.datetime:
-    try:
-        return _EPOCH + datetime.timedelta(microseconds=value)
-    except OverflowError:
-        raise _out_of_range("timestamp", format_timestamp(value, with_zone=False)) from None
-
-
-def _load_timestamptz(value: int) -> datetime.datetime:
-    try:
-        return _EPOCH_UTC + datetime.timedelta(microseconds=value)
-    except OverflowError:
-        raise _out_of_range("timestamp with time zone", format_timestamp(value, with_zone=True)) from None
-
-
-def _load_interval(value: Sequence[int]) -> datetime.timedelta:
-    all_months, days, microseconds = value
-    years = int(all_months / 12)
-    months = all_months - 12 * years
-    try:
-        return datetime.timedelta(days=years * YEAR_DAYS + months * MONTH_DAYS + days, microseconds=microseconds)
-    except OverflowError:
-        raise _out_of_range("interval", f"{all_months} months {days} days {microseconds} microseconds") from None
-
-
-def _load_uuid(value: bytes) -> uuid.UUID:
-    return uuid.UUID(bytes=value)
-
-
-def _out_of_range(what: str, value: str) -> DataError:
-    return DataError(
-        f"the {what} {value} is outside what Python's type holds", sqlstate="22008", hint="Cast it to text, or fetch it as Arrow."
-    )
-
-
-_LOADERS: dict[TypeName, Loader] = {
-    TypeName.DECIMAL: decimal.Decimal,
-    TypeName.DATE: _load_date,
-    TypeName.TIME: _load_time,
-    TypeName.TIMESTAMP: _load_timestamp,
-    TypeName.TIMESTAMPTZ: _load_timestamptz,
-    TypeName.INTERVAL: _load_interval,
-    TypeName.UUID: _load_uuid,
-    TypeName.JSON: json.loads,
-    TypeName.JSONB: json.loads,
-}
 
 
 def _digits(type_: SqlType) -> tuple[int | None, int | None]:
     return (type_.precision, type_.scale) if type_.precision is not None else (None, None)
 
 
-def loader_of(type_: SqlType) -> Loader | None:
-    """Return the conversion of a type's wire values; None if they are Python values already."""
-    if type_.labels is not None:
-        return type_.labels.label
-    if type_.is_row:
-        return row_function(type_, _field_loader, lambda _, items: tuple(items))
-    if type_.element is None:
-        return _LOADERS.get(type_.name)
-    load = loader_of(type_.element)
-    return None if load is None else lambda items: [None if item is None else load(item) for item in items]
-
-
-def _field_loader(type_: SqlType) -> Loader | None:
-    return loader_of(type_) or (list if type_.is_array else None)
+def python_error(error: SqlError) -> DataError:
+    """Return the driver's error for a value that a loader refuses."""
+    return DataError(error.message, sqlstate=error.sqlstate, hint=error.hint)
 
 
 class Shape:
@@ -133,7 +48,7 @@ class Shape:
         self.description: Description = tuple(
             (column.name, column.type.name, None, column.type.length, *_digits(column.type), None) for column in columns
         )
-        loaders = [loader_of(column.type) for column in columns]
+        loaders = [column.type.definition.loader(column.type) for column in columns]
         # None if no column needs a conversion.
         self.loaders: list[Loader | None] | None = loaders if any(loaders) else None
 
@@ -142,7 +57,10 @@ class Shape:
         loaders = self.loaders
         if loaders is None:
             return rows
-        return [tuple([value if value is None or loader is None else loader(value) for loader, value in zip(loaders, row)]) for row in rows]
+        try:
+            return [tuple([value if value is None or load is None else load(value) for load, value in zip(loaders, row)]) for row in rows]
+        except SqlError as error:
+            raise python_error(error) from None
 
 
 _shapes: dict[bytes, Shape] = {}

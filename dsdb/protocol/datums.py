@@ -20,9 +20,8 @@ from typing import Any
 
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.messages import Column
-from dsdb.sql.types.json_text import normalised, parse_json
 from dsdb.sql.types.record_format import shape_of
-from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
 from dsdb.storage.datum import DAY_MICROSECONDS, INT64_MAX, INT64_MIN, Datum, Kind
 from dsdb.storage.encoding.composite_codec import composite_decoder, encode_composite
 
@@ -31,9 +30,7 @@ DECIMAL_DIGITS_MAX = 20_000
 _INT32_MAX = 2**31 - 1
 
 ARRAY_BIT = 0x80
-_SQL_TYPES: dict[int, SqlType] = {
-    int(name): SqlType(name) for name in TypeName if name not in (TypeName.ARRAY, TypeName.ENUM, TypeName.RECORD)
-}
+_SQL_TYPES: dict[int, SqlType] = {int(name): SqlType(name) for name, each in DEFINITIONS.items() if not each.is_generic}
 _SQL_TYPES |= {number | ARRAY_BIT: array_of(sql_type) for number, sql_type in _SQL_TYPES.items()}
 
 
@@ -65,7 +62,7 @@ def column_datums(sql_type: SqlType, values: list[Any]) -> Sequence[Datum]:
         return values
     if classes == {float} and kind is Kind.FLOAT:
         return values
-    if classes == {str} and kind is Kind.TEXT and not sql_type.is_json and "\0" not in "".join(values):
+    if classes == {str} and sql_type.definition.takes_any_text and "\0" not in "".join(values):
         return values
     check = _PARAMETER_FORMS[sql_type.name] if sql_type.element is None else functools.partial(_parameter, sql_type)
     return [None if value is None else check(value) for value in values]
@@ -124,14 +121,6 @@ def _text(value: Any) -> str:
     return value
 
 
-def _json(value: Any) -> Datum:
-    return parse_json(_text(value))
-
-
-def _jsonb(value: Any) -> Datum:
-    return normalised(_text(value))
-
-
 def _decimal(value: Any) -> Datum:
     try:
         number = decimal.Decimal(value) if type(value) is str else None
@@ -171,9 +160,16 @@ _PARAMETER_KINDS: dict[Kind, Callable[[Any], Datum]] = {
     Kind.INTERVAL: _interval,
     Kind.UUID: _uuid,
 }
+
+
+def _parsed(sql_type: SqlType, value: Any) -> Datum:
+    return sql_type.definition.parse(_text(value), sql_type)
+
+
 _PARAMETER_FORMS: dict[TypeName, Callable[[Any], Datum]] = {
-    name: _PARAMETER_KINDS[SqlType(name).kind] for name in TypeName if SqlType(name).kind not in (Kind.ARRAY, Kind.ROW)
+    name: _PARAMETER_KINDS[each.kind] if each.kind is not Kind.TEXT or each.takes_any_text else functools.partial(_parsed, SqlType(name))
+    for name, each in DEFINITIONS.items()
+    if not each.is_generic
 }
-_PARAMETER_FORMS |= {TypeName.JSON: _json, TypeName.JSONB: _jsonb}
 
 _ROW_FORMS: dict[Kind, Callable[[Any], Datum]] = {Kind.DECIMAL: decimal.Decimal, Kind.INTERVAL: tuple}

@@ -2,37 +2,13 @@
 
 from dsdb.sql.functions.arrays import engine_array_to_text, engine_text_to_array
 from dsdb.sql.functions.casts import CAST_UDFS
-from dsdb.sql.functions.decimals import engine_name, precision_and_scale
-from dsdb.sql.functions.enums import engine_label, engine_number
 from dsdb.sql.functions.rows.general import ENGINE_ROW_CASTS
-from dsdb.sql.types.sql_type import NUMERIC, OBJECT_NAMES, TEXT, SqlType, TypeName, array_of
-
-_TEXTS = ("TEXT", "VARCHAR", "CHAR", "NAME", "INTERNAL_CHAR", "UNKNOWN", "BIT", "VARBIT", "JSON", "JSONB")
-_ENGINE_TYPES = {
-    TypeName.BOOL: "BOOLEAN",
-    TypeName.SMALLINT: "SMALLINT",
-    TypeName.INT: "INTEGER",
-    TypeName.BIGINT: "BIGINT",
-    TypeName.REAL: "FLOAT",
-    TypeName.DOUBLE: "DOUBLE",
-    TypeName.BYTEA: "BLOB",
-    TypeName.RECORD: "BLOB",
-    TypeName.DATE: "DATE",
-    TypeName.TIME: "TIME",
-    TypeName.TIMESTAMP: "TIMESTAMP",
-    TypeName.TIMESTAMPTZ: "TIMESTAMPTZ",
-    TypeName.INTERVAL: "INTERVAL",
-    TypeName.UUID: "UUID",
-    **dict.fromkeys((TypeName.OID, TypeName.ENUM, *OBJECT_NAMES), "BIGINT"),
-    **{TypeName[name]: "VARCHAR" for name in _TEXTS},
-}
+from dsdb.sql.types.sql_type import CASTS, NUMERIC, TEXT, VARBIT, SqlType, TypeName, array_of
 
 
 def engine_type(type_: SqlType) -> str:
     """Return the engine's name of a type.  A DECIMAL without precision is VARCHAR."""
-    if type_.element is not None:
-        return f"{engine_type(type_.element)}[]"
-    return engine_name(type_) if type_.name is TypeName.DECIMAL else _ENGINE_TYPES[type_.name]
+    return type_.definition.engine_type(type_)
 
 
 def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool = False) -> str:
@@ -47,10 +23,8 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
     if target.has_second_digits and source != target:
         unrounded = text if source.name is target.name else engine_cast(text, source, target.plain)
         return f'"py ROUND_SECONDS({target.name.name.lower()},int4)"({unrounded}, {target.scale})'
-    if target.labels is not None and source.is_text:
-        return engine_number(text, target)
-    if source.is_json and not target.is_text:
-        return _from_json(text, target)
+    if (cast := CASTS.get((source.name, target.name))) is not None and cast.engine is not None:
+        return engine_cast(cast.engine.format(text, udf=_udf(text, source, target)), target.plain, target, explicit=explicit)
     if NUMERIC in (source, target) and source != target:
         return _plain_cast(text, source, target, explicit)
     if source == target:
@@ -60,17 +34,7 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
     if target.is_bits:
         return _to_bits(text, source, target, explicit)
     if source.is_text:
-        return _from_text(text, source, target)
-    if source.is_bits:
-        return f"{CAST_UDFS[TypeName.BIT, target.name]}({text})"
-    if source.name is TypeName.TIMESTAMPTZ and target.name is TypeName.TIME:
-        text = f"CAST({text} AS TIMESTAMP)"
-    if target.name is TypeName.TIME and source.name in (TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ):
-        return f"(CASE WHEN isfinite({text}) THEN CAST({text} AS TIME) END)"
-    if target.name is TypeName.INTERVAL and source.name is TypeName.TIME:
-        return f"to_microseconds(epoch_us({text}))"
-    if target.name is TypeName.TIME and source.name is TypeName.INTERVAL:
-        return f"(TIME '00:00:00' + {text})"
+        return _from_text(text, target)
     if target.name is TypeName.DECIMAL and source.is_float:
         # Postgres keeps 15 significant digits (REAL: 6).  The engine's own cast would keep the double's inexact ones too.
         digits = 6 if source.name is TypeName.REAL else 15
@@ -102,19 +66,12 @@ def _array_cast(text: str, source: SqlType, target: SqlType, explicit: bool) -> 
     return text if item == "i" else f"list_transform({text}, lambda i: {item})"
 
 
-def _from_json(text: str, target: SqlType) -> str:
-    if target.is_json:
-        return f"{CAST_UDFS[TypeName.TEXT, TypeName.JSONB]}({text})" if target.name is TypeName.JSONB else text
-    value = f"{CAST_UDFS[TypeName.JSONB, target.name]}({text})"
-    return engine_cast(value, NUMERIC, target) if target.name is TypeName.DECIMAL else value
-
-
 def _to_bits(text: str, source: SqlType, target: SqlType, explicit: bool) -> str:
     length, is_fixed = target.length, target.name is TypeName.BIT
     if source.is_integer:
         sign, length = f"(CASE WHEN {text} < 0 THEN '1' ELSE '0' END)", length or 1
         return f"right(lpad(bin(CAST({text} AS BIGINT)), {max(length, 64)}, {sign}), {length})"
-    bits = text if source.is_bits else _from_text(text, source, SqlType(TypeName.VARBIT))
+    bits = text if source.is_bits else _from_text(text, VARBIT)
     if length is None or (source.length is not None and source.name is target.name and source.length == length):
         return bits
     if explicit:
@@ -143,56 +100,18 @@ def _plain_cast(text: str, source: SqlType, target: SqlType, explicit: bool) -> 
     return _narrowed(text, source, target) if target.is_float else f"CAST({text} AS {engine_type(target)})"
 
 
-_PLAIN_TEXTS = {
-    TypeName.SMALLINT: "[+-]?[0-9]{1,4}",
-    TypeName.INT: "[+-]?[0-9]{1,9}",
-    TypeName.BIGINT: "[+-]?[0-9]{1,18}",
-    TypeName.OID: "[0-9]{1,9}",
-    TypeName.DOUBLE: r"[+-]?[0-9]{1,15}(\.[0-9]{1,15})?",
-    TypeName.DECIMAL: r"[+-]?[0-9]{1,18}(\.[0-9]{1,18})?",
-    TypeName.DATE: "[1-9][0-9]{3}-[0-9]{2}-[0-9]{2}",
-    TypeName.TIMESTAMP: "[1-9][0-9]{3}-[0-9]{2}-[0-9]{2} [0-9]{2}:[0-9]{2}:[0-9]{2}",
-    TypeName.UUID: "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}",
-}
-"""Matches texts that the engine parses as Postgres does.  All others go to the slower Python parser."""
+def _udf(text: str, source: SqlType, target: SqlType) -> str:
+    """Print the call of a cast's Python function.  Types whose casts are always printed in full have none."""
+    name = CAST_UDFS.get((source.name, target.name))
+    return "" if name is None else f"{name}({text})"
 
 
-def _from_text(text: str, source: SqlType, target: SqlType) -> str:
-    udf = f"{CAST_UDFS[TypeName.TEXT, target.name]}({text})"
-    name = engine_type(target)
-    if target.name is TypeName.DECIMAL:
-        udf = f"CAST({udf} AS {name})"
-    if target.name is TypeName.BOOL:
-        return f"(CASE WHEN {text} IN ('t', 'f', 'true', 'false') THEN {text} IN ('t', 'true') ELSE {udf} END)"
-    plain = _PLAIN_TEXTS.get(target.name)
-    if plain is None:
-        return udf
-    cast = f"TRY_CAST({text} AS {name})"
-    return f"(CASE WHEN regexp_full_match({text}, '{plain}') AND {cast} IS NOT NULL THEN {cast} ELSE {udf} END)"
+def _from_text(text: str, target: SqlType) -> str:
+    return target.definition.engine_from_text(text, target, _udf(text, TEXT, target))
 
 
 def _as_text(text: str, source: SqlType) -> str:
-    if source.name is TypeName.CHAR:
-        return f"rtrim({text}, ' ')"
-    if source.is_text or source.name is TypeName.UNKNOWN:
-        return text
-    if source.name is TypeName.DECIMAL:
-        return f"CAST(CAST({text} AS DECIMAL(38,{precision_and_scale(source)[1]})) AS VARCHAR)"
-    if source.name is TypeName.BYTEA:
-        return f"('\\x' || lower(hex({text})))"
-    if source.labels is not None:
-        return engine_label(text, source)
-    if source.is_float:
-        # The engine and Postgres switch to exponents at different sizes.
-        is_plain = f"{text} = 0 OR abs({text}) BETWEEN 0.0001 AND 999999"
-        udf = f"{CAST_UDFS[source.name, TypeName.TEXT]}({text})"
-        return f"(CASE WHEN {is_plain} THEN regexp_replace(CAST({text} AS VARCHAR), '\\.0$', '') ELSE {udf} END)"
-    if source.name is TypeName.INTERVAL:
-        return f"{CAST_UDFS[source.name, TypeName.TEXT]}({text})"
-    if source.name in (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ):
-        # The engine prints (BC) after the date, Postgres prints BC at the end.
-        return f"regexp_replace(CAST({text} AS VARCHAR), '^(.*) \\(BC\\)(.*)$', '\\1\\2 BC')"
-    return f"CAST({text} AS VARCHAR)"
+    return source.definition.engine_to_text(text, source, _udf(text, source, TEXT))
 
 
 def _fit_length(text: str, source: SqlType, target: SqlType, explicit: bool) -> str:

@@ -27,11 +27,9 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.decimals import engine_distinct
 from dsdb.sql.functions.sort_keys import engine_sort_key
-from dsdb.sql.types.calendar import DATE_INFINITY, TIMESTAMP_INFINITY
 from dsdb.sql.types.sql_type import DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
-from dsdb.sql.types.text_format import format_text
+from dsdb.sql.types.text_format import render_constant as render_constant
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.composite_codec import encode_composite
 
 _DUCKDB = Dialect.get_or_raise("duckdb")
 _OVERFLOWING = frozenset({"+", "-", "*", "/", "exp", "degrees", "power", "pow", "^"})
@@ -157,46 +155,6 @@ def _generic(node: exp.Expr) -> str:
         else:
             copied.set(key, value)
     return copied.sql(dialect=_DUCKDB)
-
-
-def render_constant(value: Datum, type_: SqlType) -> str:
-    """Print a constant with its type."""
-    name = type_.name
-    if value is None:
-        return f"CAST(NULL AS {engine_type(type_)})"
-    if type_.element is not None:
-        assert isinstance(value, tuple)
-        return f"CAST([{', '.join([render_constant(item, type_.element) for item in value])}] AS {engine_type(type_)})"
-    if type_.is_text or type_.is_bits or type_.is_json or name is TypeName.UNKNOWN:
-        return quote_text(str(value))
-    if type_.is_row:
-        return f"unhex('{encode_composite(value).hex()}')"
-    if type_ == NUMERIC:
-        return quote_text(format_text(value, type_))
-    if name is TypeName.ENUM:
-        return f"CAST({value!r} AS BIGINT)"
-    if name is TypeName.BOOL:
-        return "TRUE" if value else "FALSE"
-    if name is TypeName.BYTEA:
-        assert isinstance(value, bytes)
-        return f"unhex('{value.hex()}')"
-    if name is TypeName.INTERVAL:
-        assert isinstance(value, tuple)
-        return f"(to_months({value[0]}) + to_days({value[1]}) + to_microseconds(CAST({value[2]} AS BIGINT)))"
-    if name in (TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.DATE):
-        assert isinstance(value, int)
-        return _render_moment(value, name)
-    return f"CAST('{format_text(value, type_)}' AS {engine_type(type_)})"
-
-
-def _render_moment(value: int, name: TypeName) -> str:
-    if abs(value) == (DATE_INFINITY if name is TypeName.DATE else TIMESTAMP_INFINITY):
-        return f"CAST('{'' if value > 0 else '-'}infinity' AS {name.name})"
-    # Print the number, not the text: the engine parses years before 1 and after 9999 differently.
-    if name is TypeName.DATE:
-        return f"(DATE '1970-01-01' + CAST({value} AS INTEGER))"
-    timestamp = f"make_timestamp(CAST({value} AS BIGINT))"
-    return timestamp if name is TypeName.TIMESTAMP else f"CAST({timestamp} AS TIMESTAMPTZ)"
 
 
 def _may_overflow(node: exp.Expr) -> bool:

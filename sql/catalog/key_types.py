@@ -2,7 +2,7 @@
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedObjectError
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
 
 
 def check_key_types(table: TableDescriptor) -> None:
@@ -10,23 +10,20 @@ def check_key_types(table: TableDescriptor) -> None:
     for index in (table.primary, *table.indexes):
         for type_ in _key_types(table, index):
             check_key_type(type_)
-            if type_.name is TypeName.JSON:
-                raise UndefinedObjectError('data type json has no default operator class for access method "btree"')
-            if type_.name is TypeName.JSONB:
-                raise FeatureNotSupportedError(
-                    "a key or an index cannot have a column of type jsonb", hint="Index one of its values, such as (doc->>'id')."
-                )
+            if not type_.definition.has_equality:
+                raise UndefinedObjectError(f'data type {type_} has no default operator class for access method "btree"')
+            if type_.definition.key_hint is not None:
+                raise _no_key(type_)
 
 
 def check_key_type(type_: SqlType) -> None:
-    """Raise FeatureNotSupportedError for an array, which has no form in keys."""
-    if type_.is_row:
-        raise FeatureNotSupportedError(f"a key or an index cannot have a column of type {type_}", hint="Index its fields, such as ((c).f).")
-    if type_.is_array:
-        raise FeatureNotSupportedError(
-            f"a key or an index cannot have a column of type {type_}",
-            hint="Index one of its items, such as (a[1]), or give each item a row.",
-        )
+    """Raise FeatureNotSupportedError for an array or a row, which have no form in keys."""
+    if type_.is_array or type_.is_row:
+        raise _no_key(type_)
+
+
+def _no_key(type_: SqlType) -> FeatureNotSupportedError:
+    return FeatureNotSupportedError(f"a key or an index cannot have a column of type {type_}", hint=type_.definition.key_hint)
 
 
 def _key_types(table: TableDescriptor, index: IndexDescriptor) -> list[SqlType]:

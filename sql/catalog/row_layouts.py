@@ -6,10 +6,9 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.types.record_format import shape_of
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
-
-_WIDTHS = {TypeName.SMALLINT: 2, TypeName.INT: 4, TypeName.BIGINT: 8, TypeName.REAL: 4, TypeName.DOUBLE: 8}
 
 
 def layout_column(column_id: int, sql_type: SqlType) -> LayoutColumn:
@@ -17,10 +16,10 @@ def layout_column(column_id: int, sql_type: SqlType) -> LayoutColumn:
     return LayoutColumn(
         column_id=column_id,
         kind=sql_type.kind,
-        width=_WIDTHS.get(sql_type.name, 8),
+        width=sql_type.definition.width,
         precision=sql_type.precision,
-        scale=(sql_type.scale or 0) if sql_type.name is TypeName.DECIMAL else 0,
-        utc=sql_type.name is TypeName.TIMESTAMPTZ,
+        scale=(sql_type.scale or 0) if sql_type.kind is Kind.DECIMAL else 0,
+        utc=sql_type.definition.is_utc,
         element=None if sql_type.element is None else layout_column(0, sql_type.element),
         shape=shape_of(sql_type) if sql_type.is_row else None,
     )

@@ -24,7 +24,7 @@ from dsdb.sql.functions.result_length import RESULT_ITEMS_MAX, TOO_MANY_ITEMS, c
 from dsdb.sql.functions.sort_keys import engine_sort_key
 from dsdb.sql.functions.strings import like
 from dsdb.sql.types.json_text import canonical_numbers
-from dsdb.sql.types.sql_type import BOOL, JSONB, TEXT, VECTORS, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import BOOL, DEFINITIONS, JSONB, TEXT, VECTORS, SqlType, TypeName, array_of
 from dsdb.sql.types.text_format import format_text, parse_text
 
 Types = Sequence[SqlType]
@@ -396,7 +396,7 @@ def _parse(type_: SqlType, text: str) -> Any:
 
 
 _ARRAYS: dict[TypeName, SqlType] = {
-    name: array_of(SqlType(name)) for name in TypeName if name is not TypeName.ARRAY and name < min(VECTORS)
+    name: array_of(SqlType(name)) for name, each in DEFINITIONS.items() if not each.is_generic or name in (TypeName.ENUM, TypeName.RECORD)
 }
 """The type of arrays for each type of items, without a length or precision."""
 _TO_STRING = {

@@ -32,8 +32,8 @@ from typing import Any
 from dsdb.sql.errors import DivisionByZeroError, LogarithmError, NumericOutOfRangeError, PowerError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import NOT_CONSTANT
+from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
 from dsdb.sql.types.sql_type import INT, NUMERIC, TEXT, SqlType, TypeName
-from dsdb.sql.types.text_format import DIGITS_MAX, EXACT
 
 PRECISION_MAX = 38
 SCALE_MAX = 30

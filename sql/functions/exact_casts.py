@@ -23,8 +23,9 @@ import numpy as np
 
 from dsdb.sql.errors import DatetimeOverflowError, NumericOutOfRangeError
 from dsdb.sql.functions.casts import cast_function
+from dsdb.sql.types.builtin.numeric import fit_decimal
 from dsdb.sql.types.sql_type import SqlType, TypeName
-from dsdb.sql.types.text_format import fit_decimal, format_text
+from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _FLOAT_DIGITS = {TypeName.REAL: Context(prec=7), TypeName.DOUBLE: Context(prec=15)}

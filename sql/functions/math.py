@@ -17,8 +17,8 @@ from dsdb.sql.errors import DivisionByZeroError, LogarithmError, NumericOutOfRan
 from dsdb.sql.functions import decimals
 from dsdb.sql.functions.operators import checked_float, checked_integer, integer_remainder
 from dsdb.sql.functions.registry import NOT_CONSTANT, define
+from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
 from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
-from dsdb.sql.types.text_format import DIGITS_MAX, EXACT
 
 
 def _define_integers() -> None:

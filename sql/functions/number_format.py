@@ -17,7 +17,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, NumericO
 from dsdb.sql.functions import decimals
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.result_length import check_length
-from dsdb.sql.types.text_format import EXACT
+from dsdb.sql.types.builtin.numeric import EXACT
 
 _TOKEN = re.compile(
     r'"(?P<quoted>(?:[^"\\]|\\.)*)"?|(?P<word>EEEE|FM|MI|PL|SG|SP|PR|RN|TH|[90.,BCDGLSV]|eeee|fm|mi|pl|sg|sp|pr|rn|th|[bcdglsv])|(?P<other>\\"|.)',

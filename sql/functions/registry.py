@@ -28,42 +28,14 @@ from dsdb.sql.errors import AmbiguousFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.infinite_times import INFINITIES, with_infinities
 from dsdb.sql.functions.python_udfs import define_udf
-from dsdb.sql.types.sql_type import OBJECT_NAMES, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import DEFINITIONS, OBJECT_NAMES, SqlType, TypeName, array_of
 
-TYPE_CODES: Mapping[str, TypeName] = {
-    "bool": TypeName.BOOL,
-    "int2": TypeName.SMALLINT,
-    "int4": TypeName.INT,
-    "int8": TypeName.BIGINT,
-    "float4": TypeName.REAL,
-    "float8": TypeName.DOUBLE,
-    "numeric": TypeName.DECIMAL,
-    "text": TypeName.TEXT,
-    "bpchar": TypeName.CHAR,
-    "name": TypeName.NAME,
-    "bytea": TypeName.BYTEA,
-    "date": TypeName.DATE,
-    "time": TypeName.TIME,
-    "timestamp": TypeName.TIMESTAMP,
-    "timestamptz": TypeName.TIMESTAMPTZ,
-    "interval": TypeName.INTERVAL,
-    "uuid": TypeName.UUID,
-    "bit": TypeName.BIT,
-    "varbit": TypeName.VARBIT,
-    "json": TypeName.JSON,
-    "jsonb": TypeName.JSONB,
-    "oid": TypeName.OID,
-    **{name.name.lower(): name for name in sorted(OBJECT_NAMES)},
-}
-_PREFERRED = frozenset({TypeName.BOOL, TypeName.DOUBLE, TypeName.TEXT, TypeName.TIMESTAMPTZ, TypeName.INTERVAL, TypeName.VARBIT})
-_CATEGORIES = {
-    **dict.fromkeys(("int2", "int4", "int8", "float4", "float8", "numeric", "oid", "regclass"), "number"),
-    **dict.fromkeys(("text", "bpchar"), "text"),
-    **dict.fromkeys(("date", "time", "timestamp", "timestamptz"), "time"),
-    **dict.fromkeys(("bit", "varbit"), "bits"),
-    **{code: code for code in ("bool", "bytea", "interval", "uuid", "json", "jsonb")},
-}
+TYPE_CODES: Mapping[str, TypeName] = {each.entry.name: name for name, each in sorted(DEFINITIONS.items()) if not each.is_generic}
+# Integers convert to oids implicitly, and functions of oids must not win over those of integers.
+_PREFERRED = frozenset({name for name, each in DEFINITIONS.items() if each.entry.is_preferred and not each.is_integer})
+_CATEGORIES = {code: DEFINITIONS[name].entry.category for code, name in TYPE_CODES.items()}
 """Postgres's categories of types."""
+_STRINGS = "S"
 _SIGNATURE = re.compile(r"(\S+?)\((.*)\) -> (\w+(?:\[\])?)")
 
 
@@ -251,10 +223,10 @@ def _of_one_category(candidates: list[Overload], index: int) -> list[Overload]:
     """Keep the overloads whose type for an UNKNOWN argument is in one category: text if possible.  Return [] if it is ambiguous."""
     codes = {overload.argument(index) for overload in candidates}
     categories = {_CATEGORIES.get(code, code) for code in codes - _ANY_TYPES}
-    if codes & _ANY_TYPES and "text" not in categories:
+    if codes & _ANY_TYPES and _STRINGS not in categories:
         return candidates
-    category = "text" if "text" in categories else min(categories)
-    if len(categories) > 1 and category != "text":
+    category = _STRINGS if _STRINGS in categories else min(categories)
+    if len(categories) > 1 and category != _STRINGS:
         return []
     kept = [overload for overload in candidates if _CATEGORIES.get(overload.argument(index)) == category]
     return [overload for overload in kept if TYPE_CODES[overload.argument(index)] in _PREFERRED] or kept

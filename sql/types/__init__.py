@@ -1,1 +1,18 @@
-"""SQL's types (`sql_type`), and the text form of their values (`text_format`, `time_format`)."""
+"""SQL's types: `sql_type` says what a type is, and `builtin` has a file for each.  Importing a file defines its types and casts."""
+
+from dsdb.sql.types.builtin import (  # noqa: F401
+    arrays,
+    bits,
+    boolean,
+    bytea,
+    documents,
+    enums,
+    floats,
+    integers,
+    numeric,
+    pseudo,
+    records,
+    strings,
+    times,
+    uuids,
+)

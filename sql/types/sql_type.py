@@ -25,13 +25,17 @@ Invariants:
 """
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
-from dsdb.sql.names import quoted_name
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
+from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.types.enum_labels import EnumLabels
-from dsdb.storage.datum import Kind
+from dsdb.sql.types.type_entry import read_entry
+from dsdb.sql.types.utf8 import decode_value
+from dsdb.storage.datum import Datum, Kind
 
 
 class TypeName(enum.IntEnum):
@@ -95,10 +99,10 @@ class TypeName(enum.IntEnum):
 
 CLOCK_TYPES = frozenset({TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.INTERVAL})
 """Types with seconds."""
-OBJECT_NAMES = frozenset({TypeName.REGCLASS, TypeName.REGTYPE, TypeName.REGPROC, TypeName.REGNAMESPACE, TypeName.REGROLE})
+OBJECT_NAMES = frozenset(
+    {TypeName.REGCLASS, TypeName.REGTYPE, TypeName.REGPROC, TypeName.REGPROCEDURE, TypeName.REGNAMESPACE, TypeName.REGROLE}
+)
 """Types of oids that are written as the name of their object."""
-_INTEGERS = frozenset({TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT, TypeName.OID, *OBJECT_NAMES})
-_TEXTS = frozenset({TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR, TypeName.NAME, TypeName.INTERNAL_CHAR})
 
 
 class RowFields(msgspec.Struct, frozen=True, array_like=True):
@@ -141,21 +145,25 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
 
     def __str__(self) -> str:
         """Return the type's name in Postgres."""
-        if self.name is TypeName.ARRAY and self.element is not None:
-            return f"{self.element}[]"
-        if self.labels is not None:
-            return str(self.labels)
-        if self.fields is not None and self.fields.type_id:
-            return quoted_name(self.fields.name)
-        base = _POSTGRES_NAMES[self.name]
-        if self.precision is not None:
-            return f"{base}({self.precision},{self.scale or 0})"
-        if self.length is not None:
-            return f"{base}({self.length})"
-        if self.has_second_digits:
-            first, *others = base.split(" ", 1)
-            return " ".join((f"{first}({self.scale})", *others))
-        return base
+        return DEFINITIONS[self.name].describe(self) if self.domain is None else quoted_name(self.domain.name)
+
+    @property
+    def definition(self) -> "TypeDefinition":
+        """The forms of the type's values."""
+        return DEFINITIONS[self.name]
+
+    @property
+    def base(self) -> "SqlType":
+        """The type without its domain, and without that of its items."""
+        if self.element is not None and (element := self.element.base) is not self.element:
+            return array_of(element)
+        return self if self.domain is None else msgspec.structs.replace(self, domain=None)
+
+    @property
+    def is_pseudo(self) -> bool:
+        """Return whether no column can have the type or its items."""
+        item = self.element or self
+        return DEFINITIONS[item.name].is_pseudo and not item.row_type_id
 
     @property
     def has_second_digits(self) -> bool:
@@ -165,27 +173,27 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
     @property
     def kind(self) -> Kind:
         """Return the type's form in storage.  UNKNOWN is stored as TEXT."""
-        return _KINDS[self.name]
+        return DEFINITIONS[self.name].kind
 
     @property
     def is_integer(self) -> bool:
         """Return whether the type is SMALLINT, INT, BIGINT, or one of oids."""
-        return self.name in _INTEGERS
+        return DEFINITIONS[self.name].is_integer
 
     @property
     def is_float(self) -> bool:
         """Return whether the type is REAL or DOUBLE PRECISION."""
-        return self.name in (TypeName.REAL, TypeName.DOUBLE)
+        return DEFINITIONS[self.name].is_float
 
     @property
     def is_numeric(self) -> bool:
         """Return whether the type is an integer, a float or DECIMAL."""
-        return self.is_integer or self.is_float or self.name is TypeName.DECIMAL
+        return DEFINITIONS[self.name].is_numeric
 
     @property
     def is_text(self) -> bool:
         """Return whether the type is TEXT, VARCHAR, CHAR, NAME or "char"."""
-        return self.name in _TEXTS
+        return DEFINITIONS[self.name].is_text
 
     @property
     def shown(self) -> "SqlType":
@@ -240,79 +248,181 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         return self.name in (TypeName.BIT, TypeName.VARBIT)
 
 
-_POSTGRES_NAMES = {
-    TypeName.BOOL: "boolean",
-    TypeName.SMALLINT: "smallint",
-    TypeName.INT: "integer",
-    TypeName.BIGINT: "bigint",
-    TypeName.REAL: "real",
-    TypeName.DOUBLE: "double precision",
-    TypeName.DECIMAL: "numeric",
-    TypeName.TEXT: "text",
-    TypeName.VARCHAR: "character varying",
-    TypeName.CHAR: "character",
-    TypeName.BYTEA: "bytea",
-    TypeName.DATE: "date",
-    TypeName.TIME: "time without time zone",
-    TypeName.TIMESTAMP: "timestamp without time zone",
-    TypeName.TIMESTAMPTZ: "timestamp with time zone",
-    TypeName.INTERVAL: "interval",
-    TypeName.UUID: "uuid",
-    TypeName.UNKNOWN: "unknown",
-    TypeName.BIT: "bit",
-    TypeName.VARBIT: "bit varying",
-    TypeName.RECORD: "record",
-    TypeName.JSON: "json",
-    TypeName.JSONB: "jsonb",
-    TypeName.ENUM: "anyenum",
-    TypeName.OID: "oid",
-    TypeName.NAME: "name",
-    TypeName.REGCLASS: "regclass",
-    TypeName.REGTYPE: "regtype",
-    TypeName.REGPROC: "regproc",
-    TypeName.REGNAMESPACE: "regnamespace",
-    TypeName.REGROLE: "regrole",
-    TypeName.INTERNAL_CHAR: '"char"',
-    TypeName.INT2VECTOR: "int2vector",
-    TypeName.OIDVECTOR: "oidvector",
-    TypeName.ARRAY: "anyarray",
-    **{name: name.name.lower() for name in TypeName if name >= TypeName.VOID},
-}
+Conversion: TypeAlias = Callable[[Any], Any]
+"""A function of a value that is not NULL."""
+LENGTH_BYTES = 4
+"""PostgreSQL adds them to lengths and precisions in modifiers."""
 
-_KINDS = {
-    TypeName.BOOL: Kind.BOOL,
-    TypeName.SMALLINT: Kind.INT,
-    TypeName.INT: Kind.INT,
-    TypeName.BIGINT: Kind.INT,
-    TypeName.REAL: Kind.FLOAT,
-    TypeName.DOUBLE: Kind.FLOAT,
-    TypeName.DECIMAL: Kind.DECIMAL,
-    TypeName.TEXT: Kind.TEXT,
-    TypeName.VARCHAR: Kind.TEXT,
-    TypeName.CHAR: Kind.TEXT,
-    TypeName.BYTEA: Kind.BYTES,
-    TypeName.DATE: Kind.DATE,
-    TypeName.TIME: Kind.TIME,
-    TypeName.TIMESTAMP: Kind.TIMESTAMP,
-    TypeName.TIMESTAMPTZ: Kind.TIMESTAMP,
-    TypeName.INTERVAL: Kind.INTERVAL,
-    TypeName.UUID: Kind.UUID,
-    TypeName.UNKNOWN: Kind.TEXT,
-    TypeName.BIT: Kind.TEXT,
-    TypeName.VARBIT: Kind.TEXT,
-    TypeName.RECORD: Kind.ROW,
-    TypeName.JSON: Kind.TEXT,
-    TypeName.JSONB: Kind.TEXT,
-    TypeName.ENUM: Kind.INT,
-    TypeName.OID: Kind.INT,
-    TypeName.NAME: Kind.TEXT,
-    **dict.fromkeys(OBJECT_NAMES, Kind.INT),
-    TypeName.INTERNAL_CHAR: Kind.TEXT,
-    TypeName.ARRAY: Kind.ARRAY,
-    TypeName.INT2VECTOR: Kind.ARRAY,
-    TypeName.OIDVECTOR: Kind.ARRAY,
-    **{name: Kind.TEXT for name in TypeName if name >= TypeName.VOID},
-}
+
+class TypeSizes(NamedTuple):
+    """What information_schema says of a type, from character_maximum_length to datetime_precision."""
+
+    characters: int | None = None
+    octets: int | None = None
+    precision: int | None = None
+    radix: int | None = None
+    scale: int | None = None
+    second_digits: int | None = None
+
+
+class TypeDefinition:
+    """All that generic code knows of a built-in type.  The defaults describe a type whose value is its canonical text.
+
+    Methods get the SqlType for its length, labels, items or fields.  The functions that they return never get NULL.
+    sql_name: as format_type() prints it; entry: the fields of its TypeEntry.
+    """
+
+    kind = Kind.TEXT
+    """Its datum, and so its form in rows, keys and Arrow.  Keys and the engine order values by their datums."""
+    width = 8
+    """Bytes of an integer or a float in Arrow."""
+    is_utc = False
+    """Whether a timestamp has the time zone UTC in Arrow."""
+    engine = "VARCHAR"
+    """Its name in the engine."""
+    engine_pattern: str | None = None
+    """Matches texts that the engine parses as `parse` does.  All others go to the slower Python function."""
+    bulk_form: tuple[str, int] | None = None
+    """If a binary value is one number: its format for `struct`, and what to add to it for the datum."""
+    column_type: SqlType | None = None
+    """The type that stands for it in tables, if that is another."""
+    client_type: SqlType | None = None
+    """The type that stands for it in dsdb's own protocol, if released drivers lack it.  Both have the same datums."""
+    has_equality = True
+    """Whether values can be compared, grouped and sorted."""
+    key_hint: str | None = None
+    """What to index instead, if keys cannot have the type."""
+    takes_any_text = False
+    """Whether each text without NUL is a datum."""
+    is_pseudo = False
+    """Whether it is a type of signatures and expressions only."""
+    is_generic = False
+    """Whether its name alone does not determine a type of values, as for arrays, enums and polymorphic types."""
+    is_integer = is_float = is_numeric = is_text = False
+
+    def __init__(self, name: TypeName, sql_name: str, entry: str) -> None:
+        self.name = name
+        self.sql_name = sql_name
+        self.entry = read_entry(entry)
+
+    def describe(self, type_: SqlType) -> str:
+        """Return the name with its modifiers."""
+        return self.sql_name if type_.length is None else f"{self.sql_name}({type_.length})"
+
+    def with_arguments(self, arguments: Sequence[int]) -> SqlType:
+        """Return the type for the numbers in parentheses after its name.  Raises InvalidParameterError, FeatureNotSupportedError."""
+        if arguments:
+            raise FeatureNotSupportedError(f"the type {self.sql_name}({', '.join(map(str, arguments))}) is not supported")
+        return SqlType(self.name)
+
+    def modifier(self, type_: SqlType) -> int:
+        """Return the length, precision or digits as PostgreSQL encodes them, -1 for none."""
+        return -1
+
+    def with_modifier(self, modifier: int) -> SqlType:
+        """Return the type that has a `modifier` other than -1."""
+        return SqlType(self.name)
+
+    def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
+        """Return the function that fits a value to the modifiers, or None if all fit.  explicit: for CAST, which may truncate."""
+        return None
+
+    def sizes(self, type_: SqlType) -> TypeSizes:
+        """Return the modifiers as information_schema shows them."""
+        return TypeSizes()
+
+    def parse(self, text: str, type_: SqlType) -> Datum:
+        """Read the text form, and fit the value to the modifiers.  Raises SqlErrors of class 22."""
+        raise NotImplementedError
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        """Return the function that writes the text form."""
+        return str
+
+    def text_cast(self, type_: SqlType) -> Callable[[Any], str]:
+        """Return the cast to TEXT."""
+        return self.writer(type_)
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        """Return the function that writes PostgreSQL's binary form."""
+        write = self.writer(type_)
+        return str.encode if write is str else lambda value: write(value).encode()
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        """Return the function that reads the binary form.  For a wrong form it raises ValueError, IndexError or struct.error."""
+        return lambda data: self.parse(decode_value(data), type_)
+
+    def sort_key(self, type_: SqlType) -> Conversion | None:
+        """Return the key by which Python compares values, or None if they compare directly."""
+        return None
+
+    def loader(self, type_: SqlType) -> Conversion | None:
+        """Return the conversion of a datum, or its form in dsdb's protocol, to the value that users' Python gets; None if it is that."""
+        return None
+
+    def engine_type(self, type_: SqlType) -> str:
+        """Return the engine's name with its modifiers."""
+        return self.engine
+
+    def engine_constant(self, value: Any, type_: SqlType) -> str:
+        """Print a value for the engine."""
+        text, name = quoted_text(self.writer(type_)(value)), self.engine_type(type_)
+        return text if name == "VARCHAR" else f"CAST({text} AS {name})"
+
+    def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
+        """Print the cast of a text.  udf: the call of `parse` for it."""
+        if self.engine_pattern is None:
+            return udf
+        cast = f"TRY_CAST({text} AS {self.engine_type(type_)})"
+        return f"(CASE WHEN regexp_full_match({text}, '{self.engine_pattern}') AND {cast} IS NOT NULL THEN {cast} ELSE {udf} END)"
+
+    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        """Print the cast of a value to TEXT.  udf: the call of `text_cast` for it."""
+        return f"CAST({text} AS VARCHAR)"
+
+
+class CastContext(enum.IntEnum):
+    """The contexts of a cast.  Each also allows the casts of the ones above it."""
+
+    IMPLICIT = 1
+    ASSIGNMENT = 2
+    EXPLICIT = 3
+
+
+class Cast(NamedTuple):
+    """A cast between two types.  Those from and to text, and between arrays, follow from the types' forms (`functions.casts`).
+
+    conversion: returns the function for a source and a target, None if values stay the same.  The target's `fitter` runs after it.
+    engine: its SQL if that is not CAST, where {0} is the value and {udf} the call of that function.
+    """
+
+    source: TypeName
+    target: TypeName
+    context: CastContext
+    conversion: Callable[[SqlType, SqlType], Conversion | None] = lambda _, __: None
+    engine: str | None = None
+
+
+DEFINITIONS: dict[TypeName, TypeDefinition] = {}
+"""All built-in types.  Importing this package fills it."""
+CASTS: dict[tuple[TypeName, TypeName], Cast] = {}
+"""By source and target."""
+
+
+def define_types(*definitions: TypeDefinition) -> None:
+    """Register built-in types."""
+    DEFINITIONS.update({definition.name: definition for definition in definitions})
+
+
+def define_casts(*casts: Cast) -> None:
+    """Register casts."""
+    CASTS.update({(cast.source, cast.target): cast for cast in casts})
+
+
+def invalid_text(text: str, type_: SqlType) -> InvalidTextError:
+    """Return the error for a text that is no value of a type."""
+    return InvalidTextError(f'invalid input syntax for type {type_.definition.sql_name}: "{text}"')
+
 
 BOOL = SqlType(TypeName.BOOL)
 SMALLINT = SqlType(TypeName.SMALLINT)
@@ -371,9 +481,14 @@ def stored_type(type_: SqlType) -> SqlType:
 
 
 def plain_type(type_: SqlType) -> SqlType:
-    """Return the type that stands for one of PostgreSQL's catalogue in tables and in dsdb's own protocol; other types as they are."""
+    """Return the type that stands for one of PostgreSQL's catalogue in tables; other types as they are."""
+    if type_.domain is not None:
+        return type_
+    return (type_.definition.column_type or type_) if type_.element is None else array_of(plain_type(type_.element))
+
+
+def client_type(type_: SqlType) -> SqlType:
+    """Return the type that dsdb's own protocol announces for values of a type.  Released drivers know it."""
     if type_.element is not None:
-        return array_of(plain_type(type_.element))
-    if type_.name in (TypeName.OID, *OBJECT_NAMES):
-        return BIGINT
-    return TEXT if type_.name in (TypeName.NAME, TypeName.INTERNAL_CHAR) else type_
+        return array_of(client_type(type_.element))
+    return type_.definition.client_type or type_.definition.column_type or type_.base

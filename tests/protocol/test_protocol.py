@@ -67,8 +67,8 @@ BY_TYPE: dict[TypeName, st.SearchStrategy[Any]] = {
     TypeName.INTERVAL: INTERVALS,
     TypeName.UUID: st.binary(min_size=16, max_size=16),
     TypeName.UNKNOWN: TEXT,
-    TypeName.BIT: TEXT,
-    TypeName.VARBIT: TEXT,
+    TypeName.BIT: st.text("01"),
+    TypeName.VARBIT: st.text("01"),
     TypeName.JSON: JSON_TEXTS,
     TypeName.JSONB: JSON_TEXTS,
 }

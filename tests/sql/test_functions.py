@@ -6,7 +6,24 @@ from dsdb.sql.execute.operators.effects import EFFECTS
 from dsdb.sql.functions import BY_NAME, OVERLOADS, POSTGRES_FUNCTIONS, FunctionKind, choose
 from dsdb.sql.functions.casts import cast_context, cast_function
 from dsdb.sql.functions.describe import page
-from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, NUMERIC, REAL, SMALLINT, TEXT, TIMESTAMP, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.sql_type import (
+    BIGINT,
+    BOOL,
+    DATE,
+    DOUBLE,
+    INT,
+    INT2VECTOR,
+    NUMERIC,
+    REAL,
+    SMALLINT,
+    TEXT,
+    TIMESTAMP,
+    UNKNOWN,
+    SqlType,
+    TypeName,
+    array_of,
+)
+from dsdb.storage.datum import Kind
 
 PAGE = Path(__file__).parents[2] / "docs" / "sql-functions.md"
 
@@ -62,7 +79,9 @@ def test_unsuitable_argument_types_match_no_overload() -> None:
 
 
 def test_every_possible_cast_has_a_function() -> None:
-    types = [SqlType(name) for name in TypeName if name is not TypeName.UNKNOWN]
+    types = [SqlType(name) for name in TypeName if name is not TypeName.UNKNOWN and not SqlType(name).definition.is_generic]
+    types = [type_ for type_ in types if type_.kind is not Kind.ARRAY]
+    types += [*map(array_of, types), INT2VECTOR]
     for source in types:
         for target in types:
             context = cast_context(source, target)

@@ -17,6 +17,7 @@ from dsdb.sql.errors import (
     SqlError,
     StringTruncationError,
 )
+from dsdb.sql.types.builtin.floats import round_real
 from dsdb.sql.types.calendar import add_interval, civil_from_days, days_from_civil
 from dsdb.sql.types.sql_type import (
     BIGINT,
@@ -37,7 +38,7 @@ from dsdb.sql.types.sql_type import (
     SqlType,
     TypeName,
 )
-from dsdb.sql.types.text_format import format_text, parse_text, round_real
+from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.sql.types.time_errors import IntervalOverflowError
 
 SPELLINGS = [

@@ -21,11 +21,11 @@ import pyarrow.compute as pc
 import pyarrow.csv
 
 from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
-from dsdb.protocol.postgres.frames import decode_value
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
 from dsdb.sql.parse.copy_command import CopyFormat
 from dsdb.sql.plurals import counted
 from dsdb.sql.types.array_format import repeated
+from dsdb.sql.types.utf8 import decode_value
 
 PART_BYTES = 1 << 20
 """Rows are parsed in parts of at least this size, because each costs some calls of Arrow."""

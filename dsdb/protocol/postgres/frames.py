@@ -8,7 +8,7 @@ Invariants:
 import struct
 
 from dsdb.protocol.errors import ProtocolError
-from dsdb.sql.errors import CharacterError
+from dsdb.sql.types.utf8 import invalid_bytes
 
 _INT32, _HEAD = struct.Struct(">i"), struct.Struct(">Bi")
 HEAD_BYTES = 5
@@ -128,22 +128,7 @@ def decode_text(data: bytes) -> str:
     try:
         return data.decode()
     except UnicodeDecodeError as error:
-        raise NotUtf8Error(_invalid_bytes(data[error.start : error.end])) from None
-
-
-def decode_value(data: bytes) -> str:
-    """Decode the text of a value.  Raises CharacterError."""
-    try:
-        text = decode_text(data)
-    except NotUtf8Error as error:
-        raise CharacterError(str(error)) from None
-    if "\0" in text:
-        raise CharacterError(_invalid_bytes(b"\0"))
-    return text
-
-
-def _invalid_bytes(data: bytes) -> str:
-    return f'invalid byte sequence for encoding "UTF8": {" ".join([f"0x{byte:02x}" for byte in data])}'
+        raise NotUtf8Error(invalid_bytes(data[error.start : error.end])) from None
 
 
 def message(kind: bytes, *fields: bytes) -> bytes:

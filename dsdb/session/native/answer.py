@@ -18,7 +18,7 @@ from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.transaction_status import TransactionStatus
-from dsdb.sql.types.sql_type import TEXT, array_of, plain_type
+from dsdb.sql.types.sql_type import TEXT, array_of, client_type
 
 _NO_COLUMNS = encode_columns(())
 _COLUMNS_CACHED_MAX = 1_024
@@ -35,8 +35,7 @@ def _encode_columns(columns: tuple[ResultColumn, ...]) -> msgspec.Raw:
         return cached[1]
     if len(_columns_cache) >= _COLUMNS_CACHED_MAX:
         _columns_cache.clear()
-    # Clients know no types of PostgreSQL's catalogue.
-    raw = encode_columns([Column(column.name, plain_type(column.type)) for column in columns])
+    raw = encode_columns([Column(column.name, client_type(column.type)) for column in columns])
     _columns_cache[id(columns)] = (columns, raw)
     return raw
 

@@ -81,6 +81,6 @@ def _table_of_query(name: str, schema: exp.Expr, query: WholeQuery, binder: Stat
         raise SqlSyntaxError("too many column names were specified", position=position_of(schema))
     names += [column.name for column in query.columns[len(names) :]]
     for each, column in zip(names, query.columns):
-        check_storable(each, column.type)
+        check_storable(each, stored_type(column.type))
     types = [TEXT if column.type.name is TypeName.UNKNOWN else stored_type(column.type) for column in query.columns]
     return table_for_rows(name, list(zip(names, types)), binder)

@@ -179,6 +179,7 @@ class _Reader:
             raise SqlSyntaxError(f'column "{name}" has no type', position=position_of(node))
         serial = _SERIAL.get(node.kind.this.name if isinstance(node.kind.this, exp.DType) else "")
         column_type = serial or self._binder.type_named(node.kind)
+        check_storable(name, column_type)
         column = _Column(descriptor=ColumnDescriptor(column_id=0, name=name, type=column_type, nullable=serial is None))
         if COMPRESSION in node.meta:
             column.change(compression=checked_compression(node.meta[COMPRESSION], column_type))
@@ -344,7 +345,7 @@ def checked_compression(name: str, type_: SqlType) -> str:
 
 def check_storable(name: str, type_: SqlType) -> None:
     """Raise InvalidTableDefinitionError if no column of a table or view can have the type."""
-    if (item := type_.element or type_).is_row and not item.row_type_id:
+    if type_.is_pseudo:
         raise InvalidTableDefinitionError(f'column "{name}" has pseudo-type {type_}')
 
 

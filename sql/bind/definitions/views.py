@@ -55,7 +55,7 @@ def read_view(statement: CreateViewStatement, binder: StatementBinder) -> ViewDe
     for place, name in enumerate(names):
         if name in names[:place]:
             raise DuplicateColumnError(f'column "{name}" specified more than once')
-        check_storable(name, bound.columns[place].type)
+        check_storable(name, stored_type(bound.columns[place].type))
     columns = [
         ColumnDescriptor(column_id=number, name=name, type=stored_type(found.type))
         for number, (name, found) in enumerate(zip(names, stored.bound.columns), start=1)

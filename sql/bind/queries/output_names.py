@@ -7,45 +7,13 @@ from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.parse.word_reader import TYPE_MARK
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, NUMERIC, TypeName
+from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, DEFINITIONS, NUMERIC, TypeName
 
 UNNAMED = "?column?"
 TRIM_CALLS = {"BOTH": "btrim", "LEADING": "ltrim", "TRAILING": "rtrim"}
 """The function for each side of TRIM."""
 
-_CAST_NAMES = {
-    TypeName.BOOL: "bool",
-    TypeName.SMALLINT: "int2",
-    TypeName.INT: "int4",
-    TypeName.BIGINT: "int8",
-    TypeName.REAL: "float4",
-    TypeName.DOUBLE: "float8",
-    TypeName.DECIMAL: "numeric",
-    TypeName.TEXT: "text",
-    TypeName.VARCHAR: "varchar",
-    TypeName.CHAR: "bpchar",
-    TypeName.BYTEA: "bytea",
-    TypeName.DATE: "date",
-    TypeName.TIME: "time",
-    TypeName.TIMESTAMP: "timestamp",
-    TypeName.TIMESTAMPTZ: "timestamptz",
-    TypeName.INTERVAL: "interval",
-    TypeName.UUID: "uuid",
-    TypeName.BIT: "bit",
-    TypeName.VARBIT: "varbit",
-    TypeName.JSON: "json",
-    TypeName.JSONB: "jsonb",
-    TypeName.OID: "oid",
-    TypeName.NAME: "name",
-    TypeName.REGCLASS: "regclass",
-    TypeName.REGTYPE: "regtype",
-    TypeName.REGPROC: "regproc",
-    TypeName.REGNAMESPACE: "regnamespace",
-    TypeName.REGROLE: "regrole",
-    TypeName.INTERNAL_CHAR: "char",
-    TypeName.INT2VECTOR: "int2vector",
-    TypeName.OIDVECTOR: "oidvector",
-}
+_CAST_NAMES = {name: each.entry.name for name, each in DEFINITIONS.items() if name not in (TypeName.ARRAY, TypeName.ENUM, TypeName.UNKNOWN)}
 
 _NODE_NAMES: tuple[tuple[type[exp.Expr], str], ...] = (
     (exp.Coalesce, "coalesce"),

@@ -31,7 +31,7 @@ from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
-from dsdb.sql.bind.scalars.type_names import SECOND_DIGITS_MAX, type_of_function
+from dsdb.sql.bind.scalars.type_names import type_of_function
 from dsdb.sql.bind.scalars.variadic import listed_arguments
 from dsdb.sql.bind.scalars.window_frames import bind_frame
 from dsdb.sql.errors import (
@@ -49,6 +49,7 @@ from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.sql_type import (
     BOOL,
     DATE,

@@ -19,8 +19,8 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.sql_type import BOOL, DATE, INT, UNKNOWN, SqlType
-from dsdb.sql.types.text_format import EXACT
 from dsdb.sql.types.time_format import CLOCK_WORDS
 
 

@@ -5,72 +5,35 @@ from collections.abc import Callable, Sequence
 from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, UndefinedObjectError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, UndefinedObjectError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.word_reader import TYPE_MARK
 from dsdb.sql.types.sql_type import (
-    BIGINT,
-    BOOL,
-    BYTEA,
-    DATE,
+    DEFINITIONS,
     DOUBLE,
-    INT,
-    INT2VECTOR,
-    INTERNAL_CHAR,
-    INTERVAL,
-    JSON,
-    JSONB,
-    NAME,
-    OBJECT_NAMES,
-    OID,
-    OIDVECTOR,
     REAL,
-    SMALLINT,
     TEXT,
-    TIME,
-    TIMESTAMP,
-    TIMESTAMPTZ,
-    UUID,
     SqlType,
+    TypeDefinition,
     TypeName,
     array_of,
 )
 
-DECIMAL_PRECISION_MAX = 38
-"""Largest precision of DECIMAL(p, s): Arrow and the engine hold no more digits."""
-_POSTGRES_PRECISION_MAX = 1_000
-SECOND_DIGITS_MAX = 6
-LENGTH_MAX = 10_485_760
-"""Largest length of VARCHAR(n) and CHAR(n) in characters, as in Postgres."""
-
-_PLAIN = {
-    exp.DType.BOOLEAN: BOOL,
-    exp.DType.SMALLINT: SMALLINT,
-    exp.DType.INT: INT,
-    exp.DType.BIGINT: BIGINT,
-    exp.DType.FLOAT: REAL,
-    exp.DType.DOUBLE: DOUBLE,
-    exp.DType.TEXT: TEXT,
-    exp.DType.NAME: NAME,
-    exp.DType.VARBINARY: BYTEA,
-    exp.DType.BINARY: BYTEA,
-    exp.DType.BLOB: BYTEA,
-    exp.DType.DATE: DATE,
-    exp.DType.UUID: UUID,
-    exp.DType.INTERVAL: INTERVAL,
-    exp.DType.JSON: JSON,
-    exp.DType.JSONB: JSONB,
-}
-_CLOCKS = {
-    exp.DType.TIME: TIME,
-    exp.DType.TIMESTAMP: TIMESTAMP,
-    exp.DType.TIMESTAMPNTZ: TIMESTAMP,
-    exp.DType.TIMESTAMPTZ: TIMESTAMPTZ,
-    exp.DType.TIMESTAMPLTZ: TIMESTAMPTZ,
-}
-_OF_CATALOG = {str(type_): type_ for type_ in (OID, INTERNAL_CHAR, INT2VECTOR, OIDVECTOR, *map(SqlType, sorted(OBJECT_NAMES)))}
-_OF_CATALOG["jsonpath"] = TEXT
-_BITS = {"bit": TypeName.BIT, "varbit": TypeName.VARBIT}
+_KEYWORDS = {
+    exp.DType[word]: code
+    for code, words in {
+        "bool": "BOOLEAN", "int2": "SMALLINT", "int4": "INT", "int8": "BIGINT", "float4": "FLOAT", "float8": "DOUBLE", "numeric": "DECIMAL",
+        "text": "TEXT", "varchar": "VARCHAR NVARCHAR", "bpchar": "CHAR NCHAR BPCHAR", "name": "NAME", "bytea": "VARBINARY BINARY BLOB",
+        "date": "DATE", "time": "TIME", "timestamp": "TIMESTAMP TIMESTAMPNTZ", "timestamptz": "TIMESTAMPTZ TIMESTAMPLTZ",
+        "interval": "INTERVAL", "uuid": "UUID", "json": "JSON", "jsonb": "JSONB",
+    }.items()
+    for word in words.split()
+}  # fmt: skip
+"""PostgreSQL's internal names of the types that sqlglot has keywords for.  They take precedence over users' types."""
+_BY_CODE = {each.entry.name: each for name, each in sorted(DEFINITIONS.items()) if name is not TypeName.UNKNOWN}
+_BY_WORD = {each.sql_name if code == "char" else code: each for code, each in _BY_CODE.items() if code not in _KEYWORDS.values()}
+"""All other types."""
+_BY_WORD["jsonpath"] = TEXT.definition
 _INTERNAL = frozenset(
     {"bool", "int2", "int4", "int8", "float4", "float8", "numeric", "text", "varchar", "bpchar", "bytea", "uuid", "jsonb", "json"}
 )
@@ -99,39 +62,35 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     qualified = node.args.get("kind")
     if isinstance(qualified, exp.Dot) and qualified.this.name == "pg_catalog":
         return type_from(exp.DataType.build(qualified.expression.sql(dialect="postgres"), dialect="postgres", udt=True))
-    if kind in _PLAIN and not arguments:
-        return _PLAIN[kind]
     if kind in (exp.DType.FLOAT, exp.DType.DOUBLE) and len(arguments) == 1:
         if not 1 <= arguments[0] <= 53:
             raise InvalidParameterError("precision for type float must be between 1 and 53", position=position)
         return REAL if arguments[0] <= 24 else DOUBLE
-    if kind in _CLOCKS:
-        return _clock(_CLOCKS[kind], arguments)
-    if kind is exp.DType.INTERVAL:
-        return _clock(INTERVAL, arguments)
-    if kind is exp.DType.DECIMAL:
-        return _decimal(arguments, position)
-    if kind in (exp.DType.VARCHAR, exp.DType.NVARCHAR):
-        return _string(TypeName.VARCHAR, arguments, position)
     if kind is exp.DType.BPCHAR and not arguments:
         return TEXT  # only CHAR without a length is CHAR(1)
-    if kind in (exp.DType.CHAR, exp.DType.NCHAR, exp.DType.BPCHAR):
-        return _string(TypeName.CHAR, arguments or [1], position)
+    if kind in _KEYWORDS:
+        return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
     name = _shown(node).lower().removeprefix(TYPE_MARK)
     if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in qualified.find_all(exp.Identifier)])) is not None:
         return found
-    if name in _OF_CATALOG:
-        return _OF_CATALOG[name]
+    if (definition := _BY_WORD.get(word := name.split("(")[0]) or _BY_WORD.get(word.strip('"'))) is not None:
+        return _with_arguments(definition, arguments, position)
     if isinstance(qualified, exp.Identifier) and qualified.quoted and (built_in := _built_in(qualified.name, node)) is not None:
         return type_from(built_in)
-    if kind in (exp.DType.USERDEFINED, exp.DType.BIT) and (bits := _BITS.get(name.split("(")[0])) is not None:
-        return _string(bits, arguments or ([1] if bits is TypeName.BIT else []), position)
     if kind is exp.DType.USERDEFINED and name[:1] == "_":
         # PostgreSQL's internal names of array types.
         return array_of(type_from(exp.DataType.build(name[1:], dialect="postgres", udt=name[1:] not in _INTERNAL), find_type))
     if kind is exp.DType.USERDEFINED and name.split("(")[0] not in _KNOWN_ELSEWHERE:
         raise UndefinedObjectError(f'type "{name}" does not exist', position=position)
     raise FeatureNotSupportedError(f"the type {name} is not supported", position=position)
+
+
+def _with_arguments(definition: TypeDefinition, arguments: list[int], position: int | None) -> SqlType:
+    try:
+        return definition.with_arguments(arguments)
+    except SqlError as error:
+        error.position = position
+        raise
 
 
 def _built_in(name: str, node: exp.DataType) -> exp.DataType | None:
@@ -146,7 +105,8 @@ def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | N
     """Return the type to which a function of its name casts, as date(x) does; None if no type has the name."""
     if name in _INTERNAL or name == "name":
         return type_from(exp.DataType.build(name, dialect="postgres"))
-    return _OF_CATALOG.get(name) or find_type([name])
+    definition = _BY_WORD.get(name)
+    return find_type([name]) if definition is None or definition.is_pseudo or name == "bit" else definition.with_arguments([])
 
 
 def type_node(type_: SqlType) -> exp.DataType:
@@ -170,35 +130,6 @@ _KNOWN_TYPE = "sql_type"
 
 def _shown(node: exp.Expr) -> str:
     return node.sql(dialect="postgres")
-
-
-def _clock(type_: SqlType, arguments: list[int]) -> SqlType:
-    """Return a type with a number of digits for its seconds.  Six are all that it has."""
-    return type_ if not arguments or arguments[0] >= SECOND_DIGITS_MAX else SqlType(type_.name, None, arguments[0])
-
-
-def _decimal(arguments: list[int], position: int | None) -> SqlType:
-    if not arguments:
-        return SqlType(TypeName.DECIMAL)
-    precision, scale = arguments[0], arguments[1] if len(arguments) > 1 else 0
-    if len(arguments) > 2 or not 1 <= precision <= DECIMAL_PRECISION_MAX:
-        is_valid_elsewhere = len(arguments) <= 2 and 1 <= precision <= _POSTGRES_PRECISION_MAX
-        raise (FeatureNotSupportedError if is_valid_elsewhere else InvalidParameterError)(
-            f"NUMERIC precision {precision} must be between 1 and {DECIMAL_PRECISION_MAX}",
-            hint="NUMERIC without a precision holds more digits",
-            position=position,
-        )
-    if scale > precision:
-        raise FeatureNotSupportedError(f"NUMERIC scale {scale} must be between 0 and precision {precision}", position=position)
-    return SqlType(TypeName.DECIMAL, precision, scale)
-
-
-def _string(name: TypeName, arguments: list[int], position: int | None) -> SqlType:
-    if not arguments:
-        return SqlType(name)
-    if len(arguments) > 1 or not 1 <= arguments[0] <= LENGTH_MAX:
-        raise InvalidParameterError(f"length for type {SqlType(name)} must be between 1 and {LENGTH_MAX}", position=position)
-    return SqlType(name, length=arguments[0])
 
 
 def built_in_type(name: str) -> SqlType:

@@ -15,8 +15,9 @@ from dsdb.sql.bind.scalars.binder import Binder, refuse_unread
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, WindowingError
 from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError
-from dsdb.sql.functions.casts import CastContext, cast_context, interval_span
+from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.builtin.times import interval_span
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 
 _SIDES = ("UNBOUNDED PRECEDING", "PRECEDING", "CURRENT ROW", "FOLLOWING", "UNBOUNDED FOLLOWING")

@@ -158,7 +158,8 @@ class StatementBinder:
 
     def type_named(self, node: exp.DataType) -> SqlType:
         """Return the type of a column's declaration.  Raises UndefinedObjectError, FeatureNotSupportedError."""
-        return plain_type(type_from(node, self.context.find_type))
+        type_ = type_from(node, self.context.find_type)
+        return type_ if type_.is_pseudo else plain_type(type_)
 
     def bind_scalar(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
         """Bind an expression.  If its type stays unknown, it is text."""

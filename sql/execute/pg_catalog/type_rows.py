@@ -5,7 +5,7 @@ from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, OPERATOR_CLAS
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
 from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry
 
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
@@ -69,7 +69,7 @@ def enum_rows(shown: Shown, _: Wanted) -> Rows:
 
 def cast_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_cast.  As in PostgreSQL, it leaves out the casts from and to text, which all types have."""
-    types = [SqlType(name) for name, entry in ENTRIES.items() if entry.category not in "AP" and name is not TypeName.UNKNOWN]
+    types = [SqlType(name) for name, each in sorted(DEFINITIONS.items()) if each.entry.category not in "APX"]
     pairs = [(source, target) for source in types for target in types if source != target and source.is_text == target.is_text]
     for oid, (source, target) in enumerate(pairs, start=_CASTS_FROM):
         if (context := cast_context(source, target)) is not None:

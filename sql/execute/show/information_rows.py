@@ -32,13 +32,9 @@ from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.sequences.show_sequences import owner_of, type_of_sequence
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import short_name
 from dsdb.storage.datum import Datum
-
-_CHARACTER_BYTES_MAX = 4
-_TEXT_BYTES_MAX = 1 << 30
-_BITS = {TypeName.SMALLINT: 16, TypeName.INT: 32, TypeName.BIGINT: 64, TypeName.REAL: 24, TypeName.DOUBLE: 53}
 
 
 class ShownDatabase:
@@ -168,19 +164,7 @@ def _default(column: ColumnDescriptor, table: TableDescriptor, shown: ShownDatab
 
 def _sizes(type_: SqlType) -> Row:
     """Return the columns from character_maximum_length to interval_precision."""
-    name = type_.name
-    if type_.is_text:
-        octets = _TEXT_BYTES_MAX if type_.length is None else type_.length * _CHARACTER_BYTES_MAX
-        return (type_.length, octets, None, None, None, None, None, None)
-    if type_.is_bits:
-        return (type_.length, None, None, None, None, None, None, None)
-    if type_.is_numeric:
-        scale = type_.scale if name is TypeName.DECIMAL else 0 if type_.is_integer else None
-        bits = type_.precision if name is TypeName.DECIMAL else _BITS[name]
-        return (None, None, bits, 10 if name is TypeName.DECIMAL else 2, scale if bits is not None else None, None, None, None)
-    digits = {TypeName.DATE: 0}.get(name, 6 if type_.scale is None else type_.scale)
-    is_time = name in (TypeName.DATE, TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.INTERVAL)
-    return (None, None, None, None, None, digits if is_time else None, None, None)
+    return (*type_.definition.sizes(type_), None, None)
 
 
 def _identity(column: ColumnDescriptor, catalog: Catalog) -> Row:
@@ -206,7 +190,15 @@ def _sequences(shown: ShownDatabase) -> Iterator[Row]:
     for sequence in _listed_sequences(shown):
         type_ = type_of_sequence(shown.catalog, sequence)
         numbers = (sequence.start, sequence.minimum, sequence.maximum, sequence.increment)
-        yield (*shown.place(sequence), str(type_), _BITS[type_.name], 2, 0, *map(str, numbers), _yes(sequence.is_cyclic))
+        yield (
+            *shown.place(sequence),
+            str(type_),
+            type_.definition.sizes(type_).precision,
+            2,
+            0,
+            *map(str, numbers),
+            _yes(sequence.is_cyclic),
+        )
 
 
 def _table_constraints(shown: ShownDatabase) -> Iterator[Row]:

@@ -25,6 +25,7 @@ from dsdb.sql.errors import DivisionByZeroError, InvalidTextError, NumericOutOfR
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.functions.decimals import check_digits, quotient, remainder
 from dsdb.sql.functions.regex import regexp_like
+from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.json_errors import (
     JsonPathError,
     MissingArrayError,
@@ -36,7 +37,7 @@ from dsdb.sql.types.json_errors import (
 )
 from dsdb.sql.types.json_text import json_typeof
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC
-from dsdb.sql.types.text_format import EXACT, parse_text
+from dsdb.sql.types.text_format import parse_text
 
 VALUE_ERRORS = (
     *(JsonPathError, MissingArrayError, MissingMemberError, MissingNumberError, MissingObjectError, NonNumericItemError),

@@ -1,6 +1,6 @@
 """Functions that have effects, such as nextval().  The row executor awaits them for each row, and the engine never sees them.
 
-A sequence is given by its oid or by its name.  A function that returns void in PostgreSQL returns an empty text.
+A sequence is given by its oid or by its name.
 
 Not here: what they do (`dsdb.sql.execute.operators.effects`), and the functions that only read the session (`catalog_functions`).
 """
@@ -17,14 +17,14 @@ _SIGNATURES = """
     setval(text, int8) -> int8
     setval(text, int8, bool) -> int8
     set_config(text, text, bool) -> text
-    pg_sleep(float8) -> text
-    pg_notify(text, text) -> text
+    pg_sleep(float8) -> void
+    pg_notify(text, text) -> void
     pg_cancel_backend(int8) -> bool
     pg_terminate_backend(int8) -> bool
-    pg_advisory_unlock_all() -> text
+    pg_advisory_unlock_all() -> void
 """
 _ADVISORY_LOCKS = [
-    f"{name}{shared}({keys}) -> {'bool' if 'try' in name or 'unlock' in name else 'text'}"
+    f"{name}{shared}({keys}) -> {'bool' if 'try' in name or 'unlock' in name else 'void'}"
     for name in ("pg_advisory_lock", "pg_advisory_xact_lock", "pg_try_advisory_lock", "pg_try_advisory_xact_lock", "pg_advisory_unlock")
     for shared in ("", "_shared")
     for keys in ("int8", "int4, int4")

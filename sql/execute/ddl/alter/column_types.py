@@ -10,6 +10,7 @@ import msgspec
 from dsdb.sql.bind.definitions.constraints import check_key_types
 from dsdb.sql.bind.definitions.expressions import check_immutable, key_type
 from dsdb.sql.bind.definitions.sequences import column_sequence, retyped
+from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.definitions.type_changes import WIDER, bind_conversion, is_assignable, is_cast_of_column, is_readable_as
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.stored.reading import policy_condition
@@ -45,6 +46,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     _check_unused(column, alteration.table)
     check_no_view_uses(alteration, column)
     new_type = binder.type_named(action.type)
+    check_storable(column.name, new_type)
     _check_made_values(action, column, new_type)
     using = bind_conversion(action, column, new_type, alteration.first, binder)
     if using is not None:

@@ -1,0 +1,1 @@
+"""The built-in types, a file for each family.  `TypeDefinition` says what such a file contains."""

@@ -1,0 +1,75 @@
+"""Arrays of one dimension, and the catalogue's vectors.  A value is a tuple, and each form is made of the forms of its items.
+
+Not here: the binary form, which names the oid of the items' type (`dsdb.protocol.postgres.values`).
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from dsdb.sql.types.array_format import items_of_text, text_of_items
+from dsdb.sql.types.sql_type import INT2VECTOR, OIDVECTOR, Conversion, SqlType, TypeDefinition, TypeName, define_types
+from dsdb.sql.types.text_format import render_constant
+from dsdb.storage.datum import Datum, Kind
+
+
+class _Array(TypeDefinition):
+    kind = Kind.ARRAY
+    is_generic = True
+    key_hint = "Index one of its items, such as (a[1]), or give each item a row."
+
+    def describe(self, type_: SqlType) -> str:
+        return self.sql_name if type_.element is None else f"{type_.element}[]"
+
+    def modifier(self, type_: SqlType) -> int:
+        return _item(type_).definition.modifier(_item(type_))
+
+    def parse(self, text: str, type_: SqlType) -> Datum:
+        item = _item(type_)
+        parse = item.definition.parse
+        return tuple([None if word is None else parse(word, item) for word in items_of_text(text)])
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        write = _item(type_).definition.writer(_item(type_))
+        return lambda items: text_of_items([None if item is None else write(item) for item in items])
+
+    def sort_key(self, type_: SqlType) -> Conversion | None:
+        key = _item(type_).definition.sort_key(_item(type_)) or (lambda item: item)
+        return lambda items: tuple([(item is None, None if item is None else key(item)) for item in items])
+
+    def loader(self, type_: SqlType) -> Conversion | None:
+        load = _item(type_).definition.loader(_item(type_))
+        return None if load is None else lambda items: [None if item is None else load(item) for item in items]
+
+    def engine_type(self, type_: SqlType) -> str:
+        return f"{_item(type_).definition.engine_type(_item(type_))}[]"
+
+    def engine_constant(self, value: Any, type_: SqlType) -> str:
+        return f"CAST([{', '.join([render_constant(item, _item(type_)) for item in value])}] AS {self.engine_type(type_)})"
+
+
+class _Vector(_Array):
+    """Written as `1 2`."""
+
+    def describe(self, type_: SqlType) -> str:
+        return self.sql_name
+
+    def with_arguments(self, arguments: Sequence[int]) -> SqlType:
+        return INT2VECTOR if self.name is TypeName.INT2VECTOR else OIDVECTOR
+
+    def parse(self, text: str, type_: SqlType) -> Datum:
+        return tuple([_item(type_).definition.parse(word, _item(type_)) for word in text.split()])
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        return lambda items: " ".join(map(str, items))
+
+
+def _item(type_: SqlType) -> SqlType:
+    assert type_.element is not None, type_
+    return type_.element
+
+
+define_types(
+    _Array(TypeName.ARRAY, "anyarray", "anyarray 2277 0 -1 P f d x 0 2296 2297 2502 2503"),
+    _Vector(TypeName.INT2VECTOR, "int2vector", "int2vector 22 1006 -1 A f i p 0 40 41 2410 2411"),
+    _Vector(TypeName.OIDVECTOR, "oidvector", "oidvector 30 1013 -1 A f i p 0 54 55 2420 2421"),
+)

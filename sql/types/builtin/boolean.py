@@ -1,0 +1,52 @@
+"""BOOLEAN."""
+
+from collections.abc import Callable
+from typing import Any
+
+from dsdb.sql.types.sql_type import Cast, CastContext, SqlType, TypeDefinition, TypeName, define_casts, define_types, invalid_text
+from dsdb.sql.types.time_fields import BLANKS
+from dsdb.storage.datum import Datum, Kind
+
+_BOOLEANS = dict.fromkeys(("t", "tr", "tru", "true", "y", "ye", "yes", "on", "1"), True)
+_BOOLEANS |= dict.fromkeys(("f", "fa", "fal", "fals", "false", "n", "no", "of", "off", "0"), False)
+
+
+class _Boolean(TypeDefinition):
+    kind = Kind.BOOL
+    engine = "BOOLEAN"
+
+    def parse(self, text: str, type_: SqlType) -> bool:
+        value = _BOOLEANS.get(text.strip(BLANKS).lower())
+        if value is None:
+            raise invalid_text(text, type_)
+        return value
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        return lambda value: "t" if value else "f"
+
+    def text_cast(self, type_: SqlType) -> Callable[[Any], str]:
+        return lambda value: "true" if value else "false"
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return lambda value: b"\x01" if value else b"\x00"
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return _decode_bool
+
+    def engine_constant(self, value: Any, type_: SqlType) -> str:
+        return "TRUE" if value else "FALSE"
+
+    def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return f"(CASE WHEN {text} IN ('t', 'f', 'true', 'false') THEN {text} IN ('t', 'true') ELSE {udf} END)"
+
+
+def _decode_bool(data: bytes) -> bool:
+    (value,) = data
+    return bool(value)
+
+
+define_types(_Boolean(TypeName.BOOL, "boolean", "bool 16 1000 1 B t c p 0 1242 1243 2436 2437"))
+define_casts(
+    Cast(TypeName.BOOL, TypeName.INT, CastContext.EXPLICIT, lambda _, __: int),
+    Cast(TypeName.INT, TypeName.BOOL, CastContext.EXPLICIT, lambda _, __: bool),
+)

@@ -1,0 +1,133 @@
+"""SMALLINT, INT and BIGINT, and the oids of PostgreSQL's catalogue."""
+
+import math
+import re
+import struct
+from collections.abc import Callable, Iterator
+from decimal import ROUND_HALF_UP, Decimal
+from typing import Any
+
+from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError
+from dsdb.sql.types.sql_type import (
+    BIGINT,
+    OBJECT_NAMES,
+    Cast,
+    CastContext,
+    Conversion,
+    SqlType,
+    TypeDefinition,
+    TypeName,
+    TypeSizes,
+    define_casts,
+    define_types,
+    invalid_text,
+)
+from dsdb.sql.types.time_fields import BLANKS
+from dsdb.storage.datum import Datum, Kind
+
+INTEGER_BOUNDS = {TypeName.SMALLINT: 2**15, TypeName.INT: 2**31, TypeName.BIGINT: 2**63}
+INTEGER_BOUNDS |= dict.fromkeys((TypeName.OID, *OBJECT_NAMES), 2**32)
+"""The least value beyond each type."""
+_INTEGER = re.compile(r"[+-]?[0-9]+")
+
+
+class _Integer(TypeDefinition):
+    """form: of a binary value, for `struct`; digits: any number of so many fits the type."""
+
+    kind = Kind.INT
+    is_integer = is_numeric = True
+
+    def __init__(self, name: TypeName, sql_name: str, entry: str, engine: str, form: str, digits: int) -> None:
+        super().__init__(name, sql_name, entry)
+        self.engine, self.engine_pattern = engine, f"[+-]?[0-9]{{1,{digits}}}"
+        self.width = self.entry.size
+        self.bulk_form = (form, 0)
+        self._packed = struct.Struct(form)
+
+    def parse(self, text: str, type_: SqlType) -> int:
+        word = text.strip(BLANKS)
+        if not _INTEGER.fullmatch(word):
+            raise invalid_text(text, type_)
+        # Check the length first: int() is slow for a very long text, and raises its own error.
+        bound = INTEGER_BOUNDS[self.name]
+        if len(word.lstrip("+-0")) > 20 or not -bound <= (value := int(word)) < bound:
+            raise NumericOutOfRangeError(f'value "{text}" is out of range for type {self.sql_name}')
+        return value
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return self._packed.pack
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        unpack = self._packed.unpack
+        return lambda data: unpack(data)[0]
+
+    def sizes(self, type_: SqlType) -> TypeSizes:
+        return TypeSizes(precision=self.width * 8, radix=2, scale=0)
+
+
+class _Oid(_Integer):
+    """An oid.  The types of OBJECT_NAMES are written as the names of their objects, which the binder looks up."""
+
+    column_type = BIGINT
+
+    def __init__(self, name: TypeName, entry: str) -> None:
+        super().__init__(name, entry.split()[0], entry, "BIGINT", ">I", 9)
+        self.width, self.engine_pattern = 8, "[0-9]{1,9}"
+
+
+def to_integer(source: SqlType, target: SqlType) -> Conversion | None:
+    """Return the cast of a number to an integer type; None if all values fit."""
+    bound = INTEGER_BOUNDS[target.name]
+
+    def check(value: int) -> int:
+        if not -bound <= value < bound:
+            raise NumericOutOfRangeError(f"{SqlType(target.name)} out of range")
+        return value
+
+    def from_float(value: float) -> int:
+        if not math.isfinite(value):
+            raise NumericOutOfRangeError(f"{SqlType(target.name)} out of range")
+        return check(round(value))
+
+    def from_decimal(value: Decimal) -> int:
+        if not value.is_finite():
+            raise FeatureNotSupportedError(f"cannot convert {'NaN' if value.is_nan() else 'infinity'} to {SqlType(target.name)}")
+        return check(int(value.to_integral_value(ROUND_HALF_UP)))
+
+    if not source.is_integer:
+        return from_float if source.is_float else from_decimal
+    return check if INTEGER_BOUNDS[source.name] > bound else None
+
+
+INTEGERS = (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)
+NUMBERS = (*INTEGERS, TypeName.DECIMAL, TypeName.REAL, TypeName.DOUBLE)
+"""Each converts implicitly to the later ones, and by assignment to the earlier ones."""
+_OIDS = (*sorted(OBJECT_NAMES), TypeName.OID)
+
+
+def casts_of_numbers(target: TypeName, conversion: Callable[[SqlType, SqlType], Conversion | None]) -> Iterator[Cast]:
+    """Yield the casts of the other NUMBERS to one of them."""
+    for source in NUMBERS:
+        if source is not target:
+            widens = NUMBERS.index(source) < NUMBERS.index(target)
+            yield Cast(source, target, CastContext.IMPLICIT if widens else CastContext.ASSIGNMENT, conversion)
+
+
+define_types(
+    _Integer(TypeName.SMALLINT, "smallint", "int2 21 1005 2 N f s p 0 38 39 2404 2405", "SMALLINT", ">h", 4),
+    _Integer(TypeName.INT, "integer", "int4 23 1007 4 N f i p 0 42 43 2406 2407", "INTEGER", ">i", 9),
+    _Integer(TypeName.BIGINT, "bigint", "int8 20 1016 8 N f d p 0 460 461 2408 2409", "BIGINT", ">q", 18),
+    _Oid(TypeName.OID, "oid 26 1028 4 N t i p 0 1798 1799 2418 2419"),
+    _Oid(TypeName.REGCLASS, "regclass 2205 2210 4 N f i p 0 2218 2219 2452 2453"),
+    _Oid(TypeName.REGTYPE, "regtype 2206 2211 4 N f i p 0 2220 2221 2454 2455"),
+    _Oid(TypeName.REGPROC, "regproc 24 1008 4 N f i p 0 44 45 2444 2445"),
+    _Oid(TypeName.REGPROCEDURE, "regprocedure 2202 2207 4 N f i p 0 2212 2213 2446 2447"),
+    _Oid(TypeName.REGNAMESPACE, "regnamespace 4089 4090 4 N f i p 0 4084 4085 4087 4088"),
+    _Oid(TypeName.REGROLE, "regrole 4096 4097 4 N f i p 0 4098 4092 4094 4095"),
+)
+for _name in INTEGERS:
+    define_casts(*casts_of_numbers(_name, to_integer))
+    _context = CastContext.IMPLICIT if _name is TypeName.BIGINT else CastContext.ASSIGNMENT
+    define_casts(*[Cast(oid, _name, _context, to_integer) for oid in _OIDS])
+# Clients pass oids as integers of any size.
+define_casts(*[Cast(name, oid, CastContext.IMPLICIT, to_integer) for name in (*INTEGERS, *_OIDS) for oid in _OIDS if name is not oid])

@@ -1,0 +1,204 @@
+"""NUMERIC, with or without precision and scale.
+
+The binary form is: number of groups of four digits, weight of the first, sign, digits after the point, groups.
+
+Not here: arithmetic, and how the engine computes with a NUMERIC without precision, which it has as text (`functions.decimals`).
+"""
+
+import re
+import struct
+from collections.abc import Callable, Sequence
+from decimal import ROUND_HALF_UP, Context, Decimal, InvalidOperation
+from typing import Any
+
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, NumericOutOfRangeError
+from dsdb.sql.types.builtin.integers import casts_of_numbers
+from dsdb.sql.types.sql_type import (
+    LENGTH_BYTES,
+    NUMERIC,
+    Conversion,
+    SqlType,
+    TypeDefinition,
+    TypeName,
+    TypeSizes,
+    define_casts,
+    define_types,
+    invalid_text,
+)
+from dsdb.sql.types.time_fields import BLANKS
+from dsdb.storage.datum import Datum, Kind
+
+DIGITS_MAX = 1_000
+"""Most digits of a DECIMAL, before and after the point together."""
+EXACT = Context(prec=DIGITS_MAX * 2 + 100, rounding=ROUND_HALF_UP, Emax=999_999, Emin=-999_999)
+"""Decimal context with enough digits to compute the sum or product of two DECIMALs without rounding."""
+_DECIMAL = re.compile(r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,6})?")
+_SPECIAL_DECIMAL = re.compile(r"nan|[+-]?inf(?:inity)?", re.IGNORECASE | re.ASCII)
+_ONE = Decimal(1)
+_INFINITY, _NEGATIVE_INFINITY = 0xD000, 0xF000
+_NEGATIVE, _NAN = 0x4000, 0xC000
+DECIMAL_PRECISION_MAX = 38
+"""Largest precision of DECIMAL(p, s): Arrow and the engine hold no more digits."""
+_POSTGRES_PRECISION_MAX = 1_000
+
+
+class _Numeric(TypeDefinition):
+    kind = Kind.DECIMAL
+    is_numeric = True
+    engine_pattern = r"[+-]?[0-9]{1,18}(\.[0-9]{1,18})?"
+
+    def describe(self, type_: SqlType) -> str:
+        return self.sql_name if type_.precision is None else f"{self.sql_name}({type_.precision},{type_.scale or 0})"
+
+    def with_arguments(self, arguments: Sequence[int]) -> SqlType:
+        if not arguments:
+            return NUMERIC
+        precision, scale = arguments[0], arguments[1] if len(arguments) > 1 else 0
+        if len(arguments) > 2 or not 1 <= precision <= DECIMAL_PRECISION_MAX:
+            is_valid_elsewhere = len(arguments) <= 2 and 1 <= precision <= _POSTGRES_PRECISION_MAX
+            raise (FeatureNotSupportedError if is_valid_elsewhere else InvalidParameterError)(
+                f"NUMERIC precision {precision} must be between 1 and {DECIMAL_PRECISION_MAX}",
+                hint="NUMERIC without a precision holds more digits",
+            )
+        if scale > precision:
+            raise FeatureNotSupportedError(f"NUMERIC scale {scale} must be between 0 and precision {precision}")
+        return SqlType(self.name, precision, scale)
+
+    def modifier(self, type_: SqlType) -> int:
+        return -1 if type_.precision is None else (type_.precision << 16 | (type_.scale or 0)) + LENGTH_BYTES
+
+    def with_modifier(self, modifier: int) -> SqlType:
+        return SqlType(self.name, (modifier - LENGTH_BYTES) >> 16, (modifier - LENGTH_BYTES) & 0xFFFF)
+
+    def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
+        return None if type_.precision is None else lambda value: fit_decimal(value, type_)
+
+    def sizes(self, type_: SqlType) -> TypeSizes:
+        return TypeSizes(precision=type_.precision, radix=10, scale=None if type_.precision is None else type_.scale)
+
+    def parse(self, text: str, type_: SqlType) -> Decimal:
+        word = text.strip(BLANKS)
+        if not _DECIMAL.fullmatch(word) and not _SPECIAL_DECIMAL.fullmatch(word):
+            raise invalid_text(text, type_)
+        return fit_decimal(Decimal(word), type_)
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        return _format_decimal
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return _encode_decimal
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return _decode_decimal
+
+    def sort_key(self, type_: SqlType) -> Conversion | None:
+        return _decimal_key
+
+    def loader(self, type_: SqlType) -> Conversion | None:
+        return Decimal
+
+    def engine_type(self, type_: SqlType) -> str:
+        return "VARCHAR" if type_.precision is None else f"DECIMAL({type_.precision},{type_.scale or 0})"
+
+    def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return super().engine_from_text(text, type_, f"CAST({udf} AS {self.engine_type(type_)})")
+
+    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return text if type_.precision is None else f"CAST(CAST({text} AS DECIMAL(38,{type_.scale or 0})) AS VARCHAR)"
+
+
+def fit_decimal(value: Decimal, type_: SqlType) -> Decimal:
+    """Round a DECIMAL to its type's scale, half away from zero.
+
+    Raises: NumericOutOfRangeError.
+    """
+    if not value.is_finite():
+        if type_.precision is None:
+            return Decimal("NaN") if value.is_nan() else value
+        if value.is_nan():
+            hint = "A column of type numeric, without precision, can hold it."
+            raise FeatureNotSupportedError(f"NaN is not supported in {type_}", hint=hint)
+        raise NumericOutOfRangeError("numeric field overflow", detail=f"A field of type {type_} cannot hold an infinite value.")
+    if type_.precision is None:
+        exponent = value.as_tuple().exponent
+        assert isinstance(exponent, int)
+        if value.adjusted() >= DIGITS_MAX or -exponent > DIGITS_MAX:
+            raise NumericOutOfRangeError("value overflows numeric format")
+        value = value.quantize(_ONE, context=EXACT) if exponent > 0 else value
+        return value if value else value.copy_abs()  # there is no negative zero
+    scale = type_.scale or 0
+    try:
+        rounded = value.quantize(Decimal((0, (1,), -scale)), context=EXACT)
+    except InvalidOperation:
+        raise _overflow(type_) from None
+    if rounded and rounded.adjusted() >= type_.precision - scale:
+        raise _overflow(type_)
+    return rounded if rounded else abs(rounded)
+
+
+def _overflow(type_: SqlType) -> NumericOutOfRangeError:
+    assert type_.precision is not None
+    whole = type_.precision - (type_.scale or 0)
+    limit = f"10^{whole}" if whole else "1"
+    return NumericOutOfRangeError(
+        "numeric field overflow",
+        detail=f"A field with precision {type_.precision}, scale {type_.scale or 0} must round to an absolute value less than {limit}.",
+    )
+
+
+def _format_decimal(value: Datum) -> str:
+    assert isinstance(value, Decimal)
+    return "NaN" if value.is_nan() else format(value, "f")
+
+
+def _encode_decimal(value: Decimal) -> bytes:
+    if not value.is_finite():
+        return struct.pack(">hhHh", 0, 0, _NAN if value.is_nan() else _INFINITY if value > 0 else _NEGATIVE_INFINITY, 0)
+    sign, digits, exponent = value.as_tuple()
+    assert isinstance(exponent, int), "a finite number has one"
+    scale = max(-exponent, 0)
+    text = "".join(map(str, digits)) + "0" * max(exponent, 0)
+    # Both sides of the point are filled up to whole groups.
+    text = text.rjust(scale + 1, "0")
+    whole, fraction = text[: len(text) - scale], text[len(text) - scale :]
+    whole = whole.rjust(-(-len(whole) // 4) * 4, "0")
+    fraction = fraction.ljust(-(-len(fraction) // 4) * 4, "0")
+    groups = [int((whole + fraction)[at : at + 4]) for at in range(0, len(whole) + len(fraction), 4)]
+    weight = len(whole) // 4 - 1
+    while groups and not groups[0]:
+        del groups[0]
+        weight -= 1
+    while groups and not groups[-1]:
+        del groups[-1]
+    return struct.pack(f">hhHh{len(groups)}h", len(groups), weight if groups else 0, _NEGATIVE if sign and groups else 0, scale, *groups)
+
+
+def _decode_decimal(data: bytes) -> Datum:
+    count, weight, sign, scale = struct.unpack_from(">hhHh", data)
+    groups = struct.unpack(f">{count}h", data[8:])
+    if sign in (_NAN, _INFINITY, _NEGATIVE_INFINITY):
+        return Decimal("NaN" if sign == _NAN else "Infinity" if sign == _INFINITY else "-Infinity")
+    if sign not in (0, _NEGATIVE) or scale < 0 or any(not 0 <= group < 10_000 for group in groups):
+        raise ValueError("no number")
+    digits = "".join([f"{group:04d}" for group in groups]) or "0"
+    exponent = (weight - count + 1) * 4 if count else 0
+    if exponent < -scale:
+        digits, exponent = digits[: len(digits) - (-scale - exponent)] or "0", -scale
+    else:
+        digits, exponent = digits + "0" * (exponent + scale), -scale
+    return fit_decimal(Decimal(f"{'-' if sign else ''}{digits}E{exponent}"), NUMERIC)
+
+
+def _decimal_key(value: Any) -> tuple[bool, Any]:
+    return (True, 0) if isinstance(value, Decimal) and value.is_nan() else (False, value)
+
+
+def _to_decimal(source: SqlType, target: SqlType) -> Conversion:
+    if source.is_integer:
+        return Decimal
+    digits = 6 if source.name is TypeName.REAL else 15
+    return lambda value: fit_decimal(Decimal(f"{value:.{digits}g}"), NUMERIC)
+
+
+define_types(_Numeric(TypeName.DECIMAL, "numeric", "numeric 1700 1231 -1 N f i m 0 1701 1702 2460 2461"))
+define_casts(*casts_of_numbers(TypeName.DECIMAL, _to_decimal))

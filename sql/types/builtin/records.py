@@ -1,0 +1,48 @@
+"""Rows as values: RECORD, composite types and the row types of tables.  Each form is made of the forms of the fields.
+
+Not here: the text of a row (`record_format`), and its binary form, which names the oids of types (`dsdb.protocol.postgres.row_values`).
+"""
+
+from collections.abc import Callable
+from typing import Any
+
+from dsdb.sql.names import quoted_name
+from dsdb.sql.types.record_format import row_function, row_reader, row_writer
+from dsdb.sql.types.sql_type import Conversion, SqlType, TypeDefinition, TypeName, define_types
+from dsdb.sql.types.text_format import text_reader, text_writer
+from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.encoding.composite_codec import encode_composite
+
+
+class _Record(TypeDefinition):
+    kind = Kind.ROW
+    engine = "BLOB"
+    key_hint = "Index its fields, such as ((c).f)."
+    is_pseudo = is_generic = True
+
+    def describe(self, type_: SqlType) -> str:
+        return quoted_name(type_.fields.name) if type_.fields is not None and type_.fields.type_id else self.sql_name
+
+    def parse(self, text: str, type_: SqlType) -> Datum:
+        return row_reader(type_, text_reader)(text)
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        return row_writer(type_, text_writer)
+
+    def sort_key(self, type_: SqlType) -> Conversion | None:
+        return row_function(
+            type_, lambda field: field.definition.sort_key(field), lambda _, keys: tuple([(key is None, key) for key in keys])
+        )
+
+    def loader(self, type_: SqlType) -> Conversion | None:
+        return row_function(type_, _field_loader, lambda _, items: tuple(items))
+
+    def engine_constant(self, value: Any, type_: SqlType) -> str:
+        return f"unhex('{encode_composite(value).hex()}')"
+
+
+def _field_loader(type_: SqlType) -> Conversion | None:
+    return type_.definition.loader(type_) or (list if type_.is_array else None)
+
+
+define_types(_Record(TypeName.RECORD, "record", "record 2249 2287 -1 P f d x 0 2290 2291 2402 2403"))

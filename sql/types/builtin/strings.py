@@ -1,0 +1,120 @@
+"""TEXT, VARCHAR(n) and CHAR(n), and the catalogue's NAME and "char".  Each type converts to and from them by its text form."""
+
+import re
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from dsdb.sql.errors import CharacterError, InvalidParameterError, StringTruncationError
+from dsdb.sql.types.sql_type import LENGTH_BYTES, TEXT, Conversion, SqlType, TypeDefinition, TypeName, TypeSizes, define_types
+from dsdb.sql.types.utf8 import decode_value
+from dsdb.storage.datum import Datum
+
+LENGTH_MAX = 10_485_760
+"""Largest length of VARCHAR(n) and CHAR(n) in characters, as in Postgres."""
+_TEXT_BYTES_MAX = 1 << 30
+_CHARACTER_BYTES_MAX = 4
+
+
+class _Literal(TypeDefinition):
+    """Any text without NUL: a quoted literal whose type is not determined yet, or the name of a cursor."""
+
+    takes_any_text = True
+
+    def parse(self, text: str, type_: SqlType) -> str:
+        if "\x00" in text:
+            raise CharacterError("text must not hold the character NUL", hint="Use BYTEA for binary data.")
+        return fit_string(text, type_)
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return decode_value
+
+    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return text
+
+
+class _Cursor(_Literal):
+    client_type = TEXT
+
+
+class _Text(_Literal):
+    is_text = True
+
+    def sizes(self, type_: SqlType) -> TypeSizes:
+        return TypeSizes(type_.length, _TEXT_BYTES_MAX if type_.length is None else type_.length * _CHARACTER_BYTES_MAX)
+
+
+class _Varchar(_Text):
+    def with_arguments(self, arguments: Sequence[int]) -> SqlType:
+        return with_length(self.name, arguments)
+
+    def modifier(self, type_: SqlType) -> int:
+        return -1 if type_.length is None else type_.length + LENGTH_BYTES
+
+    def with_modifier(self, modifier: int) -> SqlType:
+        return SqlType(self.name, length=modifier - LENGTH_BYTES)
+
+    def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
+        return None if type_.length is None else lambda text: fit_string(text, type_, explicit=explicit)
+
+
+class _Char(_Varchar):
+    """Padded with blanks, which a cast to another type of text removes."""
+
+    def with_arguments(self, arguments: Sequence[int]) -> SqlType:
+        return with_length(self.name, arguments or [1])
+
+    def text_cast(self, type_: SqlType) -> Callable[[Any], str]:
+        return lambda value: str(value).rstrip(" ")
+
+    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return f"rtrim({text}, ' ')"
+
+
+class _Name(_Text):
+    column_type = TEXT
+
+
+class _Byte(_Name):
+    def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
+        return _one_byte
+
+
+def with_length(name: TypeName, arguments: Sequence[int]) -> SqlType:
+    """Return a type with the length in its parentheses, if it has one.  Raises InvalidParameterError."""
+    if len(arguments) > 1 or (arguments and not 1 <= arguments[0] <= LENGTH_MAX):
+        raise InvalidParameterError(f"length for type {SqlType(name)} must be between 1 and {LENGTH_MAX}")
+    return SqlType(name, length=arguments[0] if arguments else None)
+
+
+def fit_string(text: str, type_: SqlType, *, explicit: bool = False) -> str:
+    """Fit text into VARCHAR(n) or CHAR(n).
+
+    CHAR is padded with blanks.  An explicit cast truncates a text that is too long; otherwise only excess blanks are removed.
+
+    Raises: StringTruncationError.
+    """
+    length = type_.length
+    if length is None:
+        return _one_byte(text) if type_.name is TypeName.INTERNAL_CHAR else text
+    if len(text) > length:
+        if not explicit and text[length:].strip(" "):
+            raise StringTruncationError(f"value too long for type {type_}")
+        text = text[:length]
+    return text.ljust(length) if type_.name is TypeName.CHAR else text
+
+
+def _one_byte(text: str) -> str:
+    r"""Return a text as "char": its first byte, or the one that an escape such as \102 names.  Bytes above 127 are such escapes."""
+    code = int(text[1:], 8) & 255 if re.fullmatch(r"\\[0-7]{3}", text) else text[:1].encode()[0] if text else 0
+    return "" if not code else chr(code) if code < 128 else f"\\{code:o}"
+
+
+define_types(
+    _Text(TypeName.TEXT, "text", "text 25 1009 -1 S t i x 100 46 47 2414 2415"),
+    _Varchar(TypeName.VARCHAR, "character varying", "varchar 1043 1015 -1 S f i x 100 1046 1047 2432 2433"),
+    _Char(TypeName.CHAR, "character", "bpchar 1042 1014 -1 S f i x 100 1044 1045 2430 2431"),
+    _Name(TypeName.NAME, "name", "name 19 1003 64 S f c p 950 34 35 2422 2423"),
+    _Byte(TypeName.INTERNAL_CHAR, '"char"', "char 18 1002 1 Z f c p 0 1245 33 2434 2435"),
+    _Literal(TypeName.UNKNOWN, "unknown", "unknown 705 0 -2 X f c p 0 109 110 2416 2417"),
+    _Cursor(TypeName.REFCURSOR, "refcursor", "refcursor 1790 2201 -1 U f i x 0 46 47 2414 2415"),
+)

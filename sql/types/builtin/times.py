@@ -1,0 +1,353 @@
+"""DATE, TIME, TIMESTAMP, TIMESTAMPTZ and INTERVAL.
+
+Binary values count from 2000-01-01, and an interval has microseconds, days and months.  Python's timedelta gets 365 days for a year and 30
+for a month.
+
+Not here: the text forms (`time_format`), and time zones other than UTC, which the binder applies.
+"""
+
+import datetime
+import struct
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from dsdb.sql.errors import (
+    DatetimeOverflowError,
+)
+from dsdb.sql.types.calendar import DATE_INFINITY, TIMESTAMP_INFINITY, check_date, check_timestamp, is_infinite_timestamp
+from dsdb.sql.types.sql_type import (
+    Cast,
+    CastContext,
+    Conversion,
+    SqlType,
+    TypeDefinition,
+    TypeName,
+    TypeSizes,
+    define_casts,
+    define_types,
+)
+from dsdb.sql.types.time_format import (
+    format_date,
+    format_interval,
+    format_time,
+    format_timestamp,
+    parse_date,
+    parse_interval,
+    parse_time,
+    parse_timestamp,
+    round_seconds,
+)
+from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, INFINITIES, INT32_MAX, INT64_MAX, INT64_MIN, MONTH_DAYS, Datum, Kind
+
+_DAYS_TO_2000 = 10_957
+"""From 1970-01-01, where dsdb's dates begin, to 2000-01-01, where PostgreSQL's do."""
+_MICROSECONDS_TO_2000 = _DAYS_TO_2000 * DAY_MICROSECONDS
+_EPOCH_ORDINAL = datetime.date(1970, 1, 1).toordinal()
+_EPOCH = datetime.datetime(1970, 1, 1)
+_EPOCH_UTC = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
+_YEAR_DAYS = 365
+"""Days of a year in an interval, as in PostgreSQL's drivers."""
+SECOND_DIGITS_MAX = 6
+
+
+class _Date(TypeDefinition):
+    kind = Kind.DATE
+    engine = "DATE"
+    engine_pattern = "[1-9][0-9]{3}-[0-9]{2}-[0-9]{2}"
+    bulk_form = (">i", _DAYS_TO_2000)
+
+    def sizes(self, type_: SqlType) -> TypeSizes:
+        return TypeSizes(second_digits=0)
+
+    def parse(self, text: str, type_: SqlType) -> int:
+        return parse_date(text)
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        return format_date
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return _encode_date
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return _moment_reader(self, DATE_INFINITY)
+
+    def loader(self, type_: SqlType) -> Conversion | None:
+        return _load_date
+
+    def engine_constant(self, value: Any, type_: SqlType) -> str:
+        # Print the number, not the text: the engine parses years before 1 and after 9999 differently.
+        is_infinite = abs(value) == DATE_INFINITY
+        return super().engine_constant(value, type_) if is_infinite else f"(DATE '1970-01-01' + CAST({value} AS INTEGER))"
+
+    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return _engine_text(text)
+
+
+class _Clock(TypeDefinition):
+    """A type with seconds.  `SqlType.scale` limits their digits."""
+
+    def describe(self, type_: SqlType) -> str:
+        first, *others = self.sql_name.split(" ", 1)
+        return self.sql_name if type_.scale is None else " ".join((f"{first}({type_.scale})", *others))
+
+    def with_arguments(self, arguments: Sequence[int]) -> SqlType:
+        return SqlType(self.name, None, arguments[0] if arguments and arguments[0] < SECOND_DIGITS_MAX else None)
+
+    def modifier(self, type_: SqlType) -> int:
+        return -1 if type_.scale is None else type_.scale
+
+    def with_modifier(self, modifier: int) -> SqlType:
+        return SqlType(self.name, None, modifier)
+
+    def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
+        return None if type_.scale is None else lambda value: round_seconds(value, type_)
+
+    def sizes(self, type_: SqlType) -> TypeSizes:
+        return TypeSizes(second_digits=SECOND_DIGITS_MAX if type_.scale is None else type_.scale)
+
+    def parse(self, text: str, type_: SqlType) -> Datum:
+        value = self._read(text)
+        return value if type_.scale is None else round_seconds(value, type_)
+
+    def _read(self, text: str) -> Datum:
+        raise NotImplementedError
+
+
+class _Time(_Clock):
+    kind = Kind.TIME
+    engine = "TIME"
+
+    def _read(self, text: str) -> Datum:
+        return parse_time(text)
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        return format_time
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return struct.Struct(">q").pack
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return _decode_time
+
+    def loader(self, type_: SqlType) -> Conversion | None:
+        return _load_time
+
+
+class _Timestamp(_Clock):
+    kind = Kind.TIMESTAMP
+    engine = "TIMESTAMP"
+    engine_pattern: str | None = "[1-9][0-9]{3}-[0-9]{2}-[0-9]{2} [0-9]{2}:[0-9]{2}:[0-9]{2}"
+    bulk_form = (">q", _MICROSECONDS_TO_2000)
+
+    def _read(self, text: str) -> Datum:
+        return parse_timestamp(text, with_zone=self.is_utc)
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        return partial(format_timestamp, with_zone=self.is_utc)
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return _encode_timestamp
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return _moment_reader(self, TIMESTAMP_INFINITY)
+
+    def loader(self, type_: SqlType) -> Conversion | None:
+        return _load_timestamptz if self.is_utc else _load_timestamp
+
+    def engine_constant(self, value: Any, type_: SqlType) -> str:
+        if abs(value) == TIMESTAMP_INFINITY:
+            return super().engine_constant(value, type_)
+        timestamp = f"make_timestamp(CAST({value} AS BIGINT))"
+        return f"CAST({timestamp} AS TIMESTAMPTZ)" if self.is_utc else timestamp
+
+    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return _engine_text(text)
+
+
+class _ZonedTimestamp(_Timestamp):
+    engine = "TIMESTAMPTZ"
+    engine_pattern = None
+    is_utc = True
+
+
+class _Interval(_Clock):
+    kind = Kind.INTERVAL
+    engine = "INTERVAL"
+
+    def _read(self, text: str) -> Datum:
+        return parse_interval(text)
+
+    def writer(self, type_: SqlType) -> Callable[[Any], str]:
+        return format_interval
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return _encode_interval
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return _decode_interval
+
+    def sort_key(self, type_: SqlType) -> Conversion | None:
+        return interval_span
+
+    def loader(self, type_: SqlType) -> Conversion | None:
+        return _load_interval
+
+    def engine_constant(self, value: Any, type_: SqlType) -> str:
+        return f"(to_months({value[0]}) + to_days({value[1]}) + to_microseconds(CAST({value[2]} AS BIGINT)))"
+
+    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return udf
+
+
+def interval_span(value: tuple[int, int, int]) -> int:
+    """Return an interval's length in microseconds, with months of 30 days.  Intervals are compared by it."""
+    return (value[0] * MONTH_DAYS + value[1]) * DAY_MICROSECONDS + value[2]
+
+
+def _engine_text(text: str) -> str:
+    """Print the cast of a date or timestamp to text.  The engine prints (BC) after the date, Postgres prints BC at the end."""
+    return f"regexp_replace(CAST({text} AS VARCHAR), '^(.*) \\(BC\\)(.*)$', '\\1\\2 BC')"
+
+
+# Binary forms.
+
+
+def _encode_date(value: int) -> bytes:
+    if abs(value) == INFINITIES[Kind.DATE]:
+        return struct.pack(">i", INT32_MAX if value > 0 else -INT32_MAX - 1)
+    return struct.pack(">i", value - _DAYS_TO_2000)
+
+
+def _encode_timestamp(value: int) -> bytes:
+    if abs(value) == INFINITIES[Kind.TIMESTAMP]:
+        return struct.pack(">q", INT64_MAX if value > 0 else INT64_MIN)
+    return struct.pack(">q", value - _MICROSECONDS_TO_2000)
+
+
+def _encode_interval(value: tuple[int, int, int]) -> bytes:
+    months, days, microseconds = value
+    return struct.pack(">qii", microseconds, days, months)
+
+
+def _decode_time(data: bytes) -> int:
+    (value,) = struct.unpack(">q", data)
+    if not 0 <= value <= DAY_MICROSECONDS:
+        raise ValueError("no time of day")
+    return int(value)
+
+
+def _decode_interval(data: bytes) -> Datum:
+    microseconds, days, months = struct.unpack(">qii", data)
+    return (months, days, microseconds)
+
+
+def _moment_reader(definition: TypeDefinition, infinity: int) -> Callable[[bytes], int]:
+    """Return the function that reads a date or timestamp, of which the greatest and least number are infinite."""
+    assert definition.bulk_form is not None, definition.name
+    (form, shift), (least, most) = definition.bulk_form, CALENDAR_BOUNDS[definition.kind]
+    packed = struct.Struct(form)
+
+    def read(data: bytes) -> int:
+        (value,) = packed.unpack(data)
+        if least <= value + shift <= most:
+            return int(value) + shift
+        if value not in (infinity, -infinity - 1):
+            raise DatetimeOverflowError(f"{definition.sql_name} out of range")
+        return infinity if value > 0 else -infinity
+
+    return read
+
+
+# Python's values.
+
+
+def _load_date(value: int) -> datetime.date:
+    try:
+        return datetime.date.fromordinal(value + _EPOCH_ORDINAL)
+    except (ValueError, OverflowError):
+        raise _out_of_range("date", format_date(value)) from None
+
+
+def _load_time(value: int) -> datetime.time:
+    seconds, microsecond = divmod(value, 1_000_000)
+    minutes, second = divmod(seconds, 60)
+    try:
+        return datetime.time(minutes // 60, minutes % 60, second, microsecond)
+    except ValueError:
+        raise _out_of_range("time", "24:00:00") from None
+
+
+def _load_timestamp(value: int) -> datetime.datetime:
+    try:
+        return _EPOCH + datetime.timedelta(microseconds=value)
+    except OverflowError:
+        raise _out_of_range("timestamp", format_timestamp(value, with_zone=False)) from None
+
+
+def _load_timestamptz(value: int) -> datetime.datetime:
+    try:
+        return _EPOCH_UTC + datetime.timedelta(microseconds=value)
+    except OverflowError:
+        raise _out_of_range("timestamp with time zone", format_timestamp(value, with_zone=True)) from None
+
+
+def _load_interval(value: Sequence[int]) -> datetime.timedelta:
+    all_months, days, microseconds = value
+    years = int(all_months / 12)
+    months = all_months - 12 * years
+    try:
+        return datetime.timedelta(days=years * _YEAR_DAYS + months * MONTH_DAYS + days, microseconds=microseconds)
+    except OverflowError:
+        raise _out_of_range("interval", f"{all_months} months {days} days {microseconds} microseconds") from None
+
+
+def _out_of_range(what: str, value: str) -> DatetimeOverflowError:
+    return DatetimeOverflowError(f"the {what} {value} is outside what Python's type holds", hint="Cast it to text, or fetch it as Arrow.")
+
+
+# Casts.
+
+
+def _day_of(value: int) -> int:
+    if is_infinite_timestamp(value):
+        return DATE_INFINITY if value > 0 else -DATE_INFINITY
+    return check_date(value // DAY_MICROSECONDS)
+
+
+def _midnight(value: int) -> int:
+    if abs(value) == DATE_INFINITY:
+        return TIMESTAMP_INFINITY if value > 0 else -TIMESTAMP_INFINITY
+    return check_timestamp(value * DAY_MICROSECONDS)
+
+
+def _time_of(value: int) -> int | None:
+    return None if is_infinite_timestamp(value) else value % DAY_MICROSECONDS
+
+
+def _interval_to_time(value: tuple[int, int, int]) -> int:
+    return value[2] % DAY_MICROSECONDS
+
+
+define_types(
+    _Date(TypeName.DATE, "date", "date 1082 1182 4 D f i p 0 1084 1085 2468 2469"),
+    _Time(TypeName.TIME, "time without time zone", "time 1083 1183 8 D f d p 0 1143 1144 2470 2471"),
+    _Timestamp(TypeName.TIMESTAMP, "timestamp without time zone", "timestamp 1114 1115 8 D f d p 0 1312 1313 2474 2475"),
+    _ZonedTimestamp(TypeName.TIMESTAMPTZ, "timestamp with time zone", "timestamptz 1184 1185 8 D t d p 0 1150 1151 2476 2477"),
+    _Interval(TypeName.INTERVAL, "interval", "interval 1186 1187 16 T t d p 0 1160 1161 2478 2479"),
+)
+for _name, _local in ((TypeName.TIMESTAMP, "{0}"), (TypeName.TIMESTAMPTZ, "CAST({0} AS TIMESTAMP)")):
+    _engine_time = f"(CASE WHEN isfinite({_local}) THEN CAST({_local} AS TIME) END)"
+    define_casts(
+        Cast(TypeName.DATE, _name, CastContext.IMPLICIT, lambda _, __: _midnight),
+        Cast(_name, TypeName.DATE, CastContext.ASSIGNMENT, lambda _, __: _day_of),
+        Cast(_name, TypeName.TIME, CastContext.ASSIGNMENT, lambda _, __: _time_of, _engine_time),
+    )
+define_casts(
+    Cast(TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, CastContext.IMPLICIT),
+    Cast(TypeName.TIMESTAMPTZ, TypeName.TIMESTAMP, CastContext.ASSIGNMENT),
+    Cast(
+        TypeName.TIME, TypeName.INTERVAL, CastContext.IMPLICIT, lambda _, __: lambda value: (0, 0, value), "to_microseconds(epoch_us({0}))"
+    ),
+    Cast(TypeName.INTERVAL, TypeName.TIME, CastContext.ASSIGNMENT, lambda _, __: _interval_to_time, "(TIME '00:00:00' + {0})"),
+)
