@@ -1,9 +1,9 @@
-"""Transactions under READ COMMITTED and REPEATABLE READ beside serializable ones, and existence checks (rules 36 to 38).
+"""Transactions under READ COMMITTED and REPEATABLE READ beside serializable ones, and existence checks (rules 36 to 38, and 47).
 
     statements ─▶ checks, each with its low ─▶ refresh up to one timestamp ─▶ the commit of `committing` or `flushing`, with these as reads
 
 Compare `dsdb/txn/isolation/`.  Further kinds of steps, beside those of `workload`: n next statement, l locking read, c checked read,
-e existence check.
+e existence check, ( and ) around a nested statement.
 """
 
 import random
@@ -49,6 +49,13 @@ def _program(rng: random.Random, keys: str, p_flush: float) -> Program:
                 [("c", m), ("d", k)],
                 [("r", k), ("d", k)],
                 [("s", keys)],
+                [
+                    ("r", k),
+                    ("(", ""),
+                    *rng.choice(([("r", k)], [("r", m), ("w", m)], [("r", m), ("w", m), ("f", "")])),
+                    (")", ""),
+                    ("w", k),
+                ],
             )
         )
         made += [("f", "")] * (flushes and rng.random() < 0.6)
@@ -98,9 +105,17 @@ class MixedGateway(Gateway):
 
     def statement(self, attempt: Attempt, steps: Program) -> Steps:
         """Run one statement.  Returns True, False for a restart, or None to run the statement again."""
-        is_weak = attempt.level != SERIALIZABLE
+        is_weak, outer = attempt.level != SERIALIZABLE, (attempt.read_ts, attempt.spans)
         for op, keys in steps:
-            if op == "p":
+            if op in "()":
+                if attempt.level == READ_COMMITTED and op == "(":
+                    outer = attempt.read_ts, attempt.spans
+                    yield from self.begin_statement(attempt)
+                elif attempt.level == READ_COMMITTED:
+                    attempt.snapshots.insert(-1, attempt.snapshots.pop())
+                    if "level_nested" not in self.off:
+                        attempt.read_ts, attempt.spans = outer
+            elif op == "p":
                 attempt.savepoint = self.savepoint(attempt)
             elif op == "b":
                 self.roll_back(attempt, attempt.savepoint)

@@ -2,6 +2,7 @@
 
 LEVEL_RULES: dict[str, str] = {
     "level_statement": "under READ COMMITTED each statement takes a fresh timestamp",
+    "level_nested": "... also a nested one, after which the statement around it returns to its own",
     "level_written": "below SERIALIZABLE the commit checks every written key",
     "level_locked": "... and every locked read, as its lock may be lost",
     "level_checked": "... and every checked read",

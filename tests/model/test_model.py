@@ -53,6 +53,7 @@ CAUGHT_WITHIN_HISTORIES = {
     "mark_layers": 200,
     "full_verdicts": 1000,
     "level_statement": 600,
+    "level_nested": 600,
     "level_written": 200,
     "level_low": 600,
     "level_flush_checked": 600,

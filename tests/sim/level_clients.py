@@ -1,4 +1,4 @@
-"""Clients of the protocol simulator that choose an isolation level for each transaction (rules 36 to 38).
+"""Clients of the protocol simulator that choose an isolation level for each transaction (rules 36 to 38, and 47).
 
 | clients | what they do | what must hold |
 | --- | --- | --- |
@@ -64,7 +64,7 @@ class LevelClients(Clients):
                     await self._undo(txn, [appended])
                 await trio.sleep(pause_s)
 
-        await self._transact("lists", client, record, self._at_some_level(act, record), 7 * pause_s)
+        await self._transact("lists", client, record, self._at_some_level(act, record), 10 * pause_s)
 
     async def _statement(
         self, txn: KvTransaction, record: Pending, read: int, appended: int | None, *, is_locking: bool, pause_s: float
@@ -86,6 +86,11 @@ class LevelClients(Clients):
                     raise
         record.ops.append(ReadList(read, seen))
         if appended is not None:
+            if pause_s:
+                # As a trigger would.  The rows that it reads are of a later moment, and decide nothing.
+                with txn.nested_statement():
+                    await trio.sleep(pause_s)
+                    await txn.get([key])
             values = (*decode_list(stored), record.number)
             record.ops += [Append(appended, record.number), ReadList(appended, values)]
             txn.put(key, encode(values))

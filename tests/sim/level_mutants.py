@@ -65,6 +65,16 @@ def repeatable_reads_take_new_snapshots(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(WeakLevel, "begin_statement", begin_statement)
 
 
+def statements_keep_nested_snapshots(patch: pytest.MonkeyPatch) -> None:
+    """After a nested statement, the one around it goes on at the later timestamp (rule 47)."""
+
+    def end_nested(self: WeakLevel) -> ReadSnapshot:
+        self.outer.pop()
+        return self.statement
+
+    patch.setattr(WeakLevel, "end_nested", end_nested)
+
+
 def flushes_do_not_check(patch: pytest.MonkeyPatch) -> None:
     """A leaseholder lays a weaker transaction's flushed intent over a version that is newer than its statement (rule 37)."""
     patch.setattr(intents, "_check_unchanged", lambda *_: None)
@@ -88,6 +98,7 @@ MUTANTS = (
     Mutant(commits_ignore_the_checks_they_carry, FAULTS, ("levels",)),
     Mutant(rollbacks_forget_earlier_checks, FAULTS, ("levels",)),
     Mutant(repeatable_reads_take_new_snapshots, FAULTS, ("levels",)),
+    Mutant(statements_keep_nested_snapshots, FAULTS, ("levels",)),
     Mutant(flushes_do_not_check, FAULTS, ("levels",)),
     Mutant(flushes_skip_earlier_statements, FAULTS, ("levels",)),
     Mutant(checked_reads_are_forgotten, FAULTS, ("references",)),

@@ -95,6 +95,19 @@ async def lost_updates(cluster: Cluster) -> None:
                     assert is_committed == (changed != A and (changed != C or level is READ_COMMITTED)), (level, others, changed)
 
 
+async def nested_statements(cluster: Cluster) -> None:
+    for outer_writes in (A, C):
+        async with fresh(cluster, READ_COMMITTED) as txn:
+            assert await txn.get([A]) == [b"old"]
+            await change(cluster, [A, NEAR_A, B])
+            with txn.nested_statement():
+                assert await txn.get([A, B]) == [b"other"] * 2
+                txn.put(B, b"mine")
+            assert await txn.get([NEAR_A, B]) == [b"old", b"mine"]
+            txn.put(outer_writes, b"mine")
+            assert await commits(cluster, txn) == (outer_writes == C)
+
+
 async def locked_reads(cluster: Cluster) -> None:
     async with fresh(cluster, REPEATABLE_READ) as txn:
         await txn.get([B])
@@ -224,7 +237,8 @@ async def old_versions(cluster: Cluster) -> None:
 def test_each_level_reads_and_checks_what_it_promises() -> None:
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()
-        for part in (snapshots, lost_updates, locked_reads, checked_reads, existence, key_share, old_versions, carried_checks):
+        reads = (snapshots, lost_updates, nested_statements, locked_reads, checked_reads)
+        for part in (*reads, existence, key_share, old_versions, carried_checks):
             await part(cluster)
 
     on_nodes(body)
