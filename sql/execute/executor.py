@@ -170,6 +170,7 @@ class StatementExecutor:
                 txn.isolation = session.settings.isolation
             try:
                 catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
+                session.transaction_id = None
                 session.statement_txn, execution = txn, Execution(services, session, catalog, catalog, txn)
                 execution.calls = calls
                 try:

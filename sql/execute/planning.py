@@ -212,7 +212,8 @@ class StatementPlanner:
 def _context_of(session: SessionState, parameters: Sequence[Parameter]) -> object:
     """Return what a plan depends on besides its statement and the catalogue."""
     types = map(type_of_parameter, parameters)
-    return (session.database, session.user, session.temporary.number, session.settings.of_plans, session.inputs.shape, *types)
+    settings, is_seeded = session.settings.of_plans, session.random_values is not None
+    return (session.database, session.user, session.temporary.number, settings, is_seeded, session.inputs.shape, *types)
 
 
 def _keyed_plan(

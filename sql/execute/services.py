@@ -39,6 +39,7 @@ from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.transactions.conflicts import RecentCommits, ReplayCounters
 from dsdb.sql.execute.transactions.journal import JOURNALS_BYTES_MAX
 from dsdb.sql.execute.transactions.open_transaction import TransactionJob
+from dsdb.sql.execute.transactions.transaction_ids import TransactionIds
 from dsdb.sql.memory_budget import MemoryBudget
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
@@ -204,6 +205,9 @@ class Services:
         self.audit = audit
         self.now = now
         """Wall clock in microseconds since the epoch, for now() only."""
+        self.started_us = now()
+        """Wall clock at the start of the node."""
+        self.transaction_ids = TransactionIds(catalogs.node_id, latest_issued)
         self.clock = clock
         """Monotonic clock in seconds."""
         self.latest_issued = latest_issued

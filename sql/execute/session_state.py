@@ -4,7 +4,7 @@ Invariants:
 - Only the session's own statements change it, one at a time.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
@@ -90,6 +90,10 @@ class SessionState:
         """Last value of nextval in this session, by sequence id."""
         self.last_sequence: int | None = None
         """Id of the sequence used last, for lastval."""
+        self.random_values: Iterator[float] | None = None
+        """The next values of random(); None before setseed()."""
+        self.transaction_id: int | None = None
+        """Value of txid_current() in the running statement outside a block; None until it asks."""
         self.prepared: dict[str, PreparedStatement] = {}
         """Statements of PREPARE, by name.  `take_prepared` adds them."""
         self._prepared_memory = Holding(self.memory)

@@ -19,9 +19,9 @@ import msgspec
 from dsdb.sql.catalog.cluster_settings import ISOLATION_MODES
 from dsdb.sql.catalog.search_path import parse_search_path
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
-from dsdb.sql.parse.copy_command import ENCODINGS
 from dsdb.sql.parse.transaction_statements import LEVELS
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
+from dsdb.sql.types.encodings import ENCODINGS
 from dsdb.sql.types.time_zone import fixed_zone, named_zone
 
 INTEGER_MAX = 2**31 - 1

@@ -69,6 +69,19 @@ def _engine_type_name(arguments: Sequence[str], types: Sequence[SqlType], _: Sql
     return f"(CASE WHEN {arguments[0]} IS NULL THEN {name} ELSE {name} END)"
 
 
+def _define_count(name: str, *, of_nulls: bool) -> None:
+    test = "IS NULL" if of_nulls else "IS NOT NULL"
+    define(
+        f"{name}(each...) -> int4",
+        engine=lambda arguments, *_: f"({' + '.join([f'CAST(({argument}) {test} AS INTEGER)' for argument in arguments])})",
+        evaluate=lambda *values: sum([(value is None) is of_nulls for value in values]),
+        strict=False,
+        never_null=True,
+    )
+
+
+_define_count("num_nulls", of_nulls=True)
+_define_count("num_nonnulls", of_nulls=False)
 define("pg_typeof(each) -> text", engine=_engine_type_name, evaluate=_type_name, typed=True, strict=False, never_null=True)
 define("greatest(any...) -> any", engine=_engine_extreme("greatest", max), evaluate=_extreme(max), typed=True, strict=False)
 define("least(any...) -> any", engine=_engine_extreme("least", min), evaluate=_extreme(min), typed=True, strict=False)

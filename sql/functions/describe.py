@@ -33,11 +33,15 @@ Some have their own syntax:
 | text | `SUBSTRING(… FROM … FOR …)`, `TRIM(…)`, `POSITION(… IN …)`, `OVERLAY(…)` |
 | time | `EXTRACT(… FROM …)`, `AT TIME ZONE '…'`, `(…, …) OVERLAPS (…, …)` |
 | clock | `'now'`, `'today'`, `'tomorrow'`, `'yesterday'`, `now()`, `CURRENT_DATE`, `CURRENT_TIMESTAMP`, `LOCALTIME`, `LOCALTIMESTAMP` |
+| | `age(x)`, `timeofday()`, `pg_postmaster_start_time()`, which is the start of the connected node |
+| Unicode | `normalize(…, NFC)`, `… IS [NOT] [NFC] NORMALIZED`, and the other forms |
+| transactions | `txid_current()`, `pg_current_xact_id()`, `…_if_assigned()`: a `bigint` that is unique, but not in the order of commits |
+| sizes | `pg_column_size`: as in PostgreSQL without compression; `numeric`, `jsonb`, bits and arrays count as their text |
 | session | `CURRENT_USER`, `current_database()`, `version()`, `pg_backend_pid()`, `current_setting`, `system_timestamp()` |
 | sequences | `nextval`, `setval`, `currval`, `lastval` |
 | [advisory locks](sql.md#advisory-locks) | `pg_advisory_[xact_]lock`, `pg_try_advisory_[xact_]lock`, `pg_advisory_unlock`; `…_shared` |
 | [notifications](sql.md#notifications) | `pg_notify`, `pg_listening_channels`, `pg_notification_queue_usage` |
-| other effects | `set_config`, `pg_sleep`, `pg_cancel_backend`, `pg_terminate_backend` |
+| other effects | `set_config`, `pg_sleep`, `pg_cancel_backend`, `pg_terminate_backend`, `setseed` (which no `DEFAULT` follows) |
 | catalogue | PostgreSQL's functions for clients: `format_type`, `pg_get_…def`, `obj_description`, `to_regclass`, `has_…_privilege`, … |
 
 Text is ordered by code points (collation `C`). `upper`, `lower`, `initcap` and `ILIKE` change letters of every script one by one, as

@@ -153,6 +153,18 @@ def _define_decimals() -> None:
         ("^(numeric, numeric)", decimals.power),
     ):
         define(f"{signature} -> numeric", evaluate=function, result_rule=decimals.plain_type)
+    define("scale(numeric) -> int4", evaluate=_scale, strict=False)
+    define("min_scale(numeric) -> int4", evaluate=lambda value: None if value is None else _scale(_trimmed(value)), strict=False)
+    define("trim_scale(numeric) -> numeric", evaluate=_trimmed, result_rule=decimals.plain_type)
+
+
+def _scale(value: Decimal | None) -> int | None:
+    return max(-int(value.as_tuple().exponent), 0) if value is not None and value.is_finite() else None
+
+
+def _trimmed(value: Decimal) -> Decimal:
+    digits = f"{value:f}"
+    return Decimal(digits.rstrip("0") if "." in digits else digits)
 
 
 def _whole_quotient(left: Decimal, right: Decimal) -> Decimal:

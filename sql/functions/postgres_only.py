@@ -1,13 +1,10 @@
 """Names of functions that dsdb lacks.  Their error says "not supported", not "does not exist"."""
 
 _NAMES = """
-    array_fill array_sample array_shuffle
-    xmlagg regexp_count regexp_instr regexp_substr
-    convert_from convert_to convert similar_to_escape
-    timeofday pg_column_size
-    inet_client_addr txid_current
-    range_agg int4range numrange tsrange daterange lower_inc upper_inc isempty crypt digest gen_salt get_byte
-    set_byte ts_rank to_tsvector to_tsquery plainto_tsquery width_bucket_array setseed
-    normalize is_normalized unistr netmask masklen network scale min_scale trim_scale
+    array_fill array_sample array_shuffle xmlagg similar_to_escape inet_client_addr
+    txid_current_snapshot txid_snapshot_xmin txid_snapshot_xmax txid_snapshot_xip txid_visible_in_snapshot txid_status
+    pg_current_snapshot pg_snapshot_xmin pg_snapshot_xmax pg_snapshot_xip pg_visible_in_snapshot pg_xact_status
+    range_agg int4range numrange tsrange daterange lower_inc upper_inc isempty crypt digest gen_salt
+    ts_rank to_tsvector to_tsquery plainto_tsquery width_bucket_array netmask masklen network
 """
 POSTGRES_FUNCTIONS = frozenset(_NAMES.split())

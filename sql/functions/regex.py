@@ -84,7 +84,7 @@ def read_options(letters: str) -> Options:
     return options
 
 
-def _single_options(letters: str, function: str) -> Options:
+def single_options(letters: str, function: str) -> Options:
     """Parse the options of a function for which "g" has no meaning."""
     options = read_options(letters)
     if options.is_global:
@@ -367,7 +367,8 @@ def compile_pattern(pattern: str, options: Options, *, needs_extent: bool) -> An
         raise _invalid(reason) from None
 
 
-def _check_groups(pattern: str, options: Options, groups: Iterable[int]) -> None:
+def check_groups(pattern: str, options: Options, groups: Iterable[int]) -> None:
+    """Refuse to give the text of groups that a quantifier repeats.  Raises FeatureNotSupportedError."""
     if not translate(pattern, options).repeated.isdisjoint(groups):
         raise FeatureNotSupportedError("the text of a repeated group in a regular expression is not supported")
 
@@ -380,7 +381,7 @@ def matches(ignores_case: bool) -> Callable[[str, str], bool]:
 
 def regexp_like(text: str, pattern: str, letters: str = "") -> bool:
     """Return whether a pattern matches anywhere in the text."""
-    return compile_pattern(pattern, _single_options(letters, "regexp_like"), needs_extent=False).search(text) is not None
+    return compile_pattern(pattern, single_options(letters, "regexp_like"), needs_extent=False).search(text) is not None
 
 
 def regexp_replace(text: str, pattern: str, replacement: str, letters: str = "") -> str:
@@ -393,8 +394,8 @@ def _replacer(pattern: str, replacement: str, letters: str) -> Callable[[str], s
     options = read_options(letters)
     plain = options._replace(is_global=False)
     compiled = compile_pattern(pattern, plain, needs_extent=True)
-    template = _template(replacement)
-    _check_groups(pattern, plain, [part for part in template if isinstance(part, int)])
+    template = template_of(replacement)
+    check_groups(pattern, plain, [part for part in template if isinstance(part, int)])
 
     def replace(text: str) -> str:
         pieces, length, end, last = [], 0, 0, (-1, -1)
@@ -402,7 +403,7 @@ def _replacer(pattern: str, replacement: str, letters: str) -> Callable[[str], s
             span = match.span()
             if span == last:
                 continue  # RE2 can return an empty match twice
-            taken = [text[end : span[0]], *(part if isinstance(part, str) else _group(match, part) for part in template)]
+            taken = [text[end : span[0]], replacement_of(match, template)]
             length += sum(map(len, taken))
             check_length(length)
             pieces += taken
@@ -414,10 +415,17 @@ def _replacer(pattern: str, replacement: str, letters: str) -> Callable[[str], s
     return replace
 
 
-def _template(replacement: str) -> tuple[str | int, ...]:
+def template_of(replacement: str) -> tuple[str | int, ...]:
     """Split a replacement into texts and group numbers (0 for the whole match)."""
     parts = re.split(r"\\([1-9&\\])", replacement)
     return tuple(part if index % 2 == 0 or part == "\\" else 0 if part == "&" else int(part) for index, part in enumerate(parts) if part)
+
+
+def replacement_of(match: Any, template: tuple[str | int, ...]) -> str:
+    """Return the text that replaces a match.  Raises ProgramLimitError."""
+    parts = [part if isinstance(part, str) else _group(match, part) for part in template]
+    check_length(sum(map(len, parts)))
+    return "".join(parts)
 
 
 def _group(match: Any, number: int) -> str:
@@ -426,9 +434,9 @@ def _group(match: Any, number: int) -> str:
 
 def regexp_match(text: str, pattern: str, letters: str = "") -> tuple[str | None, ...] | None:
     """Return the groups of the first match, or the whole match if the pattern has no groups."""
-    options = _single_options(letters, "regexp_match")
+    options = single_options(letters, "regexp_match")
     compiled = compile_pattern(pattern, options, needs_extent=True)
-    _check_groups(pattern, options, range(1, compiled.groups + 1))
+    check_groups(pattern, options, range(1, compiled.groups + 1))
     match = compiled.search(text)
     return None if match is None else tuple(match.groups()) if compiled.groups else (match[0],)
 
@@ -440,7 +448,7 @@ def all_matches(text: str, pattern: str, letters: str = "") -> list[tuple[str | 
         found = regexp_match(text, pattern, letters)
         return [] if found is None else [found]
     compiled = compile_pattern(pattern, options._replace(is_global=False), needs_extent=True)
-    _check_groups(pattern, options._replace(is_global=False), range(1, compiled.groups + 1))
+    check_groups(pattern, options._replace(is_global=False), range(1, compiled.groups + 1))
     matches = {match.span(): match for match in compiled.finditer(text)}  # RE2 can return an empty match twice
     return [tuple(match.groups()) if compiled.groups else (match[0],) for match in matches.values()]
 
@@ -448,7 +456,7 @@ def all_matches(text: str, pattern: str, letters: str = "") -> list[tuple[str | 
 def regexp_split(text: str, pattern: str, letters: str = "") -> tuple[str, ...]:
     """Split a text at each match.  Empty matches at either end, or right after another match, do not count."""
     pieces, end = [], 0
-    for match in compile_pattern(pattern, _single_options(letters, "regexp_split"), needs_extent=True).finditer(text):
+    for match in compile_pattern(pattern, single_options(letters, "regexp_split"), needs_extent=True).finditer(text):
         start, stop = match.span()
         if start != stop or end < start < len(text):
             pieces.append(text[end:start])
@@ -458,7 +466,7 @@ def regexp_split(text: str, pattern: str, letters: str = "") -> tuple[str, ...]:
 
 def regexp_substring(text: str, pattern: str) -> str | None:
     """Return the first match, or the text of its first group if the pattern has groups."""
-    _check_groups(pattern, Options(), [1])
+    check_groups(pattern, Options(), [1])
     match = compile_pattern(pattern, Options(), needs_extent=True).search(text)
     if match is None:
         return None

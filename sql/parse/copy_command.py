@@ -17,26 +17,11 @@ from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.statement_tokens import split_statements, tokenize_statements
 from dsdb.sql.parse.token_fixes import fix_literals
 from dsdb.sql.parse.word_reader import Words, keyword
+from dsdb.sql.types.encodings import python_encoding
 
 _TEXTS = frozenset({"DELIMITER", "NULL", "QUOTE", "ESCAPE", "ENCODING"})
 _LISTS = frozenset({"FORCE_QUOTE", "FORCE_NULL", "FORCE_NOT_NULL"})
 _SWITCHES = {"TRUE": True, "ON": True, "1": True, "FALSE": False, "OFF": False, "0": False}
-ENCODINGS = {
-    **dict.fromkeys(("utf8", "unicode", "sqlascii"), "utf-8"),
-    **{f"latin{number}": f"iso8859-{part}" for number, part in enumerate((1, 2, 3, 4, 9, 10, 13, 14, 15, 16), start=1)},
-    **{f"iso8859{part}": f"iso8859-{part}" for part in (*range(1, 11), *range(13, 17))},
-    **{f"{word}{page}": f"cp{page}" for word in ("win", "windows") for page in (866, 874, 932, 936, 949, 950, *range(1250, 1259))},
-    **dict.fromkeys(("sjis", "shiftjis", "mskanji"), "cp932"),
-    "koi8": "koi8-r",
-    "koi8r": "koi8-r",
-    "koi8u": "koi8-u",
-    "eucjp": "euc-jp",
-    "euckr": "euc-kr",
-    "euccn": "gb2312",
-    "uhc": "cp949",
-    **{name: name for name in ("big5", "gbk", "gb18030", "johab")},
-}
-"""Python's names of encodings, by the letters and digits of PostgreSQL's."""
 _Value: TypeAlias = str | bool | tuple[str, ...]
 _Options: TypeAlias = dict[str, _Value]
 _FILE_HINT = "psql's \\copy reads and writes files of the client."
@@ -210,7 +195,7 @@ def _format(options: _Options, *, is_from: bool) -> CopyFormat:
     name = str(options.get("FORMAT", "text")).lower()
     if name not in ("text", "csv", "binary"):
         raise InvalidParameterError(f'COPY format "{name}" not recognized', hint="Use csv, text or binary.")
-    encoding = ENCODINGS.get("".join(filter(str.isalnum, str(options.get("ENCODING", "utf8")).lower())))
+    encoding = python_encoding(str(options.get("ENCODING", "utf8")))
     if encoding is None:
         raise InvalidParameterError('argument to option "encoding" must be a valid encoding name')
     if name == "binary":

@@ -47,6 +47,7 @@ from dsdb.sql.parse.objects.common_statements import parse_common
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.routine_statements import parse_routine
 from dsdb.sql.parse.operators.names import join_operators, mark_operators, name_operators
+from dsdb.sql.parse.operators.normal_forms import call_normal_tests, with_normal_forms
 from dsdb.sql.parse.operators.precedence import apply_precedence, join_negated_matches
 from dsdb.sql.parse.range_statements import ConfigureStatement, is_configure, parse_configure
 from dsdb.sql.parse.refusals import refuse_kind, refuse_verb, refused_form
@@ -380,6 +381,7 @@ _INSERT_HEAD_TOKENS_MAX = 10
 
 
 def _parse_tree(tokens: list[Token], sql: str) -> exp.Expr:
+    tokens, has_forms = (formed := with_normal_forms(tokens)), formed is not tokens
     tokens = with_bit_types(with_array_brackets(with_values_in_parentheses(without_read_only(tokens))))
     tokens = _mark_names(without_catalog_names(rewrite_typed_literals(join_negated_matches(tokens))))
     tokens, has_operators = (named := name_operators(tokens)), named is not tokens
@@ -393,6 +395,8 @@ def _parse_tree(tokens: list[Token], sql: str) -> exp.Expr:
     if len(trees) != 1 or trees[0] is None:
         raise syntax_error(tokens[0])
     tree = apply_precedence(join_operators(trees[0]) if has_operators else trees[0], tokens)
+    if has_forms:
+        call_normal_tests(tree)
     _fold(tree)
     return tree
 

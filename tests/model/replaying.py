@@ -113,7 +113,7 @@ def violations(off: frozenset[str], histories: int, *, stop: int = 0) -> tuple[C
 def show(histories: int) -> bool:
     """Print the violations with all rules, and without each.  Return whether there are none with all."""
     kinds, events = violations(frozenset(), histories)
-    print(f"{'all':24s}{dict(kinds)}  {({what: count for what, count in sorted(events.items()) if what.startswith('replay')})}")
+    print(f"{'all':24s}{dict(kinds)}  { ({what: count for what, count in sorted(events.items()) if what.startswith('replay')}) }")
     for rule in RULES:
         print(f"{rule:24s}{dict(violations(frozenset({rule}), histories, stop=10)[0])}")
     return not kinds

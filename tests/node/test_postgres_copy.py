@@ -35,7 +35,7 @@ def test_copy_reads_and_writes_rows(caplog: pytest.LogCaptureFixture) -> None:
             *("H", "d id,name\n", "d 1,a\tb\n", "d 2,\n", "c", "C COPY 2", "Z I"),
         ]
         options = "FORMAT csv, FREEZE, HEADER MATCH, FORCE_NULL (name), ENCODING 'win1252'"
-        for data, answer in ((b'name,id\n', "E 22P04"), (b'id,name\n-1,""\n-2,\x80\n', "C COPY 2")):
+        for data, answer in ((b"name,id\n", "E 22P04"), (b'id,name\n-1,""\n-2,\x80\n', "C COPY 2")):
             assert await client.ask(query(f"COPY t FROM STDIN ({options})"), message(b"d", data), COPY_DONE) == ["G", answer, "Z I"]
         assert await client.ask(query("COPY (SELECT * FROM t WHERE id < 0 ORDER BY id) TO STDOUT CSV FORCE QUOTE id, name")) == [
             *("H", 'd "-2","€",-4\n', 'd "-1",,-2\n', "c", "C COPY 2", "Z I"),

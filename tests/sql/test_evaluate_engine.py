@@ -107,7 +107,7 @@ PATTERNS = (
     *("YYYY", "yy", "FMIYYY", "Q", "MM", "DDD", "DD", "D", "ID", "WW", "IW", "W", "J", "HH24", "hh12", "MI", "SS", "SSSS", "MS", "FMUS"),
     *("Month", "FMMONTH", "mon", "Day", "FMday", "DY", "AM", "pm", "-", " ", '"at"', "'", "{}"),
 )
-SPECIAL: dict[tuple[str, int], st.SearchStrategy[Any]] = {
+SPECIAL: dict[tuple[str | int, ...], st.SearchStrategy[Any]] = {
     ("extract", 0): st.sampled_from(FIELDS),
     ("date_part", 0): st.sampled_from(FIELDS),
     ("date_trunc", 0): st.sampled_from(["second", "minute", "hour", "day", "week", "month", "quarter", "year", "decade"]),
@@ -124,6 +124,7 @@ SPECIAL: dict[tuple[str, int], st.SearchStrategy[Any]] = {
     ("regexp_replace", 1): st.sampled_from(["(a)", "^(a)", "(x)(x)", "([xyz]+)"]),
     ("regexp_replace", 2): st.sampled_from(["", "Q", "<\\1>", "\\&\\&"]),
     ("regexp_replace", 3): st.sampled_from(["", "g", "i", "gi"]),
+    ("regexp_replace", 3, "int4"): st.integers(1, 3),
     ("~~", 2): st.just("!"),
     ("~~*", 2): st.just("!"),
     ("chr", 0): st.integers(32, 126),
@@ -256,7 +257,7 @@ def test_engine_and_evaluator_agree(engine: duckdb.DuckDBPyConnection, key: str)
     codes = [*overload.arguments] + ([overload.arguments[-1]] if overload.variadic else [])
 
     def strategy(index: int, code: str) -> st.SearchStrategy[Any]:
-        special = SPECIAL.get((overload.name, index)) if code != "interval" else None
+        special = SPECIAL.get((overload.name, index, code), SPECIAL.get((overload.name, index))) if code != "interval" else None
         values = VALUES["int4" if code in ("any", "each") else code] if special is None else special
         return values if (overload.name, index) in CONSTANT else st.one_of(values, values, values, values, st.none())
 

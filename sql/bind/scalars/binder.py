@@ -72,7 +72,7 @@ class BindContext:
     allows no sub-query.  settings: returns the values of current_database, current_user and the like.  given: tables that the client sends
     with the statement.  search_path: schemas for names without one.
     has_schema: tells whether there is a schema of a name.  find_type: returns a user's type by its dotted name.
-    access: what the user may read; None for statements of the node itself.
+    access: what the user may read; None for statements of the node itself.  is_seeded: whether the session has called setseed().
     """
 
     def __init__(
@@ -90,6 +90,7 @@ class BindContext:
         has_schema: Callable[[str], bool] = lambda name: True,
         find_type: Callable[[Sequence[str]], SqlType | None] = lambda parts: None,
         access: Access | None = None,
+        is_seeded: bool = False,
     ) -> None:
         self.parameters = parameters or ParameterTypes()
         self.parameter_count = parameter_count
@@ -103,6 +104,7 @@ class BindContext:
         self.has_schema = has_schema
         self.find_type = find_type
         self.access = access
+        self.is_seeded = is_seeded
 
     def within(
         self, clause: str, *, allow_aggregates: bool = False, allow_windows: bool = False, bind_subquery: SubqueryBinder | None = None
@@ -121,6 +123,7 @@ class BindContext:
             has_schema=self.has_schema,
             find_type=self.find_type,
             access=self.access,
+            is_seeded=self.is_seeded,
         )
 
 

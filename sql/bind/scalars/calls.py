@@ -22,6 +22,7 @@ from dsdb.sql.bind.scalars.coerce import (
     with_blanks,
     without_relabelling,
 )
+from dsdb.sql.bind.scalars.derived_calls import DERIVED_CALLS
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.operators import negated, row_of
@@ -220,6 +221,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **dict.fromkeys(_NOW, _bind_now),
     **dict.fromkeys(_CLOCKS, _bind_rounded_now),
     **dict.fromkeys(_SETTINGS, _bind_setting),
+    **DERIVED_CALLS,
     **JSON_CALLS,
     **dict.fromkeys(SET_FUNCTIONS, bind_set_call),
 }

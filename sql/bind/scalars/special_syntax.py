@@ -20,6 +20,7 @@ from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import (
     BIT,
+    BYTEA,
     DATE,
     INT,
     INTERVAL,
@@ -160,7 +161,9 @@ def _bind_trim(node: exp.Expr, binder: Binder) -> exp.Expr:
 @rule(exp.StrPosition)
 def _bind_position(node: exp.Expr, binder: Binder) -> exp.Expr:
     arguments = [binder.bind(node.this), binder.bind(node.args["substr"])]
-    return make_call("position" if any(type_of(each).is_bits for each in arguments) else "strpos", arguments, position_of(node))
+    return make_call(
+        "position" if any(type_of(each).is_bits or type_of(each) == BYTEA for each in arguments) else "strpos", arguments, position_of(node)
+    )
 
 
 @rule(exp.Overlay)

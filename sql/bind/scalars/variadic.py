@@ -18,6 +18,7 @@ ITEMS_MAX = 100
 
 _ARGUMENTS_BEFORE = {
     **dict.fromkeys(("concat", "json_build_array", "json_build_object", "jsonb_build_array", "jsonb_build_object"), 0),
+    **dict.fromkeys(("num_nulls", "num_nonnulls"), 0),
     **dict.fromkeys(("concat_ws", "format"), 1),
     **dict.fromkeys(("json_extract_path", "json_extract_path_text", "jsonb_extract_path", "jsonb_extract_path_text"), 1),
 }

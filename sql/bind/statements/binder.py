@@ -66,6 +66,7 @@ class StatementBinder:
             settings=self._session_values,
             find_type=self.names.type,
             access=self.access,
+            is_seeded=session.random_values is not None,
         )
 
     def _session_values(self) -> Mapping[str, str | None]:

@@ -1,5 +1,6 @@
 """The functions with effects (`dsdb.sql.functions.sessions.effects`), which the row executor awaits for each row."""
 
+import random
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
@@ -13,6 +14,7 @@ from dsdb.sql.execute.roles.administration import cancel_session
 from dsdb.sql.execute.sequences.functions import next_value, set_value
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.setting_changes import change_setting
+from dsdb.sql.functions.sessions.seeded_random import seeded_values
 
 
 async def _set_config(execution: Execution, name: str | None, value: str | None, is_local: bool | None) -> str:
@@ -29,10 +31,22 @@ async def _sleep(execution: Execution, seconds: float) -> str:
     return ""
 
 
+async def _set_seed(execution: Execution, seed: float) -> str:
+    execution.session.random_values = seeded_values(seed)
+    return ""
+
+
+async def _seeded_random(execution: Execution) -> float:
+    values = execution.session.random_values
+    return random.random() if values is None else next(values)
+
+
 EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "nextval": next_value,
     "setval": set_value,
     "set_config": _set_config,
+    "setseed": _set_seed,
+    "SEEDED_RANDOM": _seeded_random,
     "pg_sleep": _sleep,
     "pg_notify": notify,
     "pg_cancel_backend": partial(cancel_session, is_ended=False),

@@ -213,6 +213,15 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "to_regproc": _id_or_null("regproc"),
     "to_regrole": _id_or_null("regrole"),
     "to_regtype": _id_or_null("regtype"),
+    "pg_client_encoding": lambda shown: shown.execution.session.setting("client_encoding"),
+    **dict.fromkeys(("pg_postmaster_start_time", "pg_conf_load_time"), lambda shown: shown.execution.services.started_us),
+    **dict.fromkeys(
+        ("txid_current", "pg_current_xact_id"), lambda shown: shown.execution.services.transaction_ids.current(shown.execution.session)
+    ),
+    **dict.fromkeys(
+        ("txid_current_if_assigned", "pg_current_xact_id_if_assigned"),
+        lambda shown: shown.execution.services.transaction_ids.if_assigned(shown.execution.session),
+    ),
     "pg_has_role": has_role,
     **{f"has_{kind}_privilege": has_privilege(kind) for kind in PRIVILEGES},
     # dsdb has no objects of these kinds.

@@ -115,6 +115,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """Changes whose foreign keys are checked at COMMIT.  A rollback to a savepoint leaves them, because checks look at the rows."""
     own_sequences: OwnSequences = msgspec.field(default_factory=OwnSequences)
     """Values of the sequences that it has created."""
+    transaction_id: int | None = None
+    """Value of txid_current(); None until a statement asks."""
     has_rows: bool = False
     """Whether it has read or written rows."""
     has_queried: bool = False

@@ -71,6 +71,10 @@ SIGNATURES = """
     pg_backend_pid() -> int4
     pg_blocking_pids(int4) -> int4[]
     pg_char_to_encoding(text) -> int4
+    pg_client_encoding() -> name
+    pg_conf_load_time() -> timestamptz
+    pg_current_xact_id() -> int8
+    pg_current_xact_id_if_assigned() -> int8
     pg_database_size(oid) -> int8
     pg_database_size(text) -> int8
     pg_encoding_to_char(int4) -> name
@@ -104,6 +108,7 @@ SIGNATURES = """
     pg_is_wal_replay_paused() -> bool
     pg_my_temp_schema() -> oid
     pg_notification_queue_usage() -> float8
+    pg_postmaster_start_time() -> timestamptz
     pg_relation_is_publishable(regclass) -> bool
     pg_relation_size(regclass) -> int8
     pg_relation_size(regclass, text) -> int8
@@ -119,6 +124,8 @@ SIGNATURES = """
     to_regproc(text) -> regproc
     to_regrole(text) -> regrole
     to_regtype(text) -> regtype
+    txid_current() -> int8
+    txid_current_if_assigned() -> int8
 """
 VISIBLE = (
     *("table", "type", "function", "operator", "collation", "conversion", "opclass", "opfamily", "statistics_obj"),

@@ -19,6 +19,9 @@ _SIGNATURES = """
     set_config(text, text, bool) -> text
     pg_sleep(float8) -> void
     pg_notify(text, text) -> void
+    setseed(float8) -> void
+    SEEDED_RANDOM() -> float8
+    pg_notify(text, text) -> text
     pg_cancel_backend(int8) -> bool
     pg_terminate_backend(int8) -> bool
     pg_advisory_unlock_all() -> void

@@ -1,0 +1,68 @@
+"""Functions that the binder writes with others, because they depend on the statement or on the type of any argument.
+
+age(x) ─▶ age(CURRENT_DATE, x)        timeofday() ─▶ to_char(clock_timestamp(), …)        random() ─▶ SEEDED_RANDOM(), after setseed()
+"""
+
+from collections.abc import Callable
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import constant, mark, type_of
+from dsdb.sql.bind.scalars.binder import Binder
+from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, with_blanks
+from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, TEXT, TIMESTAMP, TIMESTAMPTZ
+from dsdb.sql.types.type_ids import entry_of
+
+_HEADER_BYTES = 4
+_SHORT_BYTES_MAX = 126
+"""In PostgreSQL's tables, values up to this length have a header of one byte."""
+
+
+def _bind_age(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    bound = [binder.bind(argument) for argument in arguments]
+    if len(bound) == 1:
+        today = cast(binder.statement_value("now"), DATE, explicit=True)
+        bound.insert(0, cast(today, TIMESTAMP if type_of(bound[0]).plain == TIMESTAMP else TIMESTAMPTZ, explicit=True))
+    return make_call("age", bound, position_of(node))
+
+
+def _bind_time_of_day(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    now = make_call("clock_timestamp", [binder.bind(argument) for argument in arguments], position_of(node))
+    return make_call("to_char", [now, constant("Dy Mon DD HH24:MI:SS.US YYYY TZ", TEXT)], position_of(node))
+
+
+def _bind_random(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind random().  After setseed() it has an effect, which only statements can have, and not the expressions of tables."""
+    is_seeded = binder.context.bind_subquery is not None and (
+        binder.context.is_seeded or any(call.name == "setseed" for call in node.root().find_all(exp.Anonymous))
+    )
+    name = "SEEDED_RANDOM" if is_seeded and not arguments else "random"
+    return make_call(name, [binder.bind(argument) for argument in arguments], position_of(node))
+
+
+def _bind_column_size(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind pg_column_size(): the size in PostgreSQL without compression.  Types of varying size other than BYTEA count as their text."""
+    bound = [binder.bind(argument) for argument in arguments]
+    if len(bound) != 1:
+        return make_call("pg_column_size", bound, position_of(node))
+    value = coerce(bound[0], TEXT) if is_unknown(bound[0]) else bound[0]
+    if (length := entry_of(type_of(value)).size) > 0:
+        size = make_call("*", [make_call("num_nonnulls", [value], None), constant(length, INT)], None)
+        return make_call("nullif", [size, constant(0, INT)], None)
+    is_stored = isinstance(value, exp.Column)
+    size = make_call("octet_length", [value if type_of(value) == BYTEA else cast(with_blanks(value), TEXT, explicit=True)], None)
+    header = constant(_HEADER_BYTES, INT)
+    if is_stored:
+        is_short = mark(exp.LTE(this=size.copy(), expression=constant(_SHORT_BYTES_MAX, INT)), BOOL)
+        header = mark(exp.Case(ifs=[exp.If(this=is_short, true=constant(1, INT))], default=header), INT)
+    return make_call("+", [size, header], None)
+
+
+DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
+    "age": _bind_age,
+    "timeofday": _bind_time_of_day,
+    "random": _bind_random,
+    "pg_column_size": _bind_column_size,
+}
