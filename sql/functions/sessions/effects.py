@@ -21,7 +21,6 @@ _SIGNATURES = """
     pg_notify(text, text) -> void
     setseed(float8) -> void
     SEEDED_RANDOM() -> float8
-    pg_notify(text, text) -> text
     pg_cancel_backend(int8) -> bool
     pg_terminate_backend(int8) -> bool
     pg_advisory_unlock_all() -> void
