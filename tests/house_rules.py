@@ -108,6 +108,9 @@ TREE_ATTRIBUTES = {"args", "bfs", "dfs", "find_all", "find_ancestor", "meta", "n
 TEXT_PARSERS = {"parse_statements", "parse_type"}
 """Functions of the parser that execution may call: to run the stored statement of a job, and to check the syntax of a type's name."""
 
+TYPE_TESTERS_MAX = 100
+"""Modules outside `sql/types` that name a member of TypeName.  The number may only shrink."""
+
 BLOCKING_ROOMS = ("dsdb.cli", "dsdb.driver")
 """Rooms without an event loop, where waiting may block the thread."""
 
@@ -324,6 +327,18 @@ def _makes_scalars(name: str) -> bool:
     """Tell whether a name of sqlglot makes scalars, or the FILTER, ORDER BY or frame of a call."""
     found = getattr(exp, name, None)
     return name == "column" or (isinstance(found, type) and issubclass(found, exp.Condition | exp.Filter | exp.Ordered | exp.WindowSpec))
+
+
+def types_are_asked_not_named(tree: Tree) -> Iterator[Fault]:
+    """Generic code asks a type's definition, so the number of modules that test for single types does not grow."""
+    found: list[Fault] = []
+    for source in tree.sources:
+        members = [node for node in source.nodes if isinstance(node, ast.Attribute) and getattr(node.value, "id", "") == "TypeName"]
+        if members and not source.module.startswith("dsdb.sql.types."):
+            do = "ask `type_.definition` or a property of SqlType, here or in another of them"
+            found.append(source.fault(members[0], "one of too many modules that name members of TypeName", do))
+    if len(found) > TYPE_TESTERS_MAX:
+        yield from found
 
 
 def cores_have_no_clock(tree: Tree) -> Iterator[Fault]:
@@ -598,6 +613,7 @@ RULES: tuple[Rule, ...] = (
     imports_are_spelled_in_full,
     libraries_are_declared,
     execution_reads_no_parse_tree,
+    types_are_asked_not_named,
     cores_have_no_clock,
     files_are_short,
     everything_public_has_a_docstring,

@@ -38,6 +38,7 @@ from tests.house_rules import (
     sets_are_sorted_before_use,
     text_is_finished,
     the_top_level_is_complete,
+    types_are_asked_not_named,
 )
 
 
@@ -106,6 +107,7 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (execution_reads_no_parse_tree, "sql/execute/ddl/a.py", "statement.tree.args['kind']", 2),
     (execution_reads_no_parse_tree, "sql/execute/operators/a.py", "isinstance(node, exp.Select)", 2),
     (execution_reads_no_parse_tree, "sql/execute/operators/a.py", "isinstance(node, exp.Where)", 2),
+    (types_are_asked_not_named, "sql/plan/a.py", "type_.name is TypeName.UUID", 2),
     (cores_have_no_clock, "dsdb/raft/a.py", "import time", 2),
     (cores_have_no_clock, "dsdb/store/concurrency/latches.py", "from trio import Event", 2),
     (cores_have_no_clock, "dsdb/raft/a.py", "import random\nx = random.random()", 3),
@@ -175,7 +177,8 @@ def plant(root: Path, path: str, text: str) -> Tree:
 
 
 @pytest.mark.parametrize(("rule", "path", "text", "line"), PLANTED, ids=[f"{planted[0].__name__}-{planted[1]}" for planted in PLANTED])
-def test_a_planted_fault_is_found(rule: Rule, path: str, text: str, line: int, tmp_path: Path) -> None:
+def test_a_planted_fault_is_found(rule: Rule, path: str, text: str, line: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tests.house_rules.TYPE_TESTERS_MAX", 0)
     faults = list(rule(plant(tmp_path, path, text)))
     assert faults, f"{rule.__name__} does not see it"
     where = path.split("/")[0] if rule is the_top_level_is_complete else path

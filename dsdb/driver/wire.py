@@ -45,6 +45,7 @@ from dsdb.protocol.messages import (
 )
 from dsdb.protocol.states import ClientSide
 from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.sql.types.sql_type import TypeName
 
 if TYPE_CHECKING:
     import ssl
@@ -213,7 +214,12 @@ class Wire:
     def _shake_hands(self, target: Target, exchange: "ClientExchange | None") -> None:
         first = "" if exchange is None else exchange.first()
         hello = Hello(
-            user=target.user, database=target.database, options=dict(target.options), scram=first, takes_notifications=True, takes_rows=True
+            user=target.user,
+            database=target.database,
+            options=dict(target.options),
+            scram=first,
+            takes_notifications=True,
+            last_type=int(max(TypeName)),
         )
         self._socket.sendall(SQL_MAGIC + encode_message(hello))
         message = self.receive()

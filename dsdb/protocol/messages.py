@@ -72,12 +72,16 @@ class TableInput(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     name: str = ""
 
 
+RELEASED_LAST_TYPE = 35
+
+
 class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     """Opens a session.
 
     options: settings, as SET takes them; scram: the first message of SCRAM-SHA-256 (`dsdb.sql.scram`), empty without a password;
     takes_notifications: the client knows the messages Listening and Notification.  Otherwise the node refuses LISTEN.
-    takes_rows: the client knows rows as values.  Otherwise it gets their text.
+    last_type: the greatest number of a type that the client knows.  It gets values of later types as text.  Released drivers send none,
+    and also get rows as text.
     """
 
     user: str
@@ -85,7 +89,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     options: dict[str, str] = {}
     scram: str = ""
     takes_notifications: bool = False
-    takes_rows: bool = False
+    last_type: int = RELEASED_LAST_TYPE
 
 
 class Execute(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=2):

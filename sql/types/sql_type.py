@@ -285,9 +285,7 @@ class TypeDefinition:
     bulk_form: tuple[str, int] | None = None
     """If a binary value is one number: its format for `struct`, and what to add to it for the datum."""
     column_type: SqlType | None = None
-    """The type that stands for it in tables, if that is another."""
-    client_type: SqlType | None = None
-    """The type that stands for it in dsdb's own protocol, if released drivers lack it.  Both have the same datums."""
+    """The type that stands for it in tables and in dsdb's own protocol, if that is another.  Both have the same datums."""
     has_equality = True
     """Whether values can be compared, grouped and sorted."""
     key_hint: str | None = None
@@ -481,14 +479,7 @@ def stored_type(type_: SqlType) -> SqlType:
 
 
 def plain_type(type_: SqlType) -> SqlType:
-    """Return the type that stands for one of PostgreSQL's catalogue in tables; other types as they are."""
+    """Return the type that stands for one of PostgreSQL's catalogue in tables and in dsdb's own protocol; other types as they are."""
     if type_.domain is not None:
         return type_
     return (type_.definition.column_type or type_) if type_.element is None else array_of(plain_type(type_.element))
-
-
-def client_type(type_: SqlType) -> SqlType:
-    """Return the type that dsdb's own protocol announces for values of a type.  Released drivers know it."""
-    if type_.element is not None:
-        return array_of(client_type(type_.element))
-    return type_.definition.client_type or type_.definition.column_type or type_.base

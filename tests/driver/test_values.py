@@ -19,7 +19,7 @@ from dsdb.driver.statement_text import insert_text, is_read_only
 from dsdb.driver.target import Target, parse_target
 from dsdb.driver.values import Shape
 from dsdb.protocol.messages import Column
-from dsdb.sql.types.sql_type import VECTORS, SqlType, TypeName, client_type
+from dsdb.sql.types.sql_type import VECTORS, SqlType, TypeName, plain_type
 
 DAYS_MAX = 100_000
 
@@ -138,7 +138,7 @@ def test_a_month_of_an_interval_has_thirty_days() -> None:
 
 def test_each_type_has_exactly_one_type_object() -> None:
     groups = (dsdb.STRING, dsdb.BINARY, dsdb.NUMBER, dsdb.DATETIME)
-    sent = [name for name in TypeName if client_type(SqlType(name)).name is name]
+    sent = [name for name in TypeName if plain_type(SqlType(name)).name is name and name < TypeName.VOID]
     by_name = {name: [group for group in groups if group == name] for name in sent}
     others = {TypeName.BOOL, TypeName.UUID, TypeName.JSON, TypeName.JSONB, TypeName.ARRAY, TypeName.ENUM, *VECTORS}
     assert {name for name, found in by_name.items() if len(found) != 1} == others

@@ -11,15 +11,16 @@ from collections.abc import AsyncIterator, Iterator
 import msgspec
 import pyarrow as pa
 
-from dsdb.protocol.messages import SESSION_STREAM, Column, ErrorMessage, Rows, Schema, encode_columns, encode_message
+from dsdb.protocol.messages import RELEASED_LAST_TYPE, SESSION_STREAM, Column, ErrorMessage, Rows, Schema, encode_columns, encode_message
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.result import Result
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.transaction_status import TransactionStatus
-from dsdb.sql.types.sql_type import TEXT, array_of, client_type
+from dsdb.sql.types.sql_type import TEXT, TypeName, array_of, plain_type
 
+LAST_TYPE = int(max(TypeName))
 _NO_COLUMNS = encode_columns(())
 _COLUMNS_CACHED_MAX = 1_024
 # Keyed by identity, because cached plans return the same tuple each time, and hashing one costs more than encoding it.  The entry keeps the
@@ -35,17 +36,17 @@ def _encode_columns(columns: tuple[ResultColumn, ...]) -> msgspec.Raw:
         return cached[1]
     if len(_columns_cache) >= _COLUMNS_CACHED_MAX:
         _columns_cache.clear()
-    raw = encode_columns([Column(column.name, client_type(column.type)) for column in columns])
+    raw = encode_columns([Column(column.name, plain_type(column.type.base)) for column in columns])
     _columns_cache[id(columns)] = (columns, raw)
     return raw
 
 
-def with_rows_as_text(result: Result) -> Result:
-    """Return a result in which rows as values are their text, for a released driver."""
+def with_known_types(result: Result, last_type: int) -> Result:
+    """Return a result with text in the place of the types that an older driver lacks.  last_type: as in `Hello`."""
     targets = {
         at: array_of(TEXT) if each.type.is_array else TEXT
         for at, each in enumerate(result.columns)
-        if (each.type.element or each.type).is_row
+        if (item := plain_type((each.type.element or each.type).base)).name > last_type or (item.is_row and last_type <= RELEASED_LAST_TYPE)
     }
     if not targets:
         return result

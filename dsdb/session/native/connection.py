@@ -45,6 +45,7 @@ from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import send_last
 from dsdb.session.native.answer import (
+    LAST_TYPE,
     ArrowMessages,
     chain,
     closing,
@@ -53,7 +54,7 @@ from dsdb.session.native.answer import (
     once,
     rows_message,
     schema_message,
-    with_rows_as_text,
+    with_known_types,
 )
 from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
@@ -80,13 +81,13 @@ class NativeConnection(ClientConnection[ClientMessage]):
         reader: FrameReader,
         side: NodeSide,
         inbox: deque[ClientMessage],
-        takes_rows: bool,
+        last_type: int,
     ) -> None:
         super().__init__(stream, session, limits, inbox=inbox)
         self._state = session.state
         self._reader = reader
         self._side = side
-        self._takes_rows = takes_rows
+        self._last_type = last_type
         # Streams in the inbox that were cancelled before their turn.
         self._cancelled: set[int] = set()
         # Bytes of batches that the client still accepts, and an event that wakes a stream waiting for more.
@@ -251,8 +252,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
             await self._queue_due_notifications()
         if result.notices:
             self._queue_notices(stream, result.notices)
-        if not self._takes_rows:
-            result = with_rows_as_text(result)
+        if self._last_type < LAST_TYPE:
+            result = with_known_types(result, self._last_type)
         if result.batches is not None:
             await self._answer_batches(message, result, more=more)
         elif result.rows is not None and len(result.rows) > message.inline_rows_max and result.columns:

@@ -75,7 +75,7 @@ class _Greeting:
             admission.remove(session)
             raise
         return NativeConnection(
-            self._stream, session, admission.limits, reader=self._reader, side=self._side, inbox=self._inbox, takes_rows=hello.takes_rows
+            self._stream, session, admission.limits, reader=self._reader, side=self._side, inbox=self._inbox, last_type=hello.last_type
         )
 
     async def _prove(self, exchange: ServerExchange) -> None:

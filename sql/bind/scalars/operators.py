@@ -226,7 +226,7 @@ def _bind_comparison(node: exp.Expr, binder: Binder) -> exp.Expr:
 def compare(class_: type[exp.Expr], left: exp.Expr, right: exp.Expr, position: int | None = None) -> exp.Expr:
     """Compare two bound operands."""
     left, right = comparable(left, right, position, _COMPARISONS[class_])
-    if type_of(left).name is TypeName.JSON:
+    if not type_of(left).definition.has_equality:
         symbol = _COMPARISONS[class_]
         raise UndefinedFunctionError(f"operator does not exist: json {symbol} json", hint="cast the operands to jsonb", position=position)
     if class_ in (exp.LT, exp.LTE, exp.GT, exp.GTE):

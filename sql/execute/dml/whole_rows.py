@@ -26,7 +26,7 @@ from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import RowFunction
 from dsdb.sql.types.sql_type import BIGINT, UNKNOWN, SqlType, TypeName
-from dsdb.storage.datum import Datum
+from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import row_arrow
 from dsdb.storage.errors import ValueRangeError
 
@@ -52,18 +52,26 @@ def _same(value: Any) -> Any:
     return value
 
 
+def _is_text_in_arrow(type_: SqlType) -> bool:
+    """Tell whether data frames and files have no other form than text for a type or its items, as for JSON and enums."""
+    item = type_.element or type_
+    return item.labels is not None or (item.kind is Kind.TEXT and not item.is_text)
+
+
 class ColumnConverter:
     """Converts values of a type to the type of a column.  is_exact: refuse values that would change."""
 
     def __init__(self, given: SqlType, column: ColumnDescriptor, *, is_exact: bool = False) -> None:
-        if is_exact and given.is_text and (column.type.is_json or column.type.labels is not None):
-            given = UNKNOWN  # Arrow has no other type for them
+        is_written = (
+            is_exact and given.is_array == column.type.is_array and (given.element or given).is_text and _is_text_in_arrow(column.type)
+        )
+        if is_written and not given.is_array:
+            given = UNKNOWN
         self._given = given
         self._column = column
         self._layout = layout_column(0, column.type)
         self._arrow_type = row_arrow.arrow_type(self._layout)
-        is_labels = is_exact and given.element is not None and column.type.element is not None and column.type.element.labels is not None
-        cast = cast_function(given, column.type) or _same if is_labels else assignment(given, column)
+        cast = cast_function(given, column.type, explicit=False) or _same if is_written and given.is_array else assignment(given, column)
         self._convert: Callable[[Any], Any] = exact_cast(given, column.type, cast) if is_exact else cast
 
     def convert(self, array: pa.Array, first_row: int) -> pa.Array:

@@ -6,7 +6,6 @@ from dsdb.sql.types.sql_type import TEXT, Cast, CastContext, SqlType, TypeDefini
 
 class _Pseudo(TypeDefinition):
     is_pseudo = True
-    client_type = TEXT
 
     def parse(self, text: str, type_: SqlType) -> str:
         raise FeatureNotSupportedError(f"cannot accept a value of type {self.sql_name}")

@@ -32,10 +32,6 @@ class _Literal(TypeDefinition):
         return text
 
 
-class _Cursor(_Literal):
-    client_type = TEXT
-
-
 class _Text(_Literal):
     is_text = True
 
@@ -116,5 +112,5 @@ define_types(
     _Name(TypeName.NAME, "name", "name 19 1003 64 S f c p 950 34 35 2422 2423"),
     _Byte(TypeName.INTERNAL_CHAR, '"char"', "char 18 1002 1 Z f c p 0 1245 33 2434 2435"),
     _Literal(TypeName.UNKNOWN, "unknown", "unknown 705 0 -2 X f c p 0 109 110 2416 2417"),
-    _Cursor(TypeName.REFCURSOR, "refcursor", "refcursor 1790 2201 -1 U f i x 0 46 47 2414 2415"),
+    _Literal(TypeName.REFCURSOR, "refcursor", "refcursor 1790 2201 -1 U f i x 0 46 47 2414 2415"),
 )
