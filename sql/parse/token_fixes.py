@@ -21,6 +21,7 @@ from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import NumericOutOfRangeError, SqlError, SqlSyntaxError
 from dsdb.sql.parse.word_reader import keyword, keywords
+from dsdb.sql.types.sql_type import DEFINITIONS
 from dsdb.sql.types.time_format import format_interval, parse_qualified_interval
 
 _NUMBER = re.compile(
@@ -31,6 +32,8 @@ _BASES = {"x": 16, "o": 8, "b": 2}
 _BASE_CHARS_MAX = 1_000
 """Longest number of base 16, 8 or 2, in characters: Python takes quadratic time to convert it to decimal."""
 _TYPES = Dialect.get_or_raise("postgres").parser_class.TYPE_TOKENS - {TokenType.NULL}
+_TYPE_WORDS = frozenset({each.entry.name.upper() for each in DEFINITIONS.values() if not (each.is_pseudo or each.is_generic)})
+"""sqlglot takes some of them for the names of columns."""
 _FIELDS = frozenset({"YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND"})
 _SPANS = frozenset(
     {
@@ -103,7 +106,7 @@ def rewrite_typed_literals(tokens: list[Token]) -> list[Token]:
                 mended[start:] = _cast(rewritten, text, [mended[start]])
                 continue
             is_cast = index < len(tokens) and tokens[index].token_type is TokenType.DCOLON
-            if start is not None and (is_cast or mended[start].token_type in (TokenType.JSON, TokenType.JSONB)):
+            if start is not None and (is_cast or mended[start].token_type in (TokenType.JSON, TokenType.JSONB, TokenType.VAR)):
                 mended[start:] = _cast(token, token.text, mended[start:])
                 continue
         mended.append(token)
@@ -126,7 +129,10 @@ def _type_start(before: Sequence[Token]) -> int | None:
         if len(words) < 3 or words[0] not in ("WITH", "WITHOUT"):
             return None  # AT TIME ZONE '…'
         at = _before_length(before, at - 3)
-    return at if at >= 0 and before[at].token_type in _TYPES else None
+    is_type = at >= 0 and (
+        before[at].token_type in _TYPES or (before[at].token_type is TokenType.VAR and keyword(before[at]) in _TYPE_WORDS)
+    )
+    return at if is_type else None
 
 
 def _before_length(tokens: Sequence[Token], at: int) -> int:

@@ -54,4 +54,4 @@ def check_comparable(left: exp.Expr, right: exp.Expr, position: int | None) -> N
 def has_json(type_: SqlType) -> bool:
     """Tell whether a type is JSON, whose values cannot be compared, or rows with a field of it."""
     fields = (type_.element or type_).fields
-    return type_.name is TypeName.JSON if fields is None else any(map(has_json, fields.types))
+    return not type_.definition.has_equality if fields is None else any(map(has_json, fields.types))
