@@ -23,6 +23,7 @@ from dsdb.sql.functions import (
     times,
     to_char,
 )
+from dsdb.sql.functions.network import macaddr
 from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
 from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
 from dsdb.sql.functions.sessions import catalog_functions, effects
@@ -43,6 +44,7 @@ TABLES = (
     conditional,
     aggregates,
     bit_strings,
+    macaddr,
     catalog_functions,
     json,
     arrays,

@@ -9,6 +9,7 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     enums,
     floats,
     integers,
+    macaddr,
     numeric,
     pseudo,
     records,

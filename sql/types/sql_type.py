@@ -95,6 +95,7 @@ class TypeName(enum.IntEnum):
     ANYCOMPATIBLE = 44
     ANYCOMPATIBLEARRAY = 45
     ANYCOMPATIBLENONARRAY = 46
+    MACADDR = 47
 
 
 CLOCK_TYPES = frozenset({TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.INTERVAL})

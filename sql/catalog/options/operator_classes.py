@@ -38,6 +38,7 @@ _CLASSES = """
     3124 btree int8_ops 20 t
     10022 btree interval_ops 1186 t
     10088 btree jsonb_ops 3802 t
+    10024 btree macaddr_ops 829 t
     10028 btree name_ops 19 t
     3125 btree numeric_ops 1700 t
     1981 btree oid_ops 26 t
@@ -65,6 +66,7 @@ _CLASSES = """
     10021 hash int8_ops 20 t
     10023 hash interval_ops 1186 t
     10089 hash jsonb_ops 3802 t
+    10025 hash macaddr_ops 829 t
     10029 hash name_ops 19 t
     10030 hash numeric_ops 1700 t
     10031 hash oid_ops 26 t
