@@ -1,0 +1,6 @@
+"""Parses bodies in PL/pgSQL.
+
+    text ─▶ tokens ─▶ statements, declarations ─▶ `syntax.Program`
+
+The SQL in a body stays text, and no name is resolved.  `sql.execute.plpgsql` does both.
+"""
