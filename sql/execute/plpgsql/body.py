@@ -1,0 +1,217 @@
+"""PL/pgSQL as a language of routines: checks a body at CREATE, compiles it at its first call, and runs it.
+
+Invariants:
+- A compiled body runs only while the names of its declared types mean what they meant when it was compiled.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple, TypeVar
+
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError
+from dsdb.sql.errors.conditions import condition_error
+from dsdb.sql.execute.plpgsql.activation import RETURN, Activation, SetRows, Step
+from dsdb.sql.execute.plpgsql.returns import has_implicit_result, outputs_of
+from dsdb.sql.execute.plpgsql.scopes import Level, Scope, Unit
+from dsdb.sql.execute.plpgsql.statements import compile_block
+from dsdb.sql.execute.routines.frame import Frame, TriggerEvent
+from dsdb.sql.execute.services import Execution
+from dsdb.sql.parse.plpgsql.statements import parse_program
+from dsdb.sql.types.sql_type import BOOL, INT, NAME, OID, RECORD, TEXT, SqlType, TypeName, array_of
+from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
+from dsdb.storage.datum import Datum
+
+T = TypeVar("T")
+VARIANTS_MAX = 8
+"""Compiled forms of one body that are kept, for sessions whose search paths or temporary tables give its declarations other types."""
+
+_TRIGGER_VARIABLES: dict[str, tuple[SqlType, Callable[[TriggerEvent], Any]]] = {
+    "tg_name": (NAME, lambda event: event.name),
+    "tg_when": (TEXT, lambda event: event.when),
+    "tg_level": (TEXT, lambda event: event.level),
+    "tg_op": (TEXT, lambda event: event.operation),
+    "tg_relid": (OID, lambda event: table_oid(event.table)),
+    "tg_relname": (NAME, lambda event: event.table.name),
+    "tg_table_name": (NAME, lambda event: event.table.name),
+    "tg_table_schema": (NAME, lambda event: event.schema),
+    "tg_nargs": (INT, lambda event: len(event.arguments)),
+    "tg_argv": (array_of(TEXT), lambda event: event.arguments or None),
+}
+_NEW_SLOT, _OLD_SLOT = 1, 2
+
+
+class _Compiled(NamedTuple):
+    """A compiled body.  values: of the variables when a call begins; of_trigger: the slots of the TG_ variables that it names."""
+
+    unit: Unit
+    step: Step
+    values: list[Any]
+    input_slots: list[int]
+    of_trigger: list[tuple[int, Callable[[TriggerEvent], Any]]]
+
+
+def _compile(call: RoutineCall, binder: StatementBinder, *, is_validating: bool = False) -> _Compiled:
+    routine, unit = call.routine, None
+    try:
+        program = parse_program(routine.body)
+        unit = Unit(call, program.variable_conflict or binder.session.settings["plpgsql.variable_conflict"], program.print_strict_params)
+        unit.binder, unit.is_validating = binder, is_validating
+        scope = Scope(unit, Level(routine.name)).with_name("found", unit.variable("found", BOOL))
+        of_trigger = []
+        if call.result.name is TypeName.TRIGGER:
+            scope = scope.with_name("new", unit.variable("new", RECORD)).with_name("old", unit.variable("old", RECORD))
+            for name, (type_, read) in _TRIGGER_VARIABLES.items():
+                if name in routine.body.lower():
+                    scope = scope.with_name(name, unit.variable(name, type_))
+                    of_trigger.append((len(unit.types) - 1, read))
+        scope, input_slots = _with_arguments(scope)
+        step = compile_block(program.block, scope)
+    except SqlError as error:
+        if not is_validating or error.position is None:
+            line = routine.body.count("\n", 0, error.position) + 1 if error.position else 1 if unit is None else unit.line
+            error.add_context(f'compilation of PL/pgSQL function "{routine.name}" near line {line}')
+            error.position = None
+        raise
+    unit.binder = None
+    return _Compiled(unit, step, [False, *[None] * (len(unit.types) - 1)], input_slots, of_trigger)
+
+
+def _with_arguments(scope: Scope) -> tuple[Scope, list[int]]:
+    """Declare the arguments.  Also return the slots of the inputs."""
+    unit, input_slots = scope.unit, []
+    call, names = unit.call, set[str]()
+    for number, (argument, type_) in enumerate(zip(call.routine.arguments, call.types), start=1):
+        _check_supported(type_, "accept")
+        variable = unit.variable(argument.name or f"${number}", type_)
+        scope = scope.with_name(f"${number}", variable)
+        if argument.name in names:
+            raise condition_error("invalid_function_definition", f'parameter name "{argument.name}" used more than once')
+        if argument.name:
+            scope = scope.with_name(argument.name, variable)
+            names.add(argument.name)
+        if argument.is_input:
+            input_slots.append(variable.slot)
+        if argument.is_output:
+            unit.outputs.append(variable)
+    if call.result.name not in (TypeName.VOID, TypeName.TRIGGER):
+        _check_supported(call.result, "return")
+    if _example_of(call.routine.result) != call.routine.result and not unit.outputs:
+        scope = scope.with_name("$0", unit.variable("$0", call.result))
+    return scope, input_slots
+
+
+def _check_supported(type_: SqlType, verb: str) -> None:
+    if type_.is_pseudo and (type_.element or type_).name is not TypeName.RECORD:
+        raise FeatureNotSupportedError(f"PL/pgSQL functions cannot {verb} type {type_}")
+
+
+def _example_of(type_: SqlType) -> SqlType:
+    """Return a type that may stand for a polymorphic one while a body is checked; any other type as it is."""
+    if type_.name in (TypeName.ANYARRAY, TypeName.ANYCOMPATIBLEARRAY):
+        return array_of(INT)
+    return INT if type_.name.name.startswith("ANY") else type_
+
+
+async def _in_time(text: str, work: Callable[[], T]) -> T:
+    """Do work that grows with a text, in a thread if the text is long."""
+    try:
+        return work() if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(work)
+    except RecursionError:
+        raise _too_deep() from None
+
+
+def _too_deep() -> SqlError:
+    return StatementTooComplexError("stack depth limit exceeded", hint="Nest fewer calls or statements.")
+
+
+async def check(routine: RoutineDescriptor, execution: Execution) -> None:
+    """Check a new routine's syntax, the names of its variables, and its declared types.  Raises SqlErrors."""
+    if routine.result.name is TypeName.TRIGGER and routine.arguments:
+        hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead."
+        raise condition_error("invalid_function_definition", "trigger functions cannot have declared arguments", hint=hint)
+    call = RoutineCall(routine, tuple([_example_of(argument.type) for argument in routine.arguments]), _example_of(routine.result))
+    binder = StatementBinder(execution.catalog, execution.session, (), 0)
+
+    def check_all() -> Unit:
+        unit = _compile(call, binder, is_validating=True).unit
+        for check_syntax in unit.syntax_checks:
+            check_syntax()
+        return unit
+
+    try:
+        unit = await _in_time(routine.body, check_all)
+    except SqlError as error:
+        start = execution.text.find(routine.body)
+        error.position = start + error.position if start >= 0 and error.position else None
+        raise
+    execution.notices += unit.warnings
+
+
+class PlpgsqlBody:
+    """The body of a routine, for one list of argument types."""
+
+    def __init__(self, call: RoutineCall) -> None:
+        self._call = call
+        self._name = call.routine.signature if call.routine.routine_id else call.routine.name
+        self._variants: list[_Compiled] = []
+        # The variant that ran last, and what the names of its types depended on.
+        self._last: _Compiled | None = None
+        self._last_place: tuple[object, ...] = ()
+
+    async def _compiled_for(self, frame: Frame) -> _Compiled:
+        execution = frame.execution
+        place = (execution.catalog, execution.session.search_path)
+        if self._last is not None and place[0] is self._last_place[0] and place[1] == self._last_place[1]:
+            return self._last
+        binder = frame.binder()
+        compiled = next((variant for variant in self._variants if _is_valid(variant.unit, binder)), None)
+        if compiled is None:
+            compiled = await _in_time(self._call.routine.body, lambda: _compile(self._call, binder))
+            self._variants = [compiled, *self._variants[: VARIANTS_MAX - 1]]
+        self._last, self._last_place = compiled, place
+        return compiled
+
+    async def run(self, frame: Frame, arguments: Sequence[Datum]) -> Any:
+        """Run one call.  Raises SqlErrors, with the line in their context."""
+        compiled = self._last
+        if compiled is None or compiled.unit.lookups:
+            compiled = await self._compiled_for(frame)
+        unit, step, values, input_slots, of_trigger = compiled
+        run = Activation(frame, self._name, unit.types.copy(), values.copy())
+        types, values, event = run.types, run.values, frame.trigger
+        if event is not None:
+            types[_NEW_SLOT] = types[_OLD_SLOT] = event.row_type
+            values[_NEW_SLOT], values[_OLD_SLOT] = event.new, event.old
+            for slot, read in of_trigger:
+                values[slot] = read(event)
+        else:
+            self._begin(run, input_slots, arguments)
+        try:
+            if await step(run) is not RETURN and not has_implicit_result(unit):
+                run.place, what = "", "function" if event is None else "trigger procedure"
+                raise condition_error("function_executed_no_return_statement", f"control reached end of {what} without RETURN")
+        except SqlError as error:
+            run.describe(error)
+            raise
+        except RecursionError:
+            raise _too_deep() from None
+        return outputs_of(run, unit) if unit.outputs and not self._call.routine.returns_set else run.result
+
+    def _begin(self, run: Activation, input_slots: Sequence[int], arguments: Sequence[Datum]) -> None:
+        call = self._call
+        if call.result.name is TypeName.TRIGGER:
+            raise FeatureNotSupportedError("trigger functions can only be called as triggers")
+        for slot, value in zip(input_slots, arguments):
+            run.values[slot] = value
+        if call.routine.returns_set:
+            run.result = SetRows()
+        elif call.result.name is TypeName.VOID:
+            run.result = ""
+
+
+def _is_valid(unit: Unit, binder: StatementBinder) -> bool:
+    try:
+        return all(lookup(binder) == type_ for lookup, type_ in unit.lookups)
+    except SqlError:
+        return False

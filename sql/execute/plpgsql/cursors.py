@@ -1,0 +1,160 @@
+"""Compiles OPEN, FETCH, MOVE and CLOSE.  A cursor belongs to the session, and a variable of type refcursor has its name."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from itertools import count
+
+from dsdb.sql.errors import DatatypeMismatchError, NullNotAllowedError, SqlSyntaxError
+from dsdb.sql.errors.conditions import condition_error
+from dsdb.sql.execute.cursors.cursor import Cursor
+from dsdb.sql.execute.cursors.open_cursors import DuplicateCursorError
+from dsdb.sql.execute.cursors.plans import fetched
+from dsdb.sql.execute.plpgsql.activation import FOUND_SLOT, Activation, Step
+from dsdb.sql.execute.plpgsql.queries import STREAM, DynamicQuery, Expression, Query, query_of
+from dsdb.sql.execute.plpgsql.scopes import CursorQuery, Scope, Variable
+from dsdb.sql.execute.plpgsql.variables import check_assignable, nulls_of, row_target, variable_target
+from dsdb.sql.execute.result import Result, as_batches
+from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.parse.session.cursors import Way
+from dsdb.sql.rows.result_columns import rows_of_batch
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import INT, SqlType, TypeName, row_of
+
+Opener = Callable[[Activation], Awaitable[str]]
+"""Opens a cursor, and returns its name."""
+
+
+def cursor_variable(name: syntax.Name, scope: Scope) -> Variable:
+    """Return the variable of a cursor.  Raises SqlSyntaxError, DatatypeMismatchError."""
+    variable, fields = scope.reference(name)
+    if fields or variable.is_row:
+        raise DatatypeMismatchError("cursor variable must be a simple variable", position=name.offset + 1)
+    if variable.type.name is not TypeName.REFCURSOR:
+        raise DatatypeMismatchError(f'variable "{variable.name}" must be of type cursor or refcursor', position=name.offset + 1)
+    return variable
+
+
+def check_has_rows(result: Result) -> None:
+    """Raise an error if a statement whose rows are wanted is no query."""
+    if not result.has_rows:
+        raise condition_error("invalid_cursor_definition", f"cannot open {result.tag.rstrip(' 0123456789') or 'empty'} query as cursor")
+
+
+def _opener(variable: Variable, query: Query | DynamicQuery, is_scrollable: bool | None) -> Opener:
+    async def open_cursor(run: Activation) -> str:
+        cursors, name = run.frame.execution.session.cursors, run.values[variable.slot]
+        run.frame.need_block()
+        if name is None:
+            check_assignable(variable)
+        elif name in cursors:
+            raise DuplicateCursorError(f'cursor "{name}" already in use')
+        result = await query.run(run, STREAM)
+        check_has_rows(result)
+        if name is None:
+            name = next(name for number in count(cursors.opened + 1) if (name := f"<unnamed portal {number}>") not in cursors)
+        batches = run.frame.execution.services.waiting(as_batches(result), result.columns)
+        cursors.add(name, Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=query.text))
+        run.values[variable.slot] = name
+        return str(name)
+
+    return open_cursor
+
+
+def bound_opener(name: syntax.Name, arguments: Sequence[syntax.Argument] | None, scope: Scope) -> Opener:
+    """Compile the opening of a cursor that was declared with its query.  Raises SqlSyntaxError."""
+    variable = cursor_variable(name, scope)
+    if (bound := variable.cursor) is None:
+        raise SqlSyntaxError(f'cursor "{name}" is not bound to a query', hint="Write OPEN … FOR query.", position=name.offset + 1)
+    values = [Expression(value, scope) for value in _in_order(name, bound, arguments)]
+    targets = [variable_target(argument) for argument in bound.arguments]
+    open_cursor = _opener(variable, Query(bound.declaration.query, bound.scope), bound.declaration.is_scrollable)
+
+    async def open_bound(run: Activation) -> str:
+        for assign, value in zip(targets, values):
+            await assign(run, *await value.value(run))
+        return await open_cursor(run)
+
+    return open_bound
+
+
+def _in_order(cursor: syntax.Name, bound: CursorQuery, arguments: Sequence[syntax.Argument] | None) -> list[syntax.Sql]:
+    names, position = [argument.name for argument in bound.arguments], cursor.offset + 1
+    if (arguments is None) == bool(names):
+        raise SqlSyntaxError(f'cursor "{cursor}" has {"arguments" if names else "no arguments"}', position=position)
+    if len(arguments or ()) != len(names):
+        what = "too many" if len(arguments or ()) > len(names) else "not enough"
+        raise SqlSyntaxError(f'{what} arguments for cursor "{cursor}"', position=position)
+    given: dict[str, syntax.Sql] = {}
+    for at, argument in enumerate(arguments or ()):
+        name = argument.name or names[at]
+        if name not in names:
+            raise SqlSyntaxError(f'cursor "{cursor}" has no argument named "{name}"', position=position)
+        if name in given:
+            raise SqlSyntaxError(f'value for parameter "{name}" of cursor "{cursor}" specified more than once', position=position)
+        given[name] = argument.value
+    return [given[name] for name in names]
+
+
+def compile_open(statement: syntax.Open, scope: Scope) -> Step:
+    """Compile OPEN."""
+    variable = cursor_variable(statement.cursor, scope)
+    if statement.query is None:
+        opener = bound_opener(statement.cursor, statement.arguments, scope)
+    elif variable.cursor is not None:
+        raise SqlSyntaxError(f'cursor "{statement.cursor}" already has a query', position=statement.cursor.offset + 1)
+    else:
+        opener = _opener(variable, query_of(statement.query, scope), statement.is_scrollable)
+
+    async def open_cursor(run: Activation) -> None:
+        await opener(run)
+
+    return open_cursor
+
+
+def _name_in(run: Activation, variable: Variable) -> str:
+    name = run.values[variable.slot]
+    if name is None:
+        raise NullNotAllowedError(f'cursor variable "{variable.name}" is null')
+    return str(name)
+
+
+def row_type_of_cursor(cursor: Cursor) -> SqlType:
+    """Return the type of a cursor's rows."""
+    return row_of([column.name for column in cursor.columns], [column.type for column in cursor.columns])
+
+
+async def fetch_row(cursor: Cursor, way: Way, distance: int) -> Row | None:
+    """Move a cursor to one row, and return that; None if there is none."""
+    rows = [row async for batch in await fetched(cursor, way, distance) for row in rows_of_batch(batch, cursor.columns)]
+    return rows[0] if rows else None
+
+
+def compile_fetch(statement: syntax.Fetch, scope: Scope) -> Step:
+    """Compile FETCH or MOVE."""
+    variable = cursor_variable(statement.cursor, scope)
+    factor = None if statement.factor is None else Expression(statement.factor, scope)
+    assign = row_target(statement.targets, scope) if statement.targets else None
+
+    async def fetch(run: Activation) -> None:
+        cursor = run.frame.execution.session.cursors.find(_name_in(run, variable))
+        times = 1 if factor is None else await factor.value_as(run, INT)
+        if times is None:
+            raise NullNotAllowedError("relative or absolute cursor position is null")
+        if assign is None:
+            run.row_count = sum([batch.num_rows async for batch in await fetched(cursor, statement.way, statement.count * times)])
+        else:
+            type_, row = row_type_of_cursor(cursor), await fetch_row(cursor, statement.way, statement.count * times)
+            await assign(run, type_, nulls_of(type_) if row is None else row)
+            run.row_count = int(row is not None)
+        run.values[FOUND_SLOT] = run.row_count > 0
+
+    return fetch
+
+
+def compile_close(statement: syntax.Close, scope: Scope) -> Step:
+    """Compile CLOSE."""
+    variable = cursor_variable(statement.cursor, scope)
+
+    async def close(run: Activation) -> None:
+        await run.frame.execution.session.cursors.close(_name_in(run, variable))
+
+    return close

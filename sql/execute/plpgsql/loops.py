@@ -1,0 +1,219 @@
+"""Compiles loops, EXIT and CONTINUE.
+
+Each kind of loop is an asynchronous generator that assigns the loop's variables, and yields once for each turn.
+
+Invariants:
+- Every turn lets the session be cancelled, and other sessions run.
+- At most `PART_ROWS` rows of a large result are Python values at a time.
+"""
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import assert_never
+
+import trio
+
+from dsdb.sql.errors import ArraySubscriptError, DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, SqlSyntaxError
+from dsdb.sql.execute.plpgsql.activation import FOUND_SLOT, Activation, Jump, Step
+from dsdb.sql.execute.plpgsql.cursors import bound_opener, check_has_rows, cursor_variable, fetch_row, row_type_of_cursor
+from dsdb.sql.execute.plpgsql.queries import STREAM, Expression, query_of, row_type_of_result
+from dsdb.sql.execute.plpgsql.scopes import Level, Scope
+from dsdb.sql.execute.plpgsql.variables import is_row_target, nulls_of, reader_of, row_target, scalar_target, variable_target
+from dsdb.sql.execute.result import Result
+from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.parse.session.cursors import Way
+from dsdb.sql.rows.result_columns import rows_of_batch
+from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.sql_type import BOOL, INT, RECORD
+
+PART_ROWS = 256
+
+Turns = Callable[[Activation], AsyncGenerator[None, None]]
+CompileBody = Callable[[tuple[syntax.Statement, ...], Scope], Step]
+
+
+def compile_loop(statement: syntax.Loop, scope: Scope, compile_body: CompileBody) -> Step:
+    """Compile any loop."""
+    level = Level(statement.label, is_loop=True)
+    turns, inner = _turns(statement.head, scope.entering(level))
+    body, sets_found = compile_body(statement.body, inner), not isinstance(statement.head, syntax.While)
+
+    async def loop(run: Activation) -> Jump | None:
+        place, pause, jump, has_turned = run.place, run.frame.pause, None, False
+        async with aclosing(turns(run)) as each_turn:
+            async for _ in each_turn:
+                jump, has_turned = await body(run), True
+                if jump is not None and jump is not level.next_turn:
+                    break
+                run.place, jump = place, None
+                await pause()
+        if sets_found:
+            run.values[FOUND_SLOT] = has_turned
+        return None if jump is level.exit else jump
+
+    return loop
+
+
+def _turns(head: syntax.LoopHead, scope: Scope) -> tuple[Turns, Scope]:
+    """Compile the head of a loop.  Also return the scope of its body."""
+    match head:
+        case syntax.While():
+            return _while(head, scope), scope
+        case syntax.OverIntegers():
+            return _over_integers(head, scope)
+        case syntax.OverRows():
+            return _over_rows(head, scope), scope
+        case syntax.OverCursor():
+            return _over_cursor(head, scope)
+        case syntax.OverArray():
+            return _over_array(head, scope), scope
+        case _:
+            assert_never(head)
+
+
+def _while(head: syntax.While, scope: Scope) -> Turns:
+    condition = None if head.condition is None else Expression(head.condition, scope)
+
+    async def turns(run: Activation) -> AsyncGenerator[None, None]:
+        while condition is None or await condition.value_as(run, BOOL):
+            yield
+
+    return turns
+
+
+def _over_integers(head: syntax.OverIntegers, scope: Scope) -> tuple[Turns, Scope]:
+    written = {"lower bound": head.first, "upper bound": head.last, "BY value": head.step or syntax.Sql("1", 0)}
+    bounds = {what: Expression(sql, scope) for what, sql in written.items()}
+    variable = scope.unit.variable(head.name.parts[-1], INT)
+
+    async def turns(run: Activation) -> AsyncGenerator[None, None]:
+        numbers = []
+        for what, bound in bounds.items():
+            numbers.append(await bound.value_as(run, INT))
+            if numbers[-1] is None:
+                raise NullNotAllowedError(f"{what} of FOR loop cannot be null")
+        first, last, step = numbers
+        if step <= 0:
+            raise InvalidParameterError("BY value of FOR loop must be greater than zero")
+        for number in range(first, last - 1, -step) if head.is_reverse else range(first, last + 1, step):
+            run.values[variable.slot] = number
+            yield
+
+    return turns, scope.with_name(variable.name, variable)
+
+
+async def parts_of_rows(result: Result) -> AsyncGenerator[list[Row], None]:
+    """Yield the rows of a result in small lists.  Closing the generator stops the query."""
+    rows = result.rows or []
+    for start in range(0, len(rows), PART_ROWS):
+        yield rows[start : start + PART_ROWS]
+    if result.batches is None:
+        return
+    try:
+        async for batch in result.batches:
+            for start in range(0, batch.num_rows, PART_ROWS):
+                yield rows_of_batch(batch.slice(start, PART_ROWS), result.columns)
+    finally:
+        if (close := getattr(result.batches, "aclose", None)) is not None:
+            with trio.CancelScope(shield=True):
+                await close()
+
+
+def _over_rows(head: syntax.OverRows, scope: Scope) -> Turns:
+    if scope.find(head.targets[0].parts) is None:
+        message = "loop variable of loop over rows must be a record variable or list of scalar variables"
+        raise SqlSyntaxError(message, position=head.targets[0].offset + 1)
+    query, assign = query_of(head.query, scope), row_target(head.targets, scope)
+
+    async def turns(run: Activation) -> AsyncGenerator[None, None]:
+        result = await query.run(run, STREAM)
+        check_has_rows(result)
+        type_, is_empty = row_type_of_result(result), True
+        async with aclosing(parts_of_rows(result)) as parts:
+            async for rows in parts:
+                is_empty = False
+                for row in rows:
+                    await assign(run, type_, row)
+                    yield
+        if is_empty:
+            await assign(run, type_, nulls_of(type_))
+
+    return turns
+
+
+def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[Turns, Scope]:
+    cursor_slot = cursor_variable(head.cursor, scope).slot
+    if cursor_variable(head.cursor, scope).cursor is None:
+        raise SqlSyntaxError("cursor FOR loop must use a bound cursor variable", position=head.cursor.offset + 1)
+    open_cursor, variable = bound_opener(head.cursor, head.arguments, scope), scope.unit.variable(head.name.parts[-1], RECORD)
+    assign = variable_target(variable)
+
+    async def turns(run: Activation) -> AsyncGenerator[None, None]:
+        cursors, earlier_name = run.frame.execution.session.cursors, run.values[cursor_slot]
+        name = await open_cursor(run)
+        cursor = cursors.find(name)
+        type_, cursor.is_pinned = row_type_of_cursor(cursor), True
+        try:
+            while (row := await fetch_row(cursor, Way.FORWARD, 1)) is not None:
+                await assign(run, type_, row)
+                yield
+        finally:
+            run.values[cursor_slot], cursor.is_pinned = earlier_name, False
+            if name in cursors:
+                with trio.CancelScope(shield=True):
+                    await cursors.close(name)
+
+    return turns, scope.with_name(variable.name, variable)
+
+
+def _over_array(head: syntax.OverArray, scope: Scope) -> Turns:
+    array, is_single = Expression(head.array, scope), len(head.targets) == 1 and not is_row_target(head.targets, scope)
+    assign = scalar_target(head.targets[0], scope) if is_single else row_target(head.targets, scope)
+    read = reader_of(scope.reference(head.targets[0]))
+
+    async def turns(run: Activation) -> AsyncGenerator[None, None]:
+        type_, items = await array.value(run)
+        if items is None:
+            raise NullNotAllowedError("FOREACH expression must not be null")
+        if type_.element is None:
+            raise DatatypeMismatchError(f"FOREACH expression must yield an array, not type {type_}")
+        if head.dimensions > bool(items):
+            raise ArraySubscriptError(f"slice dimension ({head.dimensions}) is out of the valid range 0..{int(bool(items))}")
+        if (is_single and read(run)[0].is_array) != bool(head.dimensions):
+            raise DatatypeMismatchError(
+                "FOREACH ... SLICE loop variable must be of an array type"
+                if head.dimensions
+                else "FOREACH loop variable must not be of an array type"
+            )
+        for item in (items,) if head.dimensions else items:
+            await assign(run, type_ if head.dimensions else type_.element, item)
+            yield
+
+    return turns
+
+
+def compile_exit(statement: syntax.Exit, scope: Scope) -> Step:
+    """Compile EXIT or CONTINUE."""
+    jump = _jump_of(statement, scope)
+    condition = None if statement.condition is None else Expression(statement.condition, scope)
+
+    async def leave(run: Activation) -> Jump | None:
+        return jump if condition is None or await condition.value_as(run, BOOL) else None
+
+    return leave
+
+
+def _jump_of(statement: syntax.Exit, scope: Scope) -> Jump:
+    label, position = statement.label, statement.offset + 1
+    for link in scope.links():
+        level = link.level
+        if level.next_turn is not None if label is None else level.label == str(label):
+            jump = level.next_turn if statement.is_continue else level.exit
+            if jump is None:
+                raise SqlSyntaxError(f'block label "{label}" cannot be used in CONTINUE', position=position)
+            return jump
+    if label is not None:
+        raise SqlSyntaxError(f'there is no label "{label}" attached to any block or loop enclosing this statement', position=position)
+    if statement.is_continue:
+        raise SqlSyntaxError("CONTINUE cannot be used outside a loop", position=position)
+    raise SqlSyntaxError("EXIT cannot be used outside a loop, unless it has a label", position=position)
