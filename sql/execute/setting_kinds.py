@@ -134,6 +134,12 @@ def _encoding(text: str) -> str | None:
     return {"utf8": "UTF8", "unicode": "UTF8", "sqlascii": "SQL_ASCII"}.get(word, word if word in ENCODINGS else None)
 
 
+def _extra_checks(text: str) -> str | None:
+    words = [word.strip().lower() for word in text.split(",")] if text.strip() else ["none"]
+    is_valid = words in (["all"], ["none"]) or {"shadowed_variables", "strict_multi_assignment", "too_many_rows"}.issuperset(words)
+    return ", ".join(words) if is_valid else None
+
+
 def _search_path(text: str) -> str:
     parse_search_path(text)
     return text
@@ -211,6 +217,13 @@ SETTINGS: Mapping[str, Setting] = {
     "max_identifier_length": _fixed_number(63, "Length of the names that tools should use."),
     "max_index_keys": _fixed_number(32, "Columns of an index that tools should use."),
     "password_encryption": _only("scram-sha-256", "How passwords of roles are stored.", "enum", ("md5", "scram-sha-256")),
+    "plpgsql.check_asserts": _bool("on", "Whether ASSERT checks its condition."),
+    "plpgsql.extra_errors": Setting("none", "Additional checks of PL/pgSQL that raise errors.", read=_extra_checks),
+    "plpgsql.extra_warnings": Setting("none", "Additional checks of PL/pgSQL that send warnings.", read=_extra_checks),
+    "plpgsql.print_strict_params": _bool("off", "Whether the errors of INTO STRICT show the query's variables."),
+    "plpgsql.variable_conflict": Setting(
+        "error", "What a name means that is a variable and a column.", "enum", words=("error", "use_variable", "use_column")
+    ),
     "role": Setting("none", "The role whose rights the session has, by SET ROLE; none: those of its user."),
     "row_security": _bool("on", "off: raise an error instead of leaving out rows that a policy hides."),
     "search_path": Setting("public", "Schemas in which names without one are looked for.", read=_search_path),

@@ -88,10 +88,10 @@ define(
 
 
 def _with_item(items: Items | None, at: int | None, item: Any) -> Items:
-    return _with_slice(items, at, at, (item,))
+    return with_slice(items, at, at, (item,))
 
 
-def _with_slice(items: Items | None, first: int | None, last: int | None, new: Items | None) -> Items:
+def with_slice(items: Items | None, first: int | None, last: int | None, new: Items | None) -> Items:
     """Replace a slice.  Items between the end and the slice become NULL, as in PostgreSQL."""
     old = items or ()
     if first is None or last is None:
@@ -128,7 +128,7 @@ def _engine_with_item(arguments: Sequence[str], types: Types, result: SqlType) -
 
 
 define("WITH_ITEM(anyarray, int4, any) -> anyarray", engine=_engine_with_item, evaluate=_with_item, strict=False)
-define("WITH_SLICE(anyarray, int4, int4, anyarray) -> anyarray", engine=_engine_with_slice, evaluate=_with_slice, strict=False)
+define("WITH_SLICE(anyarray, int4, int4, anyarray) -> anyarray", engine=_engine_with_slice, evaluate=with_slice, strict=False)
 
 
 def _joined(one: Items | None, other: Items | None) -> Items | None:

@@ -9,11 +9,13 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
+from dsdb.sql.bind.scalars.session_formats import in_formats, text_printer
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.routines.frame import Frame
+from dsdb.sql.execute.routines.nesting import RunningCall
 from dsdb.sql.memory_budget import Holding
-from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
+from dsdb.sql.types.sql_type import OBJECT_NAMES, TEXT, SqlType
 
 FOUND_SLOT = 0
 UNCOUNTED_BYTES = 4096
@@ -55,6 +57,9 @@ class Activation:
     """The error whose handler runs."""
     described: SqlError | None = None
     """The last error to which this call has added its place."""
+    caller: RunningCall | None = None
+    sql: str | None = None
+    """The line for the context of the SQL statement that runs."""
     row_count = 0
     """Rows of the last SQL statement."""
     result: Any = None
@@ -74,6 +79,15 @@ class Activation:
     def context(self) -> str:
         """Return its line in the context of an error."""
         return f"PL/pgSQL function {self.name}{self.place}"
+
+    def stack(self) -> list[str]:
+        """Return the lines of an error's context for this call and for those around it."""
+        lines: list[str] = []
+        call: RunningCall | None = self
+        while isinstance(call, Activation):
+            lines += filter(None, (call.sql, call.context()))
+            call = call.caller
+        return lines if call is None else [*lines, *call.stack()]
 
     def describe(self, error: SqlError) -> None:
         """Add the present place to an error, unless it has one of this call."""
@@ -104,9 +118,10 @@ class Activation:
         """Return a value that is not NULL as clients see it."""
         if type_.is_text:
             return str(value)
-        if type_.name is TypeName.BOOL:
-            return "t" if value else "f"
-        return str(await self.frame.convert(value, type_, TEXT))
+        if (type_.element or type_).name in OBJECT_NAMES:
+            return str(await self.frame.convert(value, type_, TEXT))
+        with in_formats(self.frame.execution.session.settings.formats):
+            return text_printer(type_)(value)
 
 
 Step = Callable[[Activation], Awaitable[Jump | None]]

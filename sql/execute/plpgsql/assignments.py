@@ -9,7 +9,7 @@ from dsdb.sql.execute.plpgsql.queries import Expression
 from dsdb.sql.execute.plpgsql.scopes import Reference, Scope
 from dsdb.sql.execute.plpgsql.variables import check_assignable, converted, nulls_of, reader_of, reference_target
 from dsdb.sql.functions.arrays import with_slice
-from dsdb.sql.functions.JSONMODULE import with_member
+from dsdb.sql.functions.json.editing import with_member
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.types.sql_type import INT, JSONB, SqlType, TypeName, array_of
 

@@ -5,24 +5,26 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, StatementTooComplexError
 from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.execute.plpgsql.activation import RETURN, Activation, SetRows, Step
+from dsdb.sql.execute.plpgsql.declared_types import is_supported
+from dsdb.sql.execute.plpgsql.queries import in_time
 from dsdb.sql.execute.plpgsql.returns import has_implicit_result, outputs_of
 from dsdb.sql.execute.plpgsql.scopes import Level, Scope, Unit
 from dsdb.sql.execute.plpgsql.statements import compile_block
+from dsdb.sql.execute.plpgsql.variables import opened
 from dsdb.sql.execute.routines.frame import Frame, TriggerEvent
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.plpgsql.statements import parse_program
 from dsdb.sql.types.sql_type import BOOL, INT, NAME, OID, RECORD, TEXT, SqlType, TypeName, array_of
-from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 from dsdb.storage.datum import Datum
 
-T = TypeVar("T")
 VARIANTS_MAX = 8
 """Compiled forms of one body that are kept, for sessions whose search paths or temporary tables give its declarations other types."""
 
@@ -31,7 +33,7 @@ _TRIGGER_VARIABLES: dict[str, tuple[SqlType, Callable[[TriggerEvent], Any]]] = {
     "tg_when": (TEXT, lambda event: event.when),
     "tg_level": (TEXT, lambda event: event.level),
     "tg_op": (TEXT, lambda event: event.operation),
-    "tg_relid": (OID, lambda event: table_oid(event.table)),
+    "tg_relid": (OID, lambda event: object_oid(event.table.table_id)),
     "tg_relname": (NAME, lambda event: event.table.name),
     "tg_table_name": (NAME, lambda event: event.table.name),
     "tg_table_schema": (NAME, lambda event: event.schema),
@@ -102,7 +104,7 @@ def _with_arguments(scope: Scope) -> tuple[Scope, list[int]]:
 
 
 def _check_supported(type_: SqlType, verb: str) -> None:
-    if type_.is_pseudo and (type_.element or type_).name is not TypeName.RECORD:
+    if not is_supported(type_):
         raise FeatureNotSupportedError(f"PL/pgSQL functions cannot {verb} type {type_}")
 
 
@@ -111,14 +113,6 @@ def _example_of(type_: SqlType) -> SqlType:
     if type_.name in (TypeName.ANYARRAY, TypeName.ANYCOMPATIBLEARRAY):
         return array_of(INT)
     return INT if type_.name.name.startswith("ANY") else type_
-
-
-async def _in_time(text: str, work: Callable[[], T]) -> T:
-    """Do work that grows with a text, in a thread if the text is long."""
-    try:
-        return work() if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(work)
-    except RecursionError:
-        raise _too_deep() from None
 
 
 def _too_deep() -> SqlError:
@@ -140,7 +134,7 @@ async def check(routine: RoutineDescriptor, execution: Execution) -> None:
         return unit
 
     try:
-        unit = await _in_time(routine.body, check_all)
+        unit = await in_time(routine.body, check_all)
     except SqlError as error:
         start = execution.text.find(routine.body)
         error.position = start + error.position if start >= 0 and error.position else None
@@ -161,13 +155,13 @@ class PlpgsqlBody:
 
     async def _compiled_for(self, frame: Frame) -> _Compiled:
         execution = frame.execution
-        place = (execution.catalog, execution.session.search_path)
+        place = (execution.root.catalog, execution.session.search_path)
         if self._last is not None and place[0] is self._last_place[0] and place[1] == self._last_place[1]:
             return self._last
         binder = frame.binder()
         compiled = next((variant for variant in self._variants if _is_valid(variant.unit, binder)), None)
         if compiled is None:
-            compiled = await _in_time(self._call.routine.body, lambda: _compile(self._call, binder))
+            compiled = await in_time(self._call.routine.body, lambda: _compile(self._call, binder))
             self._variants = [compiled, *self._variants[: VARIANTS_MAX - 1]]
         self._last, self._last_place = compiled, place
         return compiled
@@ -187,6 +181,8 @@ class PlpgsqlBody:
                 values[slot] = read(event)
         else:
             self._begin(run, input_slots, arguments)
+        nesting = frame.nesting
+        run.caller, nesting.innermost = nesting.innermost, run
         try:
             if await step(run) is not RETURN and not has_implicit_result(unit):
                 run.place, what = "", "function" if event is None else "trigger procedure"
@@ -196,6 +192,8 @@ class PlpgsqlBody:
             raise
         except RecursionError:
             raise _too_deep() from None
+        finally:
+            nesting.innermost = run.caller
         return outputs_of(run, unit) if unit.outputs and not self._call.routine.returns_set else run.result
 
     def _begin(self, run: Activation, input_slots: Sequence[int], arguments: Sequence[Datum]) -> None:
@@ -203,7 +201,7 @@ class PlpgsqlBody:
         if call.result.name is TypeName.TRIGGER:
             raise FeatureNotSupportedError("trigger functions can only be called as triggers")
         for slot, value in zip(input_slots, arguments):
-            run.values[slot] = value
+            run.types[slot], run.values[slot] = opened(run.types[slot], value)
         if call.routine.returns_set:
             run.result = SetRows()
         elif call.result.name is TypeName.VOID:

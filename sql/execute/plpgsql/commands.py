@@ -4,22 +4,19 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.errors import SqlError, SqlSyntaxError
 from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.execute.plpgsql.activation import FOUND_SLOT, Activation, Step
-from dsdb.sql.execute.plpgsql.queries import STREAM, Query, query_of, row_type_of_result
+from dsdb.sql.execute.plpgsql.queries import Query, query_of, row_type_of_result
 from dsdb.sql.execute.plpgsql.scopes import Scope
 from dsdb.sql.execute.plpgsql.variables import Target, check_assignable, nulls_of, reference_target, row_target
 from dsdb.sql.execute.result import Result
-from dsdb.sql.execute.routines.frame import ALL
 from dsdb.sql.parse.plpgsql import syntax
 
 _WRITES = ("INSERT", "UPDATE", "DELETE", "MERGE")
 _SETS_FOUND = ("SELECT", *_WRITES)
 
 
-async def _count_rows(result: Result) -> int:
-    """Read a result to its end.  Return the number of rows that it has, or that its statement has changed."""
-    if result.batches is not None:
-        return sum([batch.num_rows async for batch in result.batches])
-    return (result.row_count or 0) if result.rows is None else len(result.rows)
+def _count_rows(result: Result) -> int:
+    """Return the number of rows that a statement has found or changed."""
+    return len(result.rows or ()) if result.row_count is None else result.row_count
 
 
 def compile_command(statement: syntax.Command, scope: Scope) -> Step:
@@ -30,8 +27,8 @@ def compile_command(statement: syntax.Command, scope: Scope) -> Step:
     is_static = isinstance(query, Query)
 
     async def command(run: Activation) -> None:
-        result = await query.run(run, STREAM)
-        run.row_count = await _count_rows(result)
+        result = await query.run(run, 1)
+        run.row_count = _count_rows(result)
         if is_static and result.has_rows:
             hint = "If you want to discard the results of a SELECT, use PERFORM instead." if result.tag.startswith("SELECT") else None
             raise SqlSyntaxError("query has no destination for result data", hint=hint)
@@ -46,22 +43,23 @@ def _with_into(statement: syntax.Command, into: syntax.Into, scope: Scope) -> St
     is_static = isinstance(query, Query)
 
     async def command_into(run: Activation) -> None:
-        has_checks = run.setting("extra_errors") != "none" or run.setting("extra_warnings") != "none"
-        result, show_values = await query.run_with_values(run, ALL if not is_static else 2 if into.is_strict or has_checks else 1)
+        prepared = await query.prepared(run)
+        result = await prepared.run(run, 2)
         rows = result.rows
         if rows is None:
             raise SqlSyntaxError("INTO used with a command that cannot return data")
         is_write = is_static and result.tag.startswith(_WRITES)
-        run.row_count = count = (result.row_count or len(rows)) if is_write else len(rows)
+        run.row_count = count = _count_rows(result)
         if is_static:
             run.values[FOUND_SLOT] = count > 0
         if count != 1 and (into.is_strict or (count and is_static)):
             error = _wrong_count(count, is_static=is_static)
             if prints_parameters or (prints_parameters is None and run.setting("print_strict_params") == "on"):
-                error.detail = await show_values()
+                error.detail = await prepared.show_values(run)
             if into.is_strict or is_write:
                 raise error
             run.report("too_many_rows", error)
+            run.row_count = 1
         type_ = row_type_of_result(result)
         await assign(run, type_, rows[0] if rows else nulls_of(type_))
 
@@ -80,7 +78,7 @@ def compile_perform(statement: syntax.Perform, scope: Scope) -> Step:
     query = Query(statement.query, scope)
 
     async def perform(run: Activation) -> None:
-        run.row_count = await _count_rows(await query.run(run, STREAM))
+        run.row_count = _count_rows(await query.run(run, 1))
         run.values[FOUND_SLOT] = run.row_count > 0
 
     return perform
@@ -92,16 +90,12 @@ def compile_call(statement: syntax.Call, scope: Scope) -> Step:
 
     async def call(run: Activation) -> None:
         result = await query.run(run)
-        if result.rows:
-            targets = _output_targets(statement, _procedure_of(run, statement, result), scope)
+        if result.rows and run.frame.nesting.last_procedure is not None:
+            targets = _output_targets(statement, run.frame.nesting.last_procedure, scope)
             for assign, column, value in zip(targets, result.columns, result.rows[0]):
                 await assign(run, column.type, value)
 
     return call
-
-
-def _procedure_of(run: Activation, statement: syntax.Call, result: Result) -> RoutineDescriptor:
-    raise NotImplementedError
 
 
 def _output_targets(statement: syntax.Call, procedure: RoutineDescriptor, scope: Scope) -> list[Target]:

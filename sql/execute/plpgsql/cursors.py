@@ -4,20 +4,18 @@ from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
 
 from dsdb.sql.errors import DatatypeMismatchError, NullNotAllowedError, SqlSyntaxError
-from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.cursors.open_cursors import DuplicateCursorError
 from dsdb.sql.execute.cursors.plans import fetched
 from dsdb.sql.execute.plpgsql.activation import FOUND_SLOT, Activation, Step
-from dsdb.sql.execute.plpgsql.queries import STREAM, DynamicQuery, Expression, Query, query_of
+from dsdb.sql.execute.plpgsql.queries import Expression, Query, Source, query_of, row_type_of_result
 from dsdb.sql.execute.plpgsql.scopes import CursorQuery, Scope, Variable
 from dsdb.sql.execute.plpgsql.variables import check_assignable, nulls_of, row_target, variable_target
-from dsdb.sql.execute.result import Result, as_batches
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import INT, SqlType, TypeName, row_of
+from dsdb.sql.types.sql_type import INT, TypeName
 
 Opener = Callable[[Activation], Awaitable[str]]
 """Opens a cursor, and returns its name."""
@@ -33,26 +31,17 @@ def cursor_variable(name: syntax.Name, scope: Scope) -> Variable:
     return variable
 
 
-def check_has_rows(result: Result) -> None:
-    """Raise an error if a statement whose rows are wanted is no query."""
-    if not result.has_rows:
-        raise condition_error("invalid_cursor_definition", f"cannot open {result.tag.rstrip(' 0123456789') or 'empty'} query as cursor")
-
-
-def _opener(variable: Variable, query: Query | DynamicQuery, is_scrollable: bool | None) -> Opener:
+def _opener(variable: Variable, query: Source, is_scrollable: bool | None) -> Opener:
     async def open_cursor(run: Activation) -> str:
-        cursors, name = run.frame.execution.session.cursors, run.values[variable.slot]
-        run.frame.need_block()
+        cursors, name = run.frame.use_cursors(), run.values[variable.slot]
         if name is None:
             check_assignable(variable)
         elif name in cursors:
             raise DuplicateCursorError(f'cursor "{name}" already in use')
-        result = await query.run(run, STREAM)
-        check_has_rows(result)
+        cursor = await query.cursor(run, is_scrollable)
         if name is None:
             name = next(name for number in count(cursors.opened + 1) if (name := f"<unnamed portal {number}>") not in cursors)
-        batches = run.frame.execution.services.waiting(as_batches(result), result.columns)
-        cursors.add(name, Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=query.text))
+        cursors.add(name, cursor)
         run.values[variable.slot] = name
         return str(name)
 
@@ -117,11 +106,6 @@ def _name_in(run: Activation, variable: Variable) -> str:
     return str(name)
 
 
-def row_type_of_cursor(cursor: Cursor) -> SqlType:
-    """Return the type of a cursor's rows."""
-    return row_of([column.name for column in cursor.columns], [column.type for column in cursor.columns])
-
-
 async def fetch_row(cursor: Cursor, way: Way, distance: int) -> Row | None:
     """Move a cursor to one row, and return that; None if there is none."""
     rows = [row async for batch in await fetched(cursor, way, distance) for row in rows_of_batch(batch, cursor.columns)]
@@ -135,14 +119,14 @@ def compile_fetch(statement: syntax.Fetch, scope: Scope) -> Step:
     assign = row_target(statement.targets, scope) if statement.targets else None
 
     async def fetch(run: Activation) -> None:
-        cursor = run.frame.execution.session.cursors.find(_name_in(run, variable))
+        cursor = run.frame.use_cursors().find(_name_in(run, variable))
         times = 1 if factor is None else await factor.value_as(run, INT)
         if times is None:
             raise NullNotAllowedError("relative or absolute cursor position is null")
         if assign is None:
             run.row_count = sum([batch.num_rows async for batch in await fetched(cursor, statement.way, statement.count * times)])
         else:
-            type_, row = row_type_of_cursor(cursor), await fetch_row(cursor, statement.way, statement.count * times)
+            type_, row = row_type_of_result(cursor), await fetch_row(cursor, statement.way, statement.count * times)
             await assign(run, type_, nulls_of(type_) if row is None else row)
             run.row_count = int(row is not None)
         run.values[FOUND_SLOT] = run.row_count > 0
@@ -155,6 +139,6 @@ def compile_close(statement: syntax.Close, scope: Scope) -> Step:
     variable = cursor_variable(statement.cursor, scope)
 
     async def close(run: Activation) -> None:
-        await run.frame.execution.session.cursors.close(_name_in(run, variable))
+        await run.frame.use_cursors().close(_name_in(run, variable))
 
     return close

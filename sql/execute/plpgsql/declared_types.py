@@ -3,7 +3,7 @@
 from functools import lru_cache, partial
 
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.catalog.row_types import row_type_of
+from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlError, SqlSyntaxError, UndefinedTableError
 from dsdb.sql.execute.plpgsql.scopes import Scope
 from dsdb.sql.parse.parser import parse_type
@@ -15,10 +15,15 @@ _COLLATIONS = frozenset({"default", "C", "POSIX", "ucs_basic"})
 _parsed_type = lru_cache(maxsize=256)(parse_type)
 
 
+def is_supported(type_: SqlType) -> bool:
+    """Tell whether a variable can have a type: any but the pseudo-types other than `record`."""
+    return type_.name not in (TypeName.VOID, TypeName.TRIGGER) and not type_.name.name.startswith("ANY")
+
+
 def declared_type(declaration: syntax.Variable, scope: Scope) -> SqlType:
     """Return the type of a variable.  Raises SqlErrors."""
     type_ = _resolved(declaration.type, scope)
-    if type_.is_pseudo and (type_.element or type_).name is not TypeName.RECORD:
+    if not is_supported(type_):
         raise FeatureNotSupportedError(f'variable "{declaration.name}" has pseudo-type {type_}')
     if (collation := declaration.collation) is not None:
         if not (type_.element or type_).is_text:

@@ -4,7 +4,7 @@ Each kind of loop is an asynchronous generator that assigns the loop's variables
 
 Invariants:
 - Every turn lets the session be cancelled, and other sessions run.
-- At most `PART_ROWS` rows of a large result are Python values at a time.
+- Only a part of a large result is Python values at a time.
 """
 
 from collections.abc import AsyncGenerator, Callable
@@ -15,18 +15,14 @@ import trio
 
 from dsdb.sql.errors import ArraySubscriptError, DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, SqlSyntaxError
 from dsdb.sql.execute.plpgsql.activation import FOUND_SLOT, Activation, Jump, Step
-from dsdb.sql.execute.plpgsql.cursors import bound_opener, check_has_rows, cursor_variable, fetch_row, row_type_of_cursor
-from dsdb.sql.execute.plpgsql.queries import STREAM, Expression, query_of, row_type_of_result
+from dsdb.sql.execute.plpgsql.cursors import bound_opener, cursor_variable, fetch_row
+from dsdb.sql.execute.plpgsql.queries import Expression, query_of, row_type_of_result
 from dsdb.sql.execute.plpgsql.scopes import Level, Scope
 from dsdb.sql.execute.plpgsql.variables import is_row_target, nulls_of, reader_of, row_target, scalar_target, variable_target
-from dsdb.sql.execute.result import Result
+from dsdb.sql.execute.routines.frame import no_query
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
-from dsdb.sql.rows.result_columns import rows_of_batch
-from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BOOL, INT, RECORD
-
-PART_ROWS = 256
 
 Turns = Callable[[Activation], AsyncGenerator[None, None]]
 CompileBody = Callable[[tuple[syntax.Statement, ...], Scope], Step]
@@ -102,23 +98,6 @@ def _over_integers(head: syntax.OverIntegers, scope: Scope) -> tuple[Turns, Scop
     return turns, scope.with_name(variable.name, variable)
 
 
-async def parts_of_rows(result: Result) -> AsyncGenerator[list[Row], None]:
-    """Yield the rows of a result in small lists.  Closing the generator stops the query."""
-    rows = result.rows or []
-    for start in range(0, len(rows), PART_ROWS):
-        yield rows[start : start + PART_ROWS]
-    if result.batches is None:
-        return
-    try:
-        async for batch in result.batches:
-            for start in range(0, batch.num_rows, PART_ROWS):
-                yield rows_of_batch(batch.slice(start, PART_ROWS), result.columns)
-    finally:
-        if (close := getattr(result.batches, "aclose", None)) is not None:
-            with trio.CancelScope(shield=True):
-                await close()
-
-
 def _over_rows(head: syntax.OverRows, scope: Scope) -> Turns:
     if scope.find(head.targets[0].parts) is None:
         message = "loop variable of loop over rows must be a record variable or list of scalar variables"
@@ -126,13 +105,14 @@ def _over_rows(head: syntax.OverRows, scope: Scope) -> Turns:
     query, assign = query_of(head.query, scope), row_target(head.targets, scope)
 
     async def turns(run: Activation) -> AsyncGenerator[None, None]:
-        result = await query.run(run, STREAM)
-        check_has_rows(result)
-        type_, is_empty = row_type_of_result(result), True
-        async with aclosing(parts_of_rows(result)) as parts:
-            async for rows in parts:
-                is_empty = False
-                for row in rows:
+        is_empty = True
+        async with aclosing(query.parts(run)) as parts:
+            async for part in parts:
+                if part.rows is None:
+                    raise no_query(part)
+                type_ = row_type_of_result(part)
+                for row in part.rows:
+                    is_empty = False
                     await assign(run, type_, row)
                     yield
         if is_empty:
@@ -151,14 +131,13 @@ def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[Turns, Scope]:
     async def turns(run: Activation) -> AsyncGenerator[None, None]:
         cursors, earlier_name = run.frame.execution.session.cursors, run.values[cursor_slot]
         name = await open_cursor(run)
-        cursor = cursors.find(name)
-        type_, cursor.is_pinned = row_type_of_cursor(cursor), True
+        type_ = row_type_of_result(cursors.find(name))
         try:
-            while (row := await fetch_row(cursor, Way.FORWARD, 1)) is not None:
+            while (row := await fetch_row(cursors.find(name), Way.FORWARD, 1)) is not None:
                 await assign(run, type_, row)
                 yield
         finally:
-            run.values[cursor_slot], cursor.is_pinned = earlier_name, False
+            run.values[cursor_slot] = earlier_name
             if name in cursors:
                 with trio.CancelScope(shield=True):
                     await cursors.close(name)

@@ -61,7 +61,7 @@ def compile_raise(statement: syntax.Raise, scope: Scope) -> Step:
         error = _error_of(statement.level, given)
         if statement.level == "exception":
             raise error
-        run.frame.notice(Notice(error.message, error.sqlstate, statement.level.upper(), detail=error.detail, hint=error.hint))
+        run.frame.notice(Notice(error.message, error.sqlstate, statement.level.upper(), error.detail, error.hint, "\n".join(run.stack())))
 
     return raise_message
 
@@ -99,9 +99,9 @@ def compile_diagnostics(statement: syntax.Diagnostics, scope: Scope) -> Step:
             if item == "row_count":
                 await assign(run, BIGINT, run.row_count)
             elif error is None or item == "pg_context":
-                await assign(run, TEXT, "\n".join([run.context(), *run.frame.caller_contexts()]))
+                await assign(run, TEXT, "\n".join(run.stack()))
             elif item == "pg_exception_context":
-                await assign(run, TEXT, "\n".join([error.context or "", *run.frame.caller_contexts()]))
+                await assign(run, TEXT, "\n".join([error.context or "", *run.stack()[1:]]))
             else:
                 await assign(run, TEXT, _OF_ERRORS[item](error) or "")
 

@@ -3,62 +3,120 @@
 Each is parsed when it first runs.  The variables that it names become its parameters.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
-from functools import lru_cache
-from typing import Any
+from abc import ABC, abstractmethod
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from contextlib import aclosing
+from functools import lru_cache, partial
+from typing import Any, NamedTuple, TypeVar
 
 from dsdb.sql.errors import CardinalityViolationError, NullNotAllowedError, SqlError, SqlSyntaxError, UndefinedParameterError
+from dsdb.sql.errors.conditions import condition_error
+from dsdb.sql.execute.cursors.cursor import Cursor
+from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.plpgsql.activation import Activation, Typed
 from dsdb.sql.execute.plpgsql.scopes import Scope
 from dsdb.sql.execute.plpgsql.variables import Reader, converted, reader_of
 from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.execute.routines.frame import ALL
 from dsdb.sql.execute.routines.nested import NestedStatement, nested_statements
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.plpgsql.zero_based import with_zero_based
 from dsdb.sql.types.sql_type import BOOL, INT, TEXT, SqlType, TypeName, row_of
 from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 
-STREAM = -1
-"""As the number of rows that are wanted: all, but many of them in batches."""
+T = TypeVar("T")
 _SELECT = "SELECT "
 _INT_DIGITS_MAX = 9
 _CONSTANTS: dict[str, Typed] = {"true": (BOOL, True), "false": (BOOL, False)}
 
 
-def row_type_of_result(result: Result) -> SqlType:
+async def in_time(text: str, work: Callable[[], T]) -> T:
+    """Do work that grows with a text, in a thread if the text is long."""
+    return work() if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(work)
+
+
+def row_type_of_result(result: Result | Cursor) -> SqlType:
     """Return the type of a result's rows."""
     return row_of([column.name for column in result.columns], [column.type for column in result.columns])
 
 
-def _run(run: Activation, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int) -> Awaitable[Result]:
-    return run.frame.stream(statement, parameters) if wanted == STREAM else run.frame.run(statement, parameters, wanted)
+class Source(ABC):
+    """SQL that a statement of the body runs."""
+
+    @abstractmethod
+    async def prepared(self, run: Activation) -> "Prepared":
+        """Return its statement with the present values."""
+
+    async def run(self, run: Activation, wanted: int = ALL) -> Result:
+        """Run it, for at least so many rows."""
+        return await (await self.prepared(run)).run(run, wanted)
+
+    async def parts(self, run: Activation) -> AsyncGenerator[Result, None]:
+        """Do the same as `Frame.parts`."""
+        statement, parameters, line, _ = await self.prepared(run)
+        if statement is None:
+            yield Result("")
+            return
+        async with aclosing(run.frame.parts(statement, parameters)) as parts:
+            yield await _within(run, line, anext(parts))
+            async for part in parts:
+                yield part
+
+    async def cursor(self, run: Activation, is_scrollable: bool | None) -> Cursor:
+        """Do the same as `Frame.cursor`."""
+        statement, parameters, line, _ = await self.prepared(run)
+        if statement is None:
+            raise condition_error("invalid_cursor_definition", "cannot open empty query as cursor")
+        return await _within(run, line, run.frame.cursor(statement, parameters, is_scrollable))
 
 
-def _add_text(error: SqlError, kind: str, text: str) -> None:
-    """Name the SQL in an error's context.  PostgreSQL does not if the error has a position in it."""
-    if error.position is None:
-        error.add_context(f'{kind} "{text}"')
-    error.position = None
+class Prepared(NamedTuple):
+    """A statement that is about to run; None for an empty text.  line: for the context; shown: its values, by their names."""
+
+    statement: NestedStatement | None
+    parameters: Sequence[Parameter]
+    line: str
+    shown: Iterable[tuple[str, Parameter]]
+
+    async def run(self, run: Activation, wanted: int) -> Result:
+        """Run it, for at least so many rows."""
+        if self.statement is None:
+            return Result("")
+        return await _within(run, self.line, run.frame.run(self.statement, self.parameters, wanted))
+
+    async def show_values(self, run: Activation) -> str | None:
+        """Return the detail for #print_strict_params."""
+        texts = []
+        for name, parameter in self.shown:
+            text = None if parameter.value is None else (await run.text_of(parameter.type, parameter.value)).replace("'", "''")
+            texts.append(f"{name} = NULL" if text is None else f"{name} = '{text}'")
+        return f"parameters: {', '.join(texts)}" if texts else None
 
 
-async def _shown(run: Activation, names: Sequence[str], parameters: Sequence[Parameter]) -> str | None:
-    texts = [None if each.value is None else await run.text_of(each.type, each.value) for each in parameters]
-    quoted = ["NULL" if text is None else "'{}'".format(text.replace("'", "''")) for text in texts]
-    return f"parameters: {', '.join([f'{name} = {text}' for name, text in zip(names, quoted)])}" if names else None
+async def _within(run: Activation, line: str, work: Awaitable[T]) -> T:
+    """Do some work with a line in the context of its errors."""
+    run.sql = line
+    try:
+        return await work
+    except SqlError as error:
+        error.position = None
+        error.add_context(line)
+        raise
+    finally:
+        run.sql = None
 
 
-class Query:
+class Query(Source):
     """A statement that is written in the body."""
 
-    def __init__(self, sql: syntax.Sql, scope: Scope, *, prefix: str = "", context: tuple[str, str] | None = None) -> None:
-        """prefix: comes before the text; context: what errors call it, and its text for them."""
-        self.text = prefix + sql.text
+    def __init__(self, sql: syntax.Sql, scope: Scope, *, prefix: str = "", line: str | None = None) -> None:
+        """prefix: comes before the text; line: for the context of its errors."""
+        self._text = prefix + sql.text
         self._offset = sql.offset - len(prefix)
-        self._context = context or ("SQL statement", sql.text)
+        self._line = line or f'SQL statement "{sql.text}"'
         self._scope = scope
         self._statement: NestedStatement | None = None
         self._readers: list[Reader] = []
+        self._names: list[str] = []
         scope.unit.syntax_checks.append(self._check_syntax)
 
     def _is_variable(self, parts: tuple[str, ...]) -> bool:
@@ -67,9 +125,10 @@ class Query:
 
     def _parse(self) -> NestedStatement:
         scope = self._scope
-        text = self.text if scope.unit.call.result.name is not TypeName.TRIGGER else with_zero_based(self.text, "tg_argv")
+        text = self._text if scope.unit.call.result.name is not TypeName.TRIGGER else with_zero_based(self._text, "tg_argv")
         (statement,) = nested_statements(text, is_variable=self._is_variable, conflict=scope.unit.conflict)
         self._readers = [reader_of(scope.reference(syntax.Name(parts, 0))) for parts in statement.variables]
+        self._names = [parts[-1] for parts in statement.variables]
         self._statement = statement
         return statement
 
@@ -82,26 +141,11 @@ class Query:
                 error.position = error.position and error.position + self._offset
                 raise
 
-    def parameters(self, run: Activation) -> list[Parameter]:
-        """Return the values of its variables, once it is parsed."""
-        return [Parameter(*read(run)) for read in self._readers]
-
-    async def run(self, run: Activation, wanted: int = ALL) -> Result:
-        """Run it, for at most so many rows."""
-        try:
-            statement = self._statement or (await run_in_thread(self._parse) if len(self.text) > SYNCHRONOUS_CHARS_MAX else self._parse())
-            return await _run(run, statement, self.parameters(run), wanted)
-        except SqlError as error:
-            _add_text(error, *self._context)
-            raise
-
-    async def run_with_values(self, run: Activation, wanted: int) -> tuple[Result, Callable[[], Awaitable[str | None]]]:
-        """Run it.  Also return the function that shows its parameters."""
-        return await self.run(run, wanted), lambda: _shown(run, self._names(), self.parameters(run))
-
-    def _names(self) -> list[str]:
-        assert self._statement is not None
-        return [parts[-1] for parts in self._statement.variables]
+    async def prepared(self, run: Activation) -> Prepared:
+        """Return its statement with the present values."""
+        statement = self._statement or await _within(run, self._line, in_time(self._text, self._parse))
+        parameters = [Parameter(*read(run)) for read in self._readers]
+        return Prepared(statement, parameters, self._line, zip(self._names, parameters))
 
 
 class Expression(Query):
@@ -109,8 +153,10 @@ class Expression(Query):
 
     def __init__(self, sql: syntax.Sql, scope: Scope, *, assignment: str | None = None) -> None:
         """assignment: the statement, if this is its right side."""
-        context = ("SQL expression", sql.text) if assignment is None else ("PL/pgSQL assignment", assignment)
-        super().__init__(sql, scope, prefix=_SELECT, context=context)
+        line = f'SQL expression "{sql.text}"' if assignment is None else f'PL/pgSQL assignment "{assignment}"'
+        super().__init__(sql, scope, prefix=_SELECT, line=line)
+        self._written = assignment or sql.text
+        self._what = "query" if assignment is None else "assignment source"
         self.nowait: Callable[[Activation], Typed | None] = _direct(sql, scope) or self._evaluate_nowait
         """Returns its value, or None if that needs `value`."""
 
@@ -125,22 +171,17 @@ class Expression(Query):
 
     async def wait_value(self, run: Activation) -> Typed:
         """Return its value, after `nowait` has not."""
-        if self._statement is None and len(self.text) <= SYNCHRONOUS_CHARS_MAX:
-            try:
-                self._parse()
-            except SqlError as error:
-                _add_text(error, *self._context)
-                raise
+        if self._statement is None:
+            await self.prepared(run)
             if (found := self.nowait(run)) is not None:
                 return found
         result = await self.run(run, 2)
         rows, columns = result.rows or [], result.columns
         if len(columns) != 1 or len(rows) > 1:
-            what = "query" if self._context[0] == "SQL expression" else "assignment source"
             error: SqlError = CardinalityViolationError("query returned more than one row")
             if len(columns) != 1:
-                error = SqlSyntaxError(f"{what} returned {len(columns)} columns")
-            error.add_context(f"query: {self._context[1]}")
+                error = SqlSyntaxError(f"{self._what} returned {len(columns)} columns")
+            error.add_context(f"query: {self._written}")
             raise error
         return columns[0].type, rows[0][0] if rows else None
 
@@ -171,39 +212,30 @@ def _parse_dynamic(text: str) -> tuple[NestedStatement, ...]:
 _parse_short = lru_cache(maxsize=256)(_parse_dynamic)
 
 
-class DynamicQuery:
+class DynamicQuery(Source):
     """`EXECUTE text USING values`.  The text may have any number of statements, and the last one gives the result."""
 
     def __init__(self, dynamic: syntax.Dynamic, scope: Scope) -> None:
-        self.text = f"EXECUTE {dynamic.text.text}"
         self._text = Expression(dynamic.text, scope)
         self._values = [Expression(value, scope) for value in dynamic.values]
 
-    async def run(self, run: Activation, wanted: int = ALL) -> Result:
-        """Run it, for at most so many rows."""
-        return (await self.run_with_values(run, wanted))[0]
-
-    async def run_with_values(self, run: Activation, wanted: int) -> tuple[Result, Callable[[], Awaitable[str | None]]]:
-        """Run it.  Also return the function that shows its parameters."""
+    async def prepared(self, run: Activation) -> Prepared:
+        """Run all statements but the last, and return that."""
         text = await self._text.value_as(run, TEXT)
         if text is None:
             raise NullNotAllowedError("query string argument of EXECUTE is null")
         given = {f"${number}": Parameter(*await value.value(run)) for number, value in enumerate(self._values, start=1)}
-        result = Result("")
-        try:
-            statements = _parse_short(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(_parse_dynamic, text)
-            for statement in statements:
-                if missing := [name for name, *_ in statement.variables if name not in given]:
-                    raise UndefinedParameterError(f"there is no parameter {missing[0]}")
-                await run.frame.pause()
-                parameters = [given[name] for name, *_ in statement.variables]
-                result = await _run(run, statement, parameters, wanted if statement is statements[-1] else ALL)
-        except SqlError as error:
-            _add_text(error, "SQL statement", text)
-            raise
-        return result, lambda: _shown(run, list(given), list(given.values()))
+        line = f'SQL statement "{text}"'
+        parse = _parse_short if len(text) <= SYNCHRONOUS_CHARS_MAX else _parse_dynamic
+        last = Prepared(None, (), line, ())
+        for statement in await _within(run, line, in_time(text, partial(parse, text))):
+            if missing := [name for name, *_ in statement.variables if name not in given]:
+                raise UndefinedParameterError(f"there is no parameter {missing[0]}")
+            await last.run(run, 1)
+            last = Prepared(statement, [given[name] for name, *_ in statement.variables], line, given.items())
+        return last
 
 
-def query_of(written: syntax.Sql | syntax.Dynamic, scope: Scope) -> Query | DynamicQuery:
+def query_of(written: syntax.Sql | syntax.Dynamic, scope: Scope) -> Source:
     """Compile a statement in SQL, or EXECUTE."""
     return Query(written, scope) if isinstance(written, syntax.Sql) else DynamicQuery(written, scope)

@@ -5,12 +5,12 @@ from typing import Any
 
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError
 from dsdb.sql.execute.plpgsql.activation import FOUND_SLOT, RETURN, Activation, Jump, Step
-from dsdb.sql.execute.plpgsql.loops import parts_of_rows
-from dsdb.sql.execute.plpgsql.queries import STREAM, Expression, query_of
+from dsdb.sql.execute.plpgsql.queries import Expression, query_of, row_type_of_result
 from dsdb.sql.execute.plpgsql.scopes import Scope, Unit
-from dsdb.sql.execute.plpgsql.variables import converted, nulls_of
+from dsdb.sql.execute.plpgsql.variables import converted, nulls_of, opened
+from dsdb.sql.execute.result import Result
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import RECORD, SqlType, TypeName
 
 
 def outputs_of(run: Activation, unit: Unit) -> Any:
@@ -74,7 +74,7 @@ def _has_value(unit: Unit, position: int) -> Exception:
 
 def _check_structure(found: tuple[SqlType, ...], expected: tuple[SqlType, ...], message: str) -> None:
     for number, (given, wanted) in enumerate(zip(found, expected), start=1):
-        if given.plain != wanted.plain and given.name is not TypeName.UNKNOWN and given.base.plain != wanted.base.plain:
+        if given.plain != wanted.plain and given.name is not TypeName.UNKNOWN:
             if given.fields is None or wanted.fields is None:
                 detail = f"Returned type {given} does not match expected type {wanted} in column {number}."
                 raise DatatypeMismatchError(message, detail=detail)
@@ -87,9 +87,8 @@ def _check_structure(found: tuple[SqlType, ...], expected: tuple[SqlType, ...], 
 async def _returned_row(run: Activation, type_: SqlType, value: Any, result: SqlType, mismatch: str) -> Any:
     if value is not None and type_.name is not TypeName.RECORD:
         raise DatatypeMismatchError("cannot return non-composite value from function returning composite type")
-    if result.fields is None:
-        return value
-    if value is not None and type_.fields is not None and type_ != result:
+    type_, value = opened(type_, value)
+    if value is not None and type_.fields is not None and result.fields is not None and type_ != result:
         _check_structure(type_.fields.types, result.fields.types, mismatch)
     return await converted(run, value, type_, result)
 
@@ -124,7 +123,8 @@ def _return_next(statement: syntax.Return, scope: Scope) -> Step:
             row = await expression.value_as(run, result)
         else:
             type_, value = await expression.value(run)
-            row = await _returned_row(run, type_, value, result, "wrong record type supplied in RETURN NEXT") or nulls_of(result)
+            row = await _returned_row(run, type_, value, result, "wrong record type supplied in RETURN NEXT")
+            row = nulls_of(result) if row is None and result.fields is not None else row
         run.result.take([row])
 
     return return_next
@@ -134,23 +134,28 @@ def compile_return_query(statement: syntax.ReturnQuery, scope: Scope) -> Step:
     """Compile RETURN QUERY."""
     _check_returns_set(statement, scope.unit, "QUERY")
     query, result_type = query_of(statement.query, scope), scope.unit.call.result
-    is_row = result_type.name is TypeName.RECORD
 
     async def return_query(run: Activation) -> None:
-        result = await query.run(run, STREAM)
-        if not result.has_rows:
-            raise SqlSyntaxError(f"{result.tag.rstrip(' 0123456789') or 'empty'} query does not return tuples")
-        found = tuple([column.type for column in result.columns])
-        expected = (result_type,) if not is_row else found if result_type.fields is None else result_type.fields.types
-        _check_structure(found, expected, "structure of query does not match function result type")
-        is_exact = all(given == wanted or given.plain == wanted for given, wanted in zip(found, expected))
         earlier = len(run.result)
-        async with aclosing(parts_of_rows(result)) as parts:
+        async with aclosing(query.parts(run)) as parts:
             async for part in parts:
-                rows = part if is_exact else [tuple([await converted(run, *each) for each in zip(row, found, expected)]) for row in part]
-                run.result.take(rows if is_row else [row[0] for row in rows])
+                run.result.take(await _as_results(run, part, result_type))
                 await run.frame.pause()
         run.row_count = len(run.result) - earlier
         run.values[FOUND_SLOT] = run.row_count > 0
 
     return return_query
+
+
+async def _as_results(run: Activation, part: Result, result: SqlType) -> list[Any]:
+    """Return a query's rows as values of a routine's result."""
+    if part.rows is None:
+        raise SqlSyntaxError(f"{part.tag.rstrip(' 0123456789') or 'empty'} query does not return tuples")
+    if result == RECORD:
+        return [await converted(run, row, row_type_of_result(part), result) for row in part.rows]
+    found, rows = tuple([column.type for column in part.columns]), part.rows
+    expected = (result,) if result.fields is None else result.fields.types
+    _check_structure(found, expected, "structure of query does not match function result type")
+    if any(wanted not in (given, given.plain) for given, wanted in zip(found, expected)):
+        rows = [tuple([await converted(run, *each) for each in zip(row, found, expected)]) for row in rows]
+    return [row[0] for row in rows] if result.fields is None else rows

@@ -8,16 +8,7 @@ Invariants:
 from collections.abc import Sequence
 from typing import assert_never
 
-from dsdb.sql.errors import (
-    AdminShutdownError,
-    CannotConnectNowError,
-    QueryCanceledError,
-    SerializationError,
-    ShutdownError,
-    SqlConnectionError,
-    SqlError,
-    UnknownOutcomeError,
-)
+from dsdb.sql.errors import SqlError
 from dsdb.sql.errors.conditions import codes_of, condition_error
 from dsdb.sql.execute.plpgsql import commands, cursors, loops, messages, returns
 from dsdb.sql.execute.plpgsql.activation import Activation, Jump, Step
@@ -27,18 +18,10 @@ from dsdb.sql.execute.plpgsql.queries import Expression
 from dsdb.sql.execute.plpgsql.scopes import Level, Scope
 from dsdb.sql.execute.plpgsql.variables import variable_target
 from dsdb.sql.execute.port_failures import finish_error
+from dsdb.sql.execute.routines.frame import is_catchable
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.types.sql_type import BOOL, TEXT, UNKNOWN
 
-_NEVER_CAUGHT = (
-    QueryCanceledError,
-    SerializationError,
-    UnknownOutcomeError,
-    ShutdownError,
-    AdminShutdownError,
-    CannotConnectNowError,
-    SqlConnectionError,
-)
 _NOT_OTHERS = (*codes_of("query_canceled"), *codes_of("assert_failure"))
 _SUBJECT = "__case_subject__"
 _LOOP_TITLES = {
@@ -150,7 +133,7 @@ def _with_handlers(body: Step, handlers: Sequence[syntax.Handler], scope: Scope)
                 return await body(run)
         except SqlError as error:
             handle = next((step for codes, step in compiled if _matches(codes, error.sqlstate)), None)
-            if handle is None or isinstance(error, _NEVER_CAUGHT):
+            if handle is None or not is_catchable(error):
                 raise
             run.describe(error)
             # The handler may show the error, so it must lack the values that the user may not read.

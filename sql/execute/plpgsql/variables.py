@@ -14,7 +14,8 @@ from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.execute.plpgsql.activation import SIZED, Activation, Typed
 from dsdb.sql.execute.plpgsql.scopes import Reference, Scope, Variable
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.types.sql_type import UNKNOWN, RowFields, SqlType, TypeName
+from dsdb.sql.types.record_format import described_row, self_describer
+from dsdb.sql.types.sql_type import RECORD, UNKNOWN, RowFields, SqlType, TypeName
 
 Reader = Callable[[Activation], Typed]
 Target = Callable[[Activation, SqlType, Any], Awaitable[None]]
@@ -52,10 +53,18 @@ def reader_of(reference: Reference) -> Reader:
     return read_field
 
 
+def opened(type_: SqlType, value: Any) -> Typed:
+    """Return a value of the type `record` as a row with its own type, and any other value as it is."""
+    return described_row(value) if type_.name is TypeName.RECORD and type_.fields is None and value is not None else (type_, value)
+
+
 async def converted(run: Activation, value: Any, source: SqlType, target: SqlType) -> Any:
     """Convert a value for an assignment.  The fields of rows correspond by position."""
     if source == target or (value is None and target.domain is None):
         return value
+    source, value = opened(source, value)
+    if source.fields is not None and target == RECORD:
+        return self_describer(source.fields)(value)
     if value is not None and source.fields is not None and target.fields is not None:
         fields = _fitted(run, source.fields.types, value, len(target.fields.types))
         value = tuple([await converted(run, item, type_, wanted) for (type_, item), wanted in zip(fields, target.fields.types)])
@@ -83,9 +92,12 @@ def check_assignable(variable: Variable, name: syntax.Name | None = None) -> Non
 def variable_target(variable: Variable) -> Target:
     """Return the function that assigns a whole variable."""
     slot, declared, is_flexible = variable.slot, variable.type, variable.is_flexible
+    is_record = is_flexible and variable.is_row
 
     async def assign(run: Activation, type_: SqlType, value: Any) -> None:
-        if is_flexible and variable.is_row and type_.name is not TypeName.RECORD:
+        if is_record and type_.fields is None:
+            type_, value = opened(type_, value)
+        if is_record and type_.fields is None:
             if value is not None:
                 raise DatatypeMismatchError("cannot assign non-composite value to a record variable")
             type_ = declared if run.frame.trigger is None else run.types[slot]
@@ -157,6 +169,7 @@ def row_target(names: Sequence[syntax.Name], scope: Scope) -> Target:
     targets = [scalar_target(name, scope) for name in names]
 
     async def assign_each(run: Activation, type_: SqlType, row: Any) -> None:
+        type_, row = opened(type_, row)
         if type_.fields is None:
             raise DatatypeMismatchError("cannot assign non-composite value to a row variable")
         types = type_.fields.types

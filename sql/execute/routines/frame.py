@@ -14,16 +14,19 @@ import msgspec
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.errors import SerializationError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, SerializationError, SqlError
+from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.errors.routine_calls import InvalidTransactionTerminationError
 from dsdb.sql.execute.client_inputs import NO_INPUTS, StatementInputs
+from dsdb.sql.execute.cursors.cursor import Cursor
+from dsdb.sql.execute.cursors.open_cursors import OpenCursors
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.routines.nested import NestedStatement, assignment_to
 from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.routines.pauses import leave_catalog, yield_now
 from dsdb.sql.execute.routines.subtransactions import subtransaction
-from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.services import BlockNeededError, Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
@@ -66,6 +69,11 @@ class NestedRunner(Protocol):
     def parts(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter]) -> AsyncGenerator[Result, None]:
         """See `Frame.parts`."""
 
+    async def cursor(
+        self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None
+    ) -> Cursor:
+        """See `Frame.cursor`."""
+
     def evaluate_nowait(self, frame: "Frame", statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
         """See `Frame.evaluate_nowait`."""
 
@@ -99,6 +107,10 @@ class Frame(msgspec.Struct, eq=False):
         """
         return self._runner.parts(self, statement, parameters)
 
+    async def cursor(self, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
+        """Run a statement to its end, and return a cursor over its rows, for the session's cursors.  Raises SqlErrors."""
+        return await self._runner.cursor(self, statement, parameters, is_scrollable)
+
     def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
         """Return the type and the value of `SELECT expression`; None if it takes `run`: for a table, a call, or a large value."""
         return self._runner.evaluate_nowait(self, statement, parameters)
@@ -116,6 +128,17 @@ class Frame(msgspec.Struct, eq=False):
         if source == target or (value is None and target.domain is None):
             return value
         return (await self.evaluate(assignment_to(target), (Parameter(source, value),)))[1]
+
+    def use_cursors(self) -> OpenCursors:
+        """Return the session's cursors.  A replay could not move them again, so the transaction gets none.  Raises BlockNeededError."""
+        session = self.execution.session
+        if session.transaction is not None:
+            session.transaction.journal.close()
+        elif not session.reads_past:
+            raise BlockNeededError
+        else:
+            raise FeatureNotSupportedError("a function cannot use cursors in a statement AS OF SYSTEM TIME", hint="Use BEGIN AS OF SYSTEM TIME.")
+        return session.cursors
 
     def binder(self) -> StatementBinder:
         """Return a binder for names in the present catalogue."""
@@ -151,6 +174,11 @@ class Frame(msgspec.Struct, eq=False):
             await yield_now(nesting)
             if nesting.turns >= TURNS_WITH_CATALOG_MAX and not nesting.has_left_catalog:
                 await leave_catalog(self.execution.root, nesting)
+
+
+def no_query(result: Result) -> SqlError:
+    """Return the error for a statement that has no rows for a cursor or a loop."""
+    return condition_error("invalid_cursor_definition", f"cannot open {result.tag.rstrip(' 0123456789') or 'empty'} query as cursor")
 
 
 def is_catchable(error: SqlError) -> bool:

@@ -55,6 +55,8 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
         with own_settings(execution, routine, nesting):
             return await (body.run(frame, arguments) if nesting.depth % TASK_DEPTH else _in_new_task(body, frame, arguments))
     finally:
+        if routine.is_procedure:
+            nesting.last_procedure = routine
         nesting.depth -= 1
         nesting.atomic -= is_atomic
         nesting.trigger_depth -= is_trigger

@@ -5,6 +5,7 @@ from typing import Any, NamedTuple, Protocol
 
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import UndefinedObjectError
+from dsdb.sql.execute.plpgsql import body as plpgsql
 from dsdb.sql.execute.routines.frame import Frame
 from dsdb.sql.execute.services import Execution
 from dsdb.storage.datum import Datum
@@ -25,7 +26,7 @@ class Language(NamedTuple):
 
 
 LANGUAGES: dict[str, Language] = {
-    # By name.
+    "plpgsql": Language(plpgsql.check, plpgsql.PlpgsqlBody),
 }
 
 

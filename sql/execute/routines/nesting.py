@@ -4,6 +4,8 @@ from typing import Protocol
 
 import msgspec
 
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+
 
 class TransactionControl(Protocol):
     """Ends the transactions of a procedure (implemented by `procedure_run`)."""
@@ -12,11 +14,21 @@ class TransactionControl(Protocol):
         """Commit or roll back, and begin the next transaction.  chain: with the same level and access mode.  Raises SqlErrors."""
 
 
+class RunningCall(Protocol):
+    """A call in progress that can say where it is."""
+
+    def stack(self) -> list[str]:
+        """Return the lines of an error's context for this call and for those around it."""
+
+
 class Nesting(msgspec.Struct, eq=False):
     """Belongs to the outermost statement of an attempt."""
 
     control: TransactionControl | None = None
     """None unless the statement is CALL or DO outside a transaction block."""
+    innermost: RunningCall | None = None
+    last_procedure: RoutineDescriptor | None = None
+    """The procedure that has returned last."""
     depth: int = 0
     """Number of calls in progress."""
     atomic: int = 0

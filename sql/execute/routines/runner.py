@@ -11,7 +11,7 @@ Invariants:
 - A statement that a replay cannot repeat closes the transaction's journal.
 """
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing, nullcontext
 from copy import copy
 
@@ -24,6 +24,7 @@ from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, Re
 from dsdb.sql.errors.routine_calls import TableInUseError
 from dsdb.sql.execute.attempt import enter_tables, finish_statement
 from dsdb.sql.execute.audited import note_failure, note_statement
+from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.notifications.statements import ChannelPlan
 from dsdb.sql.execute.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.plan_cache import CachedPlan
@@ -32,9 +33,9 @@ from dsdb.sql.execute.port_failures import finish_error, to_sql_error
 from dsdb.sql.execute.prepared.execute import CALLS, resolve_execute
 from dsdb.sql.execute.query.engine_runs import row_parts, table_of
 from dsdb.sql.execute.query.query_plan import QueryPlan
-from dsdb.sql.execute.result import Parameter, Result, value_of_parameter
+from dsdb.sql.execute.result import Parameter, Result, as_batches, value_of_parameter
 from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
-from dsdb.sql.execute.routines.frame import WORK_MAX, Frame
+from dsdb.sql.execute.routines.frame import WORK_MAX, Frame, no_query
 from dsdb.sql.execute.routines.nested import NestedStatement
 from dsdb.sql.execute.routines.pauses import commits_with_catalog, leave_catalog, yield_now
 from dsdb.sql.execute.routines.subtransactions import InnerSavepoint
@@ -107,6 +108,15 @@ class NestedStatements:
             async for part in parts:
                 yield Result(result.tag, result.columns, part, row_count=result.row_count)
 
+    async def cursor(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
+        """See `Frame.cursor`."""
+        frame.use_cursors()
+        result, found = await self._run(frame, statement.parsed, parameters)
+        if found is None and result.rows is None:
+            raise no_query(result)
+        batches = frame.execution.services.waiting(as_batches(result) if found is None else _batches_of(found), result.columns)
+        return Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=statement.text)
+
     async def _run(self, frame: Frame, statement: ParsedStatement, parameters: Sequence[Parameter]) -> tuple[Result, pa.Table | None]:
         """Run a statement to its end.  Return its result, and its rows as a table if the result does not have them."""
         execution, nesting = frame.execution, frame.nesting
@@ -139,6 +149,11 @@ class NestedStatements:
         finally:
             session.inputs, session.next_runs = of_caller[:2]
             mark_statement(of_caller[2])
+
+
+async def _batches_of(found: pa.Table) -> AsyncIterator[pa.RecordBatch]:
+    for batch in found.to_batches():
+        yield batch
 
 
 def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:

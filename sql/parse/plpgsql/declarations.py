@@ -43,7 +43,7 @@ def _declaration(reader: Reader) -> Declaration:
     is_not_null = reader.take("not", "null")
     default = reader.sql(";") if reader.take_any(("=", ":=", "default")) else None
     if is_not_null and default is None:
-        raise NullNotAllowedError(f"variable \"{name}\" must have a default value, since it's declared NOT NULL", position=name.offset + 1)
+        raise NullNotAllowedError(f'variable "{name}" must have a default value, since it\'s declared NOT NULL', position=name.offset + 1)
     return Variable(
         name=name, type=type_, line=line, is_constant=is_constant, is_not_null=is_not_null, collation=collation, default=default
     )
