@@ -26,8 +26,8 @@ _Name: TypeAlias = tuple[str, ...]
 _replace = msgspec.structs.replace
 
 
-class Assigned(exp.Expression):
-    """A value that is converted to the type in its `meta`, as an assignment of PL/pgSQL does."""
+_Assigned = exp.CastToStrType
+"""A node that no text in PostgreSQL's dialect has.  It converts a value to the type in its `meta`, as an assignment of PL/pgSQL does."""
 
 
 def mark_variables(
@@ -87,12 +87,12 @@ def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
 
 def assignment_query(target: SqlType) -> exp.Select:
     """Return a query that converts its parameter to a type."""
-    node = Assigned(this=exp.Parameter(this=exp.Literal.number(1)))
+    node = _Assigned(this=exp.Parameter(this=exp.Literal.number(1)))
     node.meta["target"] = target
     return exp.Select(expressions=[node])
 
 
-@rule(Assigned)
+@rule(_Assigned)
 def _bind_assigned(node: exp.Expr, binder: Binder) -> exp.Expr:
     value, target = binder.bind(node.this), node.meta["target"]
     try:

@@ -17,7 +17,7 @@ _parsed_type = lru_cache(maxsize=256)(parse_type)
 
 def is_supported(type_: SqlType) -> bool:
     """Tell whether a variable can have a type: any but the pseudo-types other than `record`."""
-    return type_.name not in (TypeName.VOID, TypeName.TRIGGER) and not type_.name.name.startswith("ANY")
+    return not type_.is_pseudo or (type_.element or type_).name is TypeName.RECORD
 
 
 def declared_type(declaration: syntax.Variable, scope: Scope) -> SqlType:

@@ -137,7 +137,8 @@ class Frame(msgspec.Struct, eq=False):
         elif not session.reads_past:
             raise BlockNeededError
         else:
-            raise FeatureNotSupportedError("a function cannot use cursors in a statement AS OF SYSTEM TIME", hint="Use BEGIN AS OF SYSTEM TIME.")
+            hint = "Use BEGIN AS OF SYSTEM TIME."
+            raise FeatureNotSupportedError("a function cannot use cursors in a statement AS OF SYSTEM TIME", hint=hint)
         return session.cursors
 
     def binder(self) -> StatementBinder:
