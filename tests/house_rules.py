@@ -111,6 +111,9 @@ TEXT_PARSERS = {"parse_statements", "parse_type"}
 TYPE_TESTERS_MAX = 100
 """Modules outside `sql/types` that name a member of TypeName.  The number may only shrink."""
 
+PARSER_OF_BODIES = "dsdb.sql.parse.plpgsql"
+"""Execution compiles its typed structs.  They have their SQL as text, and no tree."""
+
 BLOCKING_ROOMS = ("dsdb.cli", "dsdb.driver")
 """Rooms without an event loop, where waiting may block the thread."""
 
@@ -309,7 +312,7 @@ def execution_reads_no_parse_tree(tree: Tree) -> Iterator[Fault]:
         for node, module, _ in source.imports:
             if module.split(".")[0] == "sqlglot" and ast.unparse(node) != "from sqlglot import exp":
                 yield source.fault(node, f"import of {module}", do)
-            elif module.startswith("dsdb.sql.parse"):
+            elif module.startswith("dsdb.sql.parse") and not module.startswith(PARSER_OF_BODIES):
                 names = [alias.name for alias in node.names] if isinstance(node, ast.ImportFrom) else [module]
                 if module.startswith("dsdb.sql.parse.writes") or any(name[0].islower() and name not in TEXT_PARSERS for name in names):
                     yield source.fault(node, f"import of more than types from {module}", do)
