@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import (
     IMPLICIT_DATABASE,
@@ -26,6 +27,7 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import with_each_type
 from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
+from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
@@ -249,14 +251,17 @@ class Catalog:
             return type_
         if not named.type_id:
             return replace(type_, fields=with_each_type(type_.fields, self.present_type))
+        if (table := self.table_by_id(named.type_id)) is not None:
+            return replace(type_, fields=with_each_type(row_type_of(table).fields, self.present_type))
         member = self._member(named.type_id)
         return type_ if member is None else member.defined_type or type_
 
     def is_relation(self, schema_id: int, name: str) -> bool:
-        """Tell whether a table, sequence or index of a schema has a name.  schema_id: as of `table`."""
+        """Tell whether a table, sequence, index or composite type of a schema has a name.  schema_id: as of `table`."""
         if self.table(schema_id, name) is not None or self.sequence(schema_id, name) is not None:
             return True
-        return self.index(schema_id, name) is not None
+        is_type = any(isinstance(member, CompositeDescriptor) for member in self.members_named(schema_id, name))
+        return is_type or self.index(schema_id, name) is not None
 
     def index(self, schema_id: int, name: str) -> tuple[TableDescriptor, IndexDescriptor] | None:
         """Find an index by its exact name, with its table.  schema_id: as of `table`."""

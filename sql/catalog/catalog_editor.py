@@ -10,6 +10,7 @@ from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.catalog.row_layouts import with_present_shapes
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
 from dsdb.sql.ports import Transaction
@@ -153,6 +154,7 @@ class CatalogEditor:
         """
         assert (new.table_id, new.version) == (old.table_id, old.version + 1), (old, new)
         check_key_types(new)
+        new = with_present_shapes(old, new)
         first = self.changes.get(("table", new.table_id), (old, new))[0]
         self.changes["table", new.table_id] = (first, new)
         self._discard_indexes(old, new)

@@ -21,6 +21,7 @@ from collections.abc import Collection
 
 from dsdb.sql.catalog.code.triggers import fire_alike
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
+from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.types.sql_type import SqlType
 
@@ -65,7 +66,9 @@ def _columns_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
             if not column.hidden:
                 return False
             continue
-        if layout_column(0, known.type) != layout_column(0, column.type) or not _shows(known.type, column.type):
+        if layout_column(0, known.type) != layout_column(0, column.type) or not all(
+            map(_shows, types_within(known.type), types_within(column.type))
+        ):
             return False  # older statements could not read newer values
         if known.generated != column.generated and not _has_renamed(old, new):
             return False

@@ -54,8 +54,18 @@ def type_oid(type_: SqlType) -> int:
     if type_.element is not None and type_.element.labels is not None:
         return _ENUM_ARRAYS_FROM + type_.element.labels.type_id
     if row_id := (type_.element or type_).row_type_id:
-        return (_ENUM_ARRAYS_FROM if type_.is_array else _ROW_TYPES_FROM) + row_id % _KIND_OIDS
+        return _ENUM_ARRAYS_FROM + row_id % _KIND_OIDS if type_.is_array else row_type_oid(row_id)
     return entry_of(type_).oid if type_.labels is None else object_oid(type_.labels.type_id)
+
+
+def row_type_oid(number: int) -> int:
+    """Return the oid of the composite type with an id, or of the row type of the table with it."""
+    return _ROW_TYPES_FROM + number % _KIND_OIDS
+
+
+def type_id_of(oid: int) -> int:
+    """Return the id of the user's type or table that `type_oid` has made an oid of; nothing has the id if there is none."""
+    return oid % _KIND_OIDS if oid // _KIND_OIDS * _KIND_OIDS in (_ENUM_ARRAYS_FROM, _ROW_TYPES_FROM) else descriptor_id(oid)
 
 
 def schema_oid(schema_id: int) -> int:

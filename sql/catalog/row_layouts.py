@@ -5,9 +5,11 @@ from collections.abc import Iterable
 import msgspec
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Kind
+from dsdb.storage.encoding.composite_codec import ValueShape
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 
 
@@ -48,3 +50,27 @@ def with_columns(table: TableDescriptor, columns: Iterable[ColumnDescriptor]) ->
     layout_id = same[0] if same else max(layout.layout_id for layout in known) + 1
     others = tuple([layout for layout in known if layout.layout_id != layout_id])
     return msgspec.structs.replace(table, columns=chosen, layout_id=layout_id, layouts=others)
+
+
+def with_present_shapes(old: TableDescriptor, new: TableDescriptor) -> TableDescriptor:
+    """Return the next version of a table, in whose older layouts the types of rows have the fields that were added to them.
+
+    Raises FeatureNotSupportedError if such a type has changed otherwise, so that stored values would be misread.
+    """
+    typed = {column.column_id: column.type for column in new.columns if (column.type.element or column.type).is_row}
+    if not typed or new.is_view or old.rows_id != new.rows_id:
+        return new
+    for column in old.columns:
+        if column.column_id in typed and not _is_extended(shape_of(column.type), shape_of(typed[column.column_id])):
+            message = f'cannot drop or convert a field of type {column.type} because column "{new.name}.{column.name}" uses it'
+            raise FeatureNotSupportedError(message, hint="Create a new type, and convert the column with ALTER COLUMN … USING.")
+
+    def present(column: LayoutColumn) -> LayoutColumn:
+        return layout_column(column.column_id, typed[column.column_id]) if column.column_id in typed else column
+
+    layouts = [RowLayout(layout_id=each.layout_id, columns=tuple(map(present, each.columns))) for each in new.layouts]
+    return msgspec.structs.replace(new, layouts=tuple(layouts))
+
+
+def _is_extended(old: ValueShape, new: ValueShape) -> bool:
+    return old.kind is new.kind and len(old.parts) <= len(new.parts) and all(map(_is_extended, old.parts, new.parts))

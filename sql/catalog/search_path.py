@@ -18,6 +18,7 @@ from functools import lru_cache
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.named_types import id_of_type, named_type
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.row_types import row_type_of
@@ -141,6 +142,25 @@ class Names:
             if (table := self.catalog.table(schema_id, parts[-1])) is not None:
                 return row_type_of(table)
         return None
+
+    def type_by_id(self, number: int) -> SqlType | None:
+        """Find a user's type, or the row type of a table, by its id; None if the database has none."""
+        held = self.catalog.member(number) or self.catalog.table_by_id(number)
+        if held is not None and held.database_id == self.database_id:
+            return row_type_of(held) if isinstance(held, TableDescriptor) else held.defined_type
+        database = self.catalog.database(self.database)
+        enums = () if database is None else database.types
+        return next((SqlType(TypeName.ENUM, labels=labels) for labels in enums if labels.type_id == number), None)
+
+    def type_parts(self, type_: SqlType) -> tuple[str, ...]:
+        """Return the present name of a user's type or of its items, with its schema unless the path finds it."""
+        named = named_type(self.type_by_id(id_of_type(type_)) or type_)
+        assert named is not None, type_
+        visible = self.type((named.name,))
+        if visible is not None and id_of_type(visible) == named.type_id:
+            return (named.name,)
+        schema = self.catalog.schema_by_id(named.schema_id) if named.schema_id else None
+        return (PUBLIC_SCHEMA if schema is None else schema.name, named.name)
 
     def routines(self, parts: Sequence[str]) -> list[RoutineDescriptor]:
         """Find the routines of a name, in the order of the path.  One hides those with the same inputs in later schemas.

@@ -271,7 +271,9 @@ def _parse_create_type(words: Words) -> CreateTypeStatement:
     words.expect("TYPE")
     name = words.name()
     if not words.take("AS", "ENUM"):
-        raise FeatureNotSupportedError("CREATE TYPE only supports enums", hint="Write CREATE TYPE name AS ENUM ('label', …).")
+        raise FeatureNotSupportedError(
+            "CREATE TYPE only supports enums and composite types", hint="Write AS ENUM ('label', …) or AS (name type, …)."
+        )
     words.expect("(")
     labels: list[str] = []
     while not words.take(")"):

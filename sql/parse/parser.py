@@ -44,6 +44,7 @@ from dsdb.sql.parse.missing_syntax import (
 )
 from dsdb.sql.parse.object_statements import OBJECT_VERBS, ObjectStatement, parse_object
 from dsdb.sql.parse.objects.common_statements import parse_common
+from dsdb.sql.parse.objects.composite_statements import parse_composite
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.routine_statements import parse_routine
 from dsdb.sql.parse.operators.names import join_operators, mark_operators, name_operators
@@ -97,6 +98,7 @@ from dsdb.sql.parse.transfer.schedule_statements import SCHEDULE_VERBS, Schedule
 from dsdb.sql.parse.view_statements import ViewStatement, parse_view
 from dsdb.sql.parse.word_reader import DESCENDING, NAME_MARK, TableName, Words, keyword, keywords, syntax_error, word_set
 from dsdb.sql.parse.writes.forms import take_overriding, with_merge_forms
+from dsdb.sql.parse.writes.part_targets import parse_with_parts
 from dsdb.sql.parse.writes.parts import IS_OVERRIDING
 from dsdb.storage.datum import Datum
 
@@ -314,7 +316,7 @@ def _parse_tokens(tokens: list[Token], sql: str) -> ParsedStatement:
     if verb in ("INSERT", "MERGE", "WITH"):
         tokens, inserts = take_overriding(_without_source_parentheses(tokens) if verb == "INSERT" else with_merge_forms(tokens))
     tokens, parameters = _number_parameters(tokens)
-    tree = _parse_tree(tokens, sql)
+    tree = parse_with_parts(tokens, lambda part: _parse_tree(part, sql)) if verb in ("INSERT", "WITH") else _parse_tree(tokens, sql)
     if isinstance(tree, exp.Command):
         raise refused_form(tokens)
     if storage is not None:
@@ -470,7 +472,7 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return None
     if verb in TRANSACTION_VERBS:
         return parse_transaction(words, verb)
-    if (definition := parse_common(words, verb, sql) or parse_routine(words, verb, sql)) is not None:
+    if (definition := parse_common(words, verb, sql) or parse_routine(words, verb, sql) or parse_composite(words, verb, sql)) is not None:
         return definition
     if (feed := parse_feed(words, verb)) is not None:
         return feed

@@ -10,7 +10,7 @@ Invariants:
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import msgspec
 from sqlglot import exp
@@ -86,7 +86,8 @@ def migrate_types(types: Sequence[EnumLabels], editor: CatalogEditor, session: S
             editor.excused.add(("table", table.table_id))
 
 
-def _migrated(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> str:
+def _tree_and_binding(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> tuple[exp.Expr, Callable[[exp.Expr], None]]:
+    """Return the tree of a stored text, and the function that binds it."""
     use, text, holder = stored
     references: Sequence[ViewReference] = table.references if use is Use.QUERY else ()
     scope = None
@@ -101,7 +102,18 @@ def _migrated(stored: StoredText, table: TableDescriptor, binder: StatementBinde
             columns = QueryScope((), ()) if use is Use.DEFAULT else Target(table, binder.database.name).stored_scope
             binder.bind_for(tree, use, columns, holder if isinstance(holder, ColumnDescriptor) else None)
 
-    tree = resolved(stored_tree(text, use, table, binder.names, references), bind, binder.names, 0, only_enums=True)
+    return stored_tree(text, use, table, binder.names, references), bind
+
+
+def bind_stored(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> None:
+    """Check that a stored text binds.  Raises SqlErrors."""
+    tree, bind = _tree_and_binding(stored, table, binder)
+    bind(tree)
+
+
+def _migrated(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> str:
+    use, text, _ = stored
+    tree = resolved(*_tree_and_binding(stored, table, binder), binder.names, 0, only_enums=True)
     if not used_types(tree):
         return text
     new = stored_text(tree, binder.names, has_ids=True, is_query=use is Use.QUERY)

@@ -16,6 +16,7 @@ from dsdb.sql.bind.definitions.sequences import options_text
 from dsdb.sql.bind.definitions.view_text import create_view_text, relation_name
 from dsdb.sql.bind.stored.showing import Display, display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.descriptors import (
     ColumnDescriptor,
     ForeignKeyAction,
@@ -25,6 +26,7 @@ from dsdb.sql.catalog.descriptors import (
     IndexState,
     TableDescriptor,
 )
+from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.sequence_owners import has_default_name
 from dsdb.sql.names import quoted_name, quoted_text
@@ -115,11 +117,20 @@ def shown_indexes(table: TableDescriptor) -> list[IndexDescriptor]:
 
 
 def type_name(type_: SqlType, catalog: Catalog) -> str:
-    """Return a type as SQL text.  An enum has the name of its schema, unless that is `public`."""
-    if type_.element is not None:
+    """Return a type as SQL text.  A user's type has the name of its schema, unless that is `public`."""
+    if type_.element is not None and type_.domain is None:
         return f"{type_name(type_.element, catalog)}[]"
-    schema = None if type_.labels is None else catalog.schema_by_id(type_.labels.schema_id)
-    return str(type_) if schema is None else f"{quoted_name(schema.name)}.{type_}"
+    named = named_type(catalog.present_type(type_))
+    if named is None:
+        return str(type_)
+    schema = catalog.schema_by_id(named.schema_id)
+    return quoted_name(named.name) if schema is None else f"{quoted_name(schema.name)}.{quoted_name(named.name)}"
+
+
+def create_composite_text(composite: CompositeDescriptor, catalog: Catalog) -> str:
+    """Return the statement that creates a composite type."""
+    attributes = [f"{quoted_name(name)} {type_name(type_, catalog)}" for name, type_ in zip(composite.names, composite.types)]
+    return f"CREATE TYPE {type_name(composite.defined_type, catalog)} AS ({', '.join(attributes)})"
 
 
 def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Catalog) -> str:

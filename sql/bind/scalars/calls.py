@@ -27,7 +27,7 @@ from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.operators import negated, row_of
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.records import place_of_field
+from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call
@@ -217,6 +217,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     "pg_typeof": _bind_typeof,
     "date_part": _bind_date_part,
     "row": lambda node, arguments, binder: binder.bind(exp.Tuple(expressions=arguments)),
+    "WITH_FIELD": bind_with_field,
     "current_schemas": _bind_current_schemas,
     **dict.fromkeys(_NOW, _bind_now),
     **dict.fromkeys(_CLOCKS, _bind_rounded_now),

@@ -7,12 +7,14 @@ from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, conjunction, mark, type_of
+from dsdb.sql.bind.bound import call, column, conjunction, constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
-from dsdb.sql.bind.scalars.coerce import as_shown
+from dsdb.sql.bind.scalars.coerce import as_shown, coerce_exactly
 from dsdb.sql.bind.scalars.row_values import field_of, make_row, null_unless_joined
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import (
     AmbiguousColumnError,
+    DatatypeMismatchError,
     FeatureNotSupportedError,
     InvalidSchemaNameError,
     UndefinedColumnError,
@@ -20,7 +22,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BOOL, SqlType, row_of
+from dsdb.sql.types.sql_type import BOOL, INT, SqlType, array_of, row_of
 
 
 @rule(exp.Tuple)
@@ -41,6 +43,8 @@ def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], exp.Expr
         if type_.fields is None:
             problem = "record type has not been registered" if type_.is_row else f"type {type_} is not composite"
             raise WrongObjectTypeError(problem, position=position_of(node))
+        if not is_of_table and (notes := current_notes()) is not None and (position := node.meta.get("start")) is not None:
+            notes.fields[position + 1] = type_.fields.names
         for place, name in enumerate(type_.fields.names):
             found.append(exp.Dot(this=exp.Paren(this=row.unnest().copy()), expression=exp.to_identifier(name, quoted=True)))
             found[-1].meta[_PLACE] = place
@@ -68,26 +72,26 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> e
 
 @rule(exp.Dot)
 def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
-    schema, call = node.this, node.args["expression"]
-    home = "information_schema" if call.name == "_pg_expandarray" else "pg_catalog"
-    if isinstance(schema, exp.Identifier) and schema.name in (home, "pg_catalog") and isinstance(call, exp.Anonymous | exp.Explode):
-        return binder.bind(call)
-    if isinstance(schema, exp.Identifier) and isinstance(call, exp.Anonymous):
+    schema, named = node.this, node.args["expression"]
+    home = "information_schema" if named.name == "_pg_expandarray" else "pg_catalog"
+    if isinstance(schema, exp.Identifier) and schema.name in (home, "pg_catalog") and isinstance(named, exp.Anonymous | exp.Explode):
+        return binder.bind(named)
+    if isinstance(schema, exp.Identifier) and isinstance(named, exp.Anonymous):
         if not binder.context.has_schema(schema.name):
             raise InvalidSchemaNameError(f'schema "{schema.name}" does not exist', position=position_of(node))
-        raise UndefinedFunctionError(f"function {schema.name}.{call.name}() does not exist", position=position_of(node))
-    if isinstance(schema, exp.Identifier) or isinstance(call, exp.Func):
+        raise UndefinedFunctionError(f"function {schema.name}.{named.name}() does not exist", position=position_of(node))
+    if isinstance(schema, exp.Identifier) or isinstance(named, exp.Func):
         raise FeatureNotSupportedError(f"{node.sql(dialect='postgres')} is not supported", position=position_of(node))
     row = binder.bind(schema)
-    if isinstance(call, exp.Star) and type_of(row).is_row:
+    if isinstance(named, exp.Star) and type_of(row).is_row:
         return row
     place = node.meta.get(_PLACE)
-    place = place_of_field(type_of(row), call.name, position_of(node)) if place is None else place
+    place = place_of_field(type_of(row), named.name, position_of(node)) if place is None else place
     if place is not None:
         return field_of(row, place)
-    called = call_on_row(call.name, schema, binder)
+    called = call_on_row(named.name, schema, binder)
     if called is None:
-        raise no_such_field(type_of(row), "*" if isinstance(call, exp.Star) else call.name, position_of(node))
+        raise no_such_field(type_of(row), "*" if isinstance(named, exp.Star) else named.name, position_of(node))
     return called
 
 
@@ -114,3 +118,20 @@ def no_such_field(type_: SqlType, name: str, position: int | None) -> UndefinedC
     if type_.row_type_id:
         return UndefinedColumnError(f'column "{name}" not found in data type {type_}', position=position)
     return UndefinedColumnError(f'could not identify column "{name}" in record data type', position=position)
+
+
+def bind_with_field(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind WITH_FIELD(row, value, name, …), which `SET row.name = value` stands for.  The names exist."""
+    row, value = binder.bind(arguments[0]), binder.bind(arguments[1])
+    type_, places = type_of(row), list[int]()
+    for name in arguments[2:]:
+        assert type_.fields is not None, type_
+        places.append(type_.fields.names.index(name.name))
+        type_ = type_.fields.types[places[-1]]
+    try:
+        value = coerce_exactly(value, type_)
+    except DatatypeMismatchError:
+        message = f'subfield "{arguments[-1].name}" is of type {type_.plain} but expression is of type {type_of(value).plain}'
+        raise DatatypeMismatchError(message, hint="You will need to rewrite or cast the expression.", position=position_of(node)) from None
+    made = exp.Anonymous(this="ROW_WITH_FIELD", expressions=[row, constant(tuple(places), array_of(INT)), value])
+    return call(made, "ROW_WITH_FIELD(each,int4[],each)", type_of(row), nullable=False)

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 
+from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, UndefinedObjectError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.word_reader import TYPE_MARK
@@ -111,11 +112,12 @@ def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | N
 
 def type_node(type_: SqlType) -> exp.DataType:
     """Return the parsed name of a type, for `type_from`."""
-    if type_.element is not None and type_.element.labels is not None:
+    named = named_type(type_)
+    if named is not None and type_.element is not None and type_.domain is None:
         return exp.DataType(this=exp.DType.ARRAY, expressions=[type_node(type_.element)], nested=True)
-    if type_.labels is None:
+    if named is None:
         return exp.DataType.build("varbit" if type_.is_bits else str(type_), dialect="postgres", udt=type_.is_bits)
-    node = exp.DataType(this=exp.DType.USERDEFINED, kind=exp.to_identifier(type_.labels.name, quoted=True))
+    node = exp.DataType(this=exp.DType.USERDEFINED, kind=exp.to_identifier(named.name, quoted=True))
     node.meta[_KNOWN_TYPE] = type_  # whatever the search_path is
     return node
 

@@ -17,6 +17,7 @@ from typing import NamedTuple
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.type_names import type_from
+from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.errors import SqlError
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.operators.names import OPERATOR_NODES
@@ -158,7 +159,7 @@ class ExpressionPrinter:
         if node.this is exp.DType.ARRAY:
             return self.type_name(node.expressions[0]).removesuffix("[]") + "[]"
         try:
-            if (found := type_from(node)).labels is None:
+            if not id_of_type(found := type_from(node)):
                 return str(found)
         except SqlError:
             if not isinstance(node.args.get("kind"), exp.Expr):

@@ -20,6 +20,8 @@ class Notes:
         """The columns that a name or `*` stands for, each by a dotted name that finds only it; None if there is no such name."""
         self.used: set[str] = set()
         """Engine names of all these columns."""
+        self.fields: dict[int, tuple[str, ...]] = {}
+        """The fields that `(row).*` stands for."""
 
 
 _notes: ContextVar[Notes | None] = ContextVar("notes of the binder", default=None)

@@ -19,8 +19,9 @@ from sqlglot import exp
 from dsdb.sql.bind.scalars.type_names import is_resolved, type_from, type_node
 from dsdb.sql.bind.stored.expression_printer import without_parentheses
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.kinds.named_types import id_of_type, types_within
 from dsdb.sql.catalog.object_ids import descriptor_id
-from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import LABEL_SCHEMA, TYPE_SCHEMA
 from dsdb.sql.errors import SqlError, UndefinedObjectError
 from dsdb.sql.names import quoted_name
@@ -41,9 +42,9 @@ def resolve_types(tree: exp.Expr, find_type: FindType) -> None:
     for node in [node for node in _named_types(tree) if not is_resolved(node)]:
         parts = [part.name for part in node.args["kind"].find_all(exp.Identifier, bfs=False)]
         found = find_type(parts)
-        if found is None or found.labels is None:
-            continue  # a type of PostgreSQL that sqlglot does not know, or the row type of a table
-        if parts[0] == LABEL_SCHEMA and len(parts) == 2 and (literal := _literal_of(node)) is not None:
+        if found is None:
+            continue  # a type of PostgreSQL that sqlglot does not know
+        if found.labels is not None and parts[0] == LABEL_SCHEMA and len(parts) == 2 and (literal := _literal_of(node)) is not None:
             try:
                 _convert(literal, node, {str(number): label for number, label in found.labels.values}.__getitem__, TEXT)
             except KeyError:
@@ -62,36 +63,43 @@ def stored_types(table: TableDescriptor | None, names: Names | None) -> FindType
     def find(parts: Sequence[str]) -> SqlType | None:
         *schemas, name = parts
         if schemas in ([TYPE_SCHEMA], [LABEL_SCHEMA]):
-            found = next((labels for labels in candidates() if labels.type_id == int(name)), None)
-            if found is None:
-                raise UndefinedObjectError(f"type {name}, which a stored expression uses, does not exist")
-        elif schemas and names is not None:
+            return _type_by_id(int(name), table, names)
+        if schemas and names is not None:
             return names.type(parts[-2:])
-        else:
-            found = next((labels for labels in candidates() if labels.name == name), None)
+        found = next((labels for labels in candidates() if labels.name == name), None)
         return None if found is None else SqlType(TypeName.ENUM, labels=found)
 
     return find
 
 
+def _type_by_id(number: int, table: TableDescriptor | None, names: Names | None) -> SqlType:
+    own = (each for column in (() if table is None else table.columns) for each in types_within(column.type))
+    found = next((each for each in own if id_of_type(each) == number and (each.domain is not None or each.element is None)), None)
+    found = found or (None if names is None else names.type_by_id(number))
+    if found is None:
+        raise UndefinedObjectError(f"type {number}, which a stored expression uses, does not exist")
+    return found
+
+
 def used_types(tree: exp.Expr) -> list[EnumLabels]:
-    """Return the users' types in a resolved tree."""
-    return [labels for _, labels in _resolved_types(tree)]
+    """Return the enum types in a resolved tree."""
+    return [type_.labels for _, type_ in _resolved_types(tree) if type_.labels is not None and type_.domain is None]
 
 
 def put_ids(tree: exp.Expr) -> None:
     """Put ids in the place of the users' types of a resolved tree, and numbers in the place of their labels."""
-    for node, labels in _resolved_types(tree):
-        literal = _literal_of(node)
-        if literal is not None:
-            _convert(literal, node, labels.number, BIGINT)
-        node.replace(_type_name(TYPE_SCHEMA if literal is None else LABEL_SCHEMA, str(labels.type_id)))
+    for node, type_ in _resolved_types(tree):
+        schema = TYPE_SCHEMA
+        if type_.labels is not None and (literal := _literal_of(node)) is not None:
+            _convert(literal, node, type_.labels.number, BIGINT)
+            schema = LABEL_SCHEMA
+        node.replace(_type_name(schema, str(id_of_type(type_))))
 
 
 def put_type_names(tree: exp.Expr, names: Names) -> None:
     """Put names in the place of the users' types of a resolved tree: with a schema, unless `names` finds the type without."""
-    for node, labels in _resolved_types(tree):
-        node.replace(_type_name(*_type_parts(labels, names)))
+    for node, type_ in _resolved_types(tree):
+        node.replace(_type_name(*names.type_parts(type_)))
 
 
 def put_constant_names(tree: exp.Expr, names: Names) -> None:
@@ -104,7 +112,7 @@ def put_constant_names(tree: exp.Expr, names: Names) -> None:
 
 
 def type_of_name(node: exp.Expr) -> SqlType | None:
-    """Return the type of a resolved name; None for the row type of a table."""
+    """Return the type of a resolved name; None for one that is not resolved."""
     try:
         return type_from(node)
     except SqlError:
@@ -115,8 +123,8 @@ def _parts_of_oid(number: int, type_: SqlType | None, names: Names) -> tuple[str
     match None if type_ is None else type_.name:
         case TypeName.REGCLASS if (found := names.catalog.table_by_id(number) or names.catalog.sequence_by_id(number)) is not None:
             return (found.name,) if names.relation((found.name,)) == found else (names.schema_of(found), found.name)
-        case TypeName.REGTYPE:
-            return next((_type_parts(labels, names) for labels in _all_types(names) if labels.type_id == number), ())
+        case TypeName.REGTYPE if (named := names.type_by_id(number)) is not None:
+            return names.type_parts(named)
         case TypeName.REGNAMESPACE if (schema := names.catalog.schema_by_id(number)) is not None:
             return (schema.name,)
     return ()
@@ -125,14 +133,6 @@ def _parts_of_oid(number: int, type_: SqlType | None, names: Names) -> tuple[str
 def _all_types(names: Names | None) -> Sequence[EnumLabels]:
     database = None if names is None else names.catalog.database(names.database)
     return () if database is None else database.types
-
-
-def _type_parts(labels: EnumLabels, names: Names) -> tuple[str, ...]:
-    visible = names.type((labels.name,))
-    if visible is not None and visible.labels is not None and visible.labels.type_id == labels.type_id:
-        return (labels.name,)
-    schema = names.catalog.schema_by_id(labels.schema_id) if labels.schema_id else None
-    return (PUBLIC_SCHEMA if schema is None else schema.name, labels.name)
 
 
 def _type_name(*parts: str) -> exp.DataType:
@@ -144,9 +144,9 @@ def _named_types(tree: exp.Expr) -> list[exp.DataType]:
     return [node for node in tree.find_all(exp.DataType) if isinstance(node.args.get("kind"), exp.Identifier | exp.Dot)]
 
 
-def _resolved_types(tree: exp.Expr) -> list[tuple[exp.DataType, EnumLabels]]:
+def _resolved_types(tree: exp.Expr) -> list[tuple[exp.DataType, SqlType]]:
     types = [(node, type_of_name(node)) for node in _named_types(tree)]
-    return [(node, found.labels) for node, found in types if found is not None and found.labels is not None]
+    return [(node, found) for node, found in types if found is not None and id_of_type(found)]
 
 
 def _literal_of(node: exp.Expr) -> exp.Expr | None:

@@ -11,7 +11,7 @@ Invariants:
 Not here: which expressions a clause allows (`dsdb.sql.bind.definitions.expressions`).
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from sqlglot import exp
 from sqlglot.dialects.dialect import Dialect
@@ -22,13 +22,14 @@ from dsdb.sql.bind.queries.state import NamedTable
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.scalars.type_names import is_resolved, type_node
+from dsdb.sql.bind.scalars.type_names import type_node
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.notes import Notes, noting
 from dsdb.sql.bind.stored.object_names import put_ids, put_type_names, resolve_types
 from dsdb.sql.bind.stored.printer import exact_text
 from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
@@ -65,7 +66,9 @@ def resolved(tree: exp.Expr, bind: Bind, names: Names, now: int | None, *, is_qu
         bind(tree.copy())  # the same error, with its true position
         raise
     own = set() if is_query else set(map(id, own_columns(root)))
-    for position, node in enumerate(nodes, start=1):
+    # A star of fields copies its row, so it comes after the row's parts.
+    order = sorted(enumerate(nodes, start=1), key=lambda each: -each[0] if each[0] in notes.fields else -len(nodes) - 1)
+    for position, node in order:
         if node.is_string and len(types := notes.types.get(position, set())) == 1:
             [type_] = types
             if not only_enums or (type_.element or type_).labels is not None:
@@ -76,11 +79,12 @@ def resolved(tree: exp.Expr, bind: Bind, names: Names, now: int | None, *, is_qu
             node.replace(exp.Column(this=node.this))
         elif isinstance(node, exp.Column | exp.Star):
             _put_columns(node, position, notes)
+        elif isinstance(node, exp.Dot) and position in notes.fields:
+            _put_fields(node, notes.fields[position])
         elif isinstance(node, exp.Table) and position in tables:
             node.set("catalog", None)
             node.set("db", identifier(names.schema_of(tables[position].table)))
     resolve_types(root, names.type)
-    _qualify_row_types(root, names)
     for node in root.walk():
         node.meta.pop("start", None)
     found: exp.Expr = root.this.pop()
@@ -104,7 +108,7 @@ def without_path(names: Names) -> Names:
 
 def _put_type(literal: exp.Expr, type_: SqlType, names: Names, now: int | None) -> None:
     """Give a literal its type, and the text that PostgreSQL shows for its value."""
-    if (type_.element or type_).name in _UNNAMED_TYPES:
+    if (type_.element or type_).name in _UNNAMED_TYPES and not id_of_type(type_):
         return
     literal.set("this", _final_text(literal.name, type_, names, now))
     outer = literal
@@ -124,7 +128,7 @@ def _put_type(literal: exp.Expr, type_: SqlType, names: Names, now: int | None) 
 
 
 def _type_node(type_: SqlType) -> exp.DataType:
-    return parse_type(str(type_)) if (type_.element or type_).labels is None else type_node(type_)
+    return type_node(type_) if id_of_type(type_) else parse_type(str(type_))
 
 
 def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str:
@@ -173,13 +177,12 @@ def _put_columns(node: exp.Expr, position: int, notes: Notes) -> None:
         node.replace(columns[0])
 
 
-def _qualify_row_types(tree: exp.Expr, names: Names) -> None:
-    """Give their schemas to the tables that stand for types, as in jsonb_populate_record(NULL::t, …)."""
-    for cast in tree.find_all(exp.Cast):
-        kind = cast.to.args.get("kind")
-        is_open = isinstance(cast.this, exp.Null) and not is_resolved(cast.to)
-        if is_open and isinstance(kind, exp.Identifier) and (table := names.find_table((kind.name,))) is not None:
-            cast.to.set("kind", exp.Dot(this=identifier(names.schema_of(table)), expression=kind))
+def _put_fields(node: exp.Expr, names: Sequence[str]) -> None:
+    """Replace `(row).*` in a list by the fields that it stands for."""
+    assert node.parent is not None, "an item of a list"
+    assert node.index is not None, "an item of a list"
+    items, fields = node.parent.expressions, [exp.Dot(this=node.this.copy(), expression=identifier(name, is_free=True)) for name in names]
+    node.parent.set("expressions", [*items[: node.index], *fields, *items[node.index + 1 :]])
 
 
 def identifier(name: str, *, is_free: bool = False) -> exp.Identifier:

@@ -1,8 +1,7 @@
 """SET of UPDATE and ON CONFLICT: which columns get which expressions.
 
 SET a = 1, (b, c) = (2, DEFAULT)  ─▶  (position of a, 1), (position of b, 2), (position of c, DEFAULT)
-SET a[1] = 5, a[2] = 6            ─▶  (position of a, WITH_ITEM(WITH_ITEM(a, 1, 5), 2, 6))
-SET doc['k'][0] = '1'             ─▶  (position of doc, WITH_MEMBER(doc, 'k', ARRAY['0'], '1'))
+SET a[1] = 5, c.f = 6             ─▶  (position of a, a with that item), (position of c, c with that field); see `parts`
 """
 
 from collections.abc import Sequence
@@ -12,12 +11,13 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import is_literal, type_of
 from dsdb.sql.bind.queries.scope import RelationColumn
 from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.writes.parts import Step, split_target, with_part
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, GeneratedAlwaysError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.parse.parser import parse_type, position_of
-from dsdb.sql.types.sql_type import NUMERIC, TypeName
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.sql_type import NUMERIC
 
 
 def assigned(bound: exp.Expr, node: exp.Expr | None, column: ColumnDescriptor) -> exp.Expr:
@@ -57,65 +57,38 @@ def assignments(nodes: Sequence[exp.Expr], target: WrittenRelation) -> list[tupl
     """Return (position, expression) for each column in SET.  Raises UndefinedColumnError; SqlSyntaxError for a column that is set twice."""
     pairs: list[tuple[RelationColumn, exp.Expr]] = []
     changed: dict[RelationColumn, exp.Expr] = {}
-    """The new value of each array or document of which SET names parts."""
+    """The new value of each row, array or document of which SET names parts."""
     for node in nodes:
         if not isinstance(node, exp.EQ):
             raise SqlSyntaxError("SET takes column = expression", position=position_of(node))
         names: list[exp.Expr] = [node.this]
         values: list[exp.Expr] = [node.expression]
-        if isinstance(node.this, exp.Bracket):
-            named, subscripts = _subscripted(node.this)
-            column = target.column(named)
-            old = exp.column(exp.to_identifier(named.name, quoted=True), exp.to_identifier(target.relation.alias, quoted=True))
-            changed[column] = _with_part(changed.get(column, old), column, subscripts, node.expression)
-            continue
         if isinstance(node.this, exp.Tuple | exp.Paren):
             names = list(node.this.expressions) or [node.this.this]
             row = node.expression
             values = _values_of(row, len(names))
             if len(names) != len(values):
                 raise SqlSyntaxError("number of columns does not match number of values", position=position_of(node))
-        pairs += [(target.column(name), value) for name, value in zip(names, values)]
+        for (named, steps), value in zip(map(split_target, names), values):
+            column = target.column(named)
+            if steps:
+                old = exp.column(exp.to_identifier(named.name, quoted=True), exp.to_identifier(target.relation.alias, quoted=True))
+                changed[column] = assign_part(changed.get(column, old), column, steps, value)
+            else:
+                pairs.append((column, value))
     pairs += changed.items()
     for column, value in pairs:
-        if isinstance(value.unnest(), exp.Column | exp.Dot | exp.Star) and value.unnest().is_star:
+        if isinstance(value.unnest(), exp.Column | exp.Dot | exp.Star) and value.unnest().is_star and not column.type.is_row:
             raise _mismatch(column, "record", value)
     return list(zip(target.positions([column for column, _ in pairs]), [value for _, value in pairs]))
 
 
-def _subscripted(node: exp.Expr) -> tuple[exp.Expr, list[exp.Expr]]:
-    """Return the column of `a[1][2]`, and the subscripts."""
-    subscripts: list[exp.Expr] = []
-    while isinstance(node, exp.Bracket) and len(node.expressions) == 1:
-        subscripts.insert(0, node.expressions[0])
-        node = node.this
-    if not isinstance(node, exp.Column):
-        raise SqlSyntaxError("SET takes column = expression", position=position_of(node))
-    return node, subscripts
-
-
-def _with_part(old: exp.Expr, column: RelationColumn, subscripts: Sequence[exp.Expr], value: exp.Expr) -> exp.Expr:
-    """Return the call that replaces a part of an array or a document."""
-    first, *rest = subscripts
-    if column.type.name is TypeName.JSONB:
-        if any(isinstance(subscript, exp.Slice) for subscript in subscripts):
-            raise DatatypeMismatchError("jsonb subscript does not support slices", position=position_of(first))
-        steps = exp.Array(expressions=[exp.Cast(this=step, to=parse_type("text")) for step in rest])
-        return exp.Anonymous(this="WITH_MEMBER", expressions=[old, first, exp.Cast(this=steps, to=parse_type("text[]")), value])
-    if not column.type.is_array:
-        message = f"cannot subscript type {column.type.plain} because it does not support subscripting"
-        raise DatatypeMismatchError(message, position=position_of(first))
-    if rest:
-        raise FeatureNotSupportedError("arrays of several dimensions are not supported", position=position_of(first))
-    return _with_items(old, first, value)
-
-
-def _with_items(array: exp.Expr, subscript: exp.Expr, value: exp.Expr) -> exp.Expr:
-    if not isinstance(subscript, exp.Slice):
-        return exp.Anonymous(this="WITH_ITEM", expressions=[array, subscript, value])
-    if subscript.this is None or subscript.args.get("expression") is None:
-        raise FeatureNotSupportedError("a slice in SET needs both bounds", position=position_of(subscript))
-    return exp.Anonymous(this="WITH_SLICE", expressions=[array, subscript.this, subscript.args["expression"], value])
+def assign_part(old: exp.Expr, column: RelationColumn, steps: Sequence[Step], value: exp.Expr) -> exp.Expr:
+    """Return the expression for a column of which a part gets a value.  Raises SqlErrors."""
+    if is_default(value):
+        part = "a subfield" if isinstance(steps[-1], str) else "an array element"
+        raise FeatureNotSupportedError(f"cannot set {part} to DEFAULT", position=position_of(value))
+    return with_part(old, column.name, column.type, steps, value)
 
 
 def _values_of(row: exp.Expr, count: int) -> list[exp.Expr]:

@@ -12,15 +12,18 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, constant
 from dsdb.sql.bind.queries.query import cast_query
+from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.rewriting import own_nodes
+from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.scalars.type_names import type_node
 from dsdb.sql.bind.writes.actions import WriteBinder
-from dsdb.sql.bind.writes.assignments import assigned, generated_always, is_default
+from dsdb.sql.bind.writes.assignments import assign_part, assigned, generated_always, is_default
 from dsdb.sql.bind.writes.bound_write import Action
 from dsdb.sql.bind.writes.conflicts import bind_conflict
+from dsdb.sql.bind.writes.parts import split_target
 from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT
@@ -53,7 +56,7 @@ def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, literals
     elif isinstance(values, exp.Values) and not any(values.args.get(name) for name in ("with_", "order", "limit", "offset")):
         source = _of_values(listed, [row.expressions if isinstance(row, exp.Tuple) else [row] for row in values.expressions], outer)
     else:
-        source = _of_query(listed, values, outer)
+        source = _of_query(listed, listed.merged_query(values) if listed.has_parts else values, outer)
     relation, clause = write.relation, node.args.get("conflict")
     relation.check(Right.INSERT, source.positions)
     write.bind_returning(QueryScope((relation.relation,), relation.relation.columns, None, outer.ctes))
@@ -71,7 +74,12 @@ class ColumnList:
 
     def __init__(self, write: WriteBinder, node: exp.Expr, names: Sequence[exp.Expr]) -> None:
         self.write = write
-        self.columns = write.relation.columns(names)
+        self._targets = list(map(split_target, names))
+        self.has_parts = any(steps for _, steps in self._targets)
+        """Whether it names fields or items of columns.  Then `columns` has each of these columns once."""
+        whole = {named.name for named, steps in self._targets if not steps}
+        firsts = {named.name: named for named, _ in reversed(self._targets)}
+        self.columns = write.relation.columns([named for named, _ in self._targets if named.name in whole or firsts[named.name] is named])
         self._node = node
         self._is_listed = bool(names)
 
@@ -83,6 +91,34 @@ class ColumnList:
         if width < count and self._is_listed:
             raise SqlSyntaxError("INSERT has more target columns than expressions", position=position_of(self._node.expression))
         return self.write.relation.positions(self.columns[:width])
+
+    def merged(self, row: Sequence[exp.Expr], scope: QueryScope) -> Sequence[exp.Expr]:
+        """Return a parsed row with a value for each column: without stars, and with the parts of a column put together."""
+        row = without_stars(row, lambda node: self.write.state.scalar(node, scope, Clause.VALUES))
+        if not self.has_parts:
+            return row
+        if len(row) != len(self._targets):
+            more = "expressions than target columns" if len(row) > len(self._targets) else "target columns than expressions"
+            raise SqlSyntaxError(f"INSERT has more {more}", position=position_of(self._node.expression))
+        values: dict[str, exp.Expr] = {}
+        for (named, steps), value in zip(self._targets, row):
+            found = self.write.relation.column(named)
+            old = values.get(named.name) or exp.Cast(this=exp.Null(), to=type_node(found.type))
+            values[named.name] = assign_part(old, found, steps, value.copy()) if steps else value
+        return list(values.values())
+
+    def merged_query(self, query: exp.Expr) -> exp.Expr:
+        """Do the same for a parsed query."""
+        if isinstance(query, exp.Select) and not any(query.args.get(name) for name in ("from_", "order", "group", "distinct")):
+            # Its literals get the types of the parts.
+            merged = query.copy()
+            merged.set("expressions", list(self.merged([item.unalias() for item in query.expressions], QueryScope((), ()))))
+            return merged
+        names = [exp.to_identifier(f"column{number}") for number in range(len(self._targets))]
+        alias = exp.TableAlias(this=exp.to_identifier("source"), columns=names)
+        alias.meta[EXACT_COLUMNS] = True
+        values = self.merged([exp.column(name.name) for name in names], QueryScope((), ()))
+        return exp.Select(expressions=list(values), from_=exp.From(this=exp.Subquery(this=query.copy(), alias=alias)))
 
     def given(self, position: int) -> ColumnDescriptor:
         """Return a column that gets another value than DEFAULT.  Raises GeneratedAlwaysError."""
@@ -97,6 +133,7 @@ class ColumnList:
 
     def of_row(self, row: Sequence[exp.Expr], scope: QueryScope) -> tuple[list[int], Action]:
         """Bind a single row.  Return the positions of its columns, and the action that inserts it."""
+        row = self.merged(row, scope)
         positions = self.positions(len(row), row)
         return positions, self.write.insertion(
             {at: self.value(node, at, scope) for at, node in zip(positions, row) if not is_default(node)}
@@ -113,9 +150,10 @@ def _rows(write: WriteBinder, rows: Sequence[Sequence[exp.Expr]], positions: Seq
 def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: Environment) -> _Source:
     write, scope = listed.write, QueryScope((), (), None, outer.ctes)
     if len(rows) == 1 and any(is_set_returning(node) for value in rows[0] for node in own_nodes(value)):
-        return _of_query(listed, exp.Select(expressions=[value.copy() for value in rows[0]]), outer)
+        return _of_query(listed, exp.Select(expressions=[value.copy() for value in listed.merged(rows[0], scope)]), outer)
     if len(rows) == 1:
         return _Source(_rows(write, [()], ())[0], *listed.of_row(rows[0], scope))
+    rows = [listed.merged(row, scope) for row in rows]
     for row in rows:
         if len(row) != len(rows[0]):
             listed.positions(max(len(row), len(listed.columns)), row)

@@ -35,7 +35,6 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import (
-    DatatypeMismatchError,
     DuplicateColumnError,
     FeatureNotSupportedError,
     ObjectNotInStateError,
@@ -129,14 +128,11 @@ class WrittenRelation:
     # ---- Columns ----
 
     def column(self, node: exp.Expr) -> RelationColumn:
-        """Return the column that SET or a column list names.  Raises UndefinedColumnError, DatatypeMismatchError (a field of one)."""
-        name = node.parts[0].name if isinstance(node, exp.Column) else node.name
+        """Return the column that SET or a column list names.  Raises UndefinedColumnError."""
+        name = node.name
         found = next((each for each in self.relation.columns if each.name == name and not each.hidden), None)
         if found is None:
             raise UndefinedColumnError(f'column "{name}" of relation "{self.named.name}" does not exist', position=position_of(node))
-        if isinstance(node, exp.Column) and len(node.parts) > 1:
-            message = f'cannot assign to field "{node.name}" of column "{name}" because its type is not a composite type'
-            raise DatatypeMismatchError(message, position=position_of(node))
         return found
 
     def columns(self, nodes: Sequence[exp.Expr]) -> list[RelationColumn]:

@@ -5,20 +5,35 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.enum_labels import EnumLabels
+from dsdb.sql.types.sql_type import DomainName, RowFields, SqlType
 
 T = TypeVar("T")
 
 
+def named_type(type_: SqlType) -> DomainName | EnumLabels | RowFields | None:
+    """Return the id, name and schema of the domain, enum, composite type or table that names a type or its items; None if built in."""
+    if type_.domain is None and type_.element is not None:
+        return named_type(type_.element)
+    return type_.domain or type_.labels or (type_.fields if type_.row_type_id else None)
+
+
 def id_of_type(type_: SqlType) -> int:
-    """Return the id of the domain, enum, composite type or table that names a type or its items; 0 for a built-in type."""
-    if type_.domain is not None:
-        return type_.domain.type_id
-    if type_.element is not None:
-        return id_of_type(type_.element)
-    if type_.labels is not None:
-        return type_.labels.type_id
-    return 0 if type_.fields is None else type_.fields.type_id
+    """Return the id of `named_type`; 0 for a built-in type."""
+    found = named_type(type_)
+    return 0 if found is None else found.type_id
+
+
+def types_within(type_: SqlType) -> Iterator[SqlType]:
+    """Yield a type, and those of its items and fields at any depth."""
+    yield type_
+    for part in (type_.element,) if type_.element is not None else () if type_.fields is None else type_.fields.types:
+        yield from types_within(part)
+
+
+def contains_type(type_: SqlType, row_type_id: int) -> bool:
+    """Tell whether values of a type are, or contain, rows of a composite type or a table."""
+    return any(each.row_type_id == row_type_id for each in types_within(type_))
 
 
 def type_ids_of(value: object) -> Iterator[int]:

@@ -29,6 +29,7 @@ from dsdb.sql.execute.ddl.table_work import TableWork
 from dsdb.sql.execute.ddl.unfinished_changes import BusyTableError, deadline_of, edit_idle, wait_for_change, wait_idle
 from dsdb.sql.execute.ddl.whole_change import statement_of
 from dsdb.sql.execute.ddl.work_parts import BlockParts
+from dsdb.sql.execute.objects.composites.row_changes import follow_table_change, is_row_type_used
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes, checked
 from dsdb.sql.execute.services import BlockNeededError, Execution, Services
@@ -93,6 +94,7 @@ class TableChangePlan:
         works, versions = _all_work(change)
         editor.replace_table(change.old, msgspec.structs.replace(versions[-1], version=change.old.version + 1))
         check_changes(editor, execution.session)
+        follow_table_change(change.old, versions[-1], editor, execution.session)
         execution.note_edited(editor)
         binder = self._binder.for_catalog(execution.catalog)
         for table, work in works:
@@ -110,6 +112,8 @@ class TableChangePlan:
             nonlocal notices, found
             found = None
             change = await edit_idle(self._edit, editor)
+            if isinstance(change, TableChange) and is_row_type_used(change.old, change.new, editor.catalog):
+                raise BlockNeededError
             if isinstance(change, TableChange) and self._is_whole(change, editor.catalog):
                 await _check_job_is_possible(execution, editor.catalog)
                 editor.clear()

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, assert_never
 
 from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.execute.objects.composites.statements import CompositePlan
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.drop import plan_drop, plan_drop_objects
 from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type, plan_drop_type
@@ -33,11 +34,13 @@ from dsdb.sql.parse.object_statements import (
     TruncateStatement,
 )
 from dsdb.sql.parse.objects.common_statements import DropObjects
+from dsdb.sql.parse.objects.composite_statements import CompositeStatement
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
 
 PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     DropObjects: plan_drop_objects,
+    CompositeStatement: CompositePlan,
     CreateRoutineStatement: CreateRoutinePlan,
     AlterRoutineStatement: plan_alter_routine,
 }

@@ -9,13 +9,15 @@ Invariants:
 from collections.abc import Callable
 
 from dsdb.sql.bind.scalars.type_names import built_in_type
-from dsdb.sql.catalog.object_ids import role_oid, type_oid
+from dsdb.sql.catalog.object_ids import object_oid, role_oid, type_oid
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import InvalidSchemaNameError, SqlError, UndefinedFunctionError, UndefinedObjectError
+from dsdb.sql.execute.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.pg_catalog.definitions import short_name
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_NAMES, function_oid
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, relation_oid
 from dsdb.sql.names import name_parts, quoted_name
+from dsdb.sql.types.sql_type import array_of
 from dsdb.sql.types.type_ids import TYPE_ENTRIES, TYPE_IDS
 
 
@@ -27,6 +29,8 @@ def relation_id(shown: Shown, text: str) -> int:
     found = shown.names.relation(parts)
     if found is not None:
         return relation_oid(found)
+    if (type_ := shown.names.type(parts)) is not None and type_.row_type_id and type_.domain is None:
+        return object_oid(type_.row_type_id)
     if (indexed := shown.names.index(parts)) is not None:
         return next(index.oid for index in shown.indexes_of(indexed[0]) if index.index is indexed[1])
     if len(parts) == 1 and (known := shown.named_in_catalog(parts[0])) is not None:
@@ -38,6 +42,8 @@ def _relation_name(shown: Shown, oid: int) -> str | None:
     found = shown.relation(oid)
     if found is not None:
         return short_name(shown, found)
+    for composite in composites(shown, {"oid": (oid,)}, "oid"):
+        return shown.type_text(type_oid(composite.defined_type))
     index = shown.index(oid)
     if index is None:
         return None
@@ -53,6 +59,8 @@ def _type_id(shown: Shown, text: str) -> int:
         return entry.oid
     if name.endswith("[]"):
         element = _type_id(shown, name.removesuffix("[]"))
+        if (own := shown.user_type(element)) is not None:
+            return type_oid(array_of(own))
         return next(entry.array for entry in TYPE_ENTRIES if entry.oid == element)
     if (found := shown.names.type(name_parts(name))) is not None:
         return type_oid(found)

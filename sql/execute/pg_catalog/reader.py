@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Any
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, rule_oid, type_oid
+from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, rule_oid
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.notifications.statements import queue_usage
 from dsdb.sql.execute.pg_catalog import definitions
@@ -164,9 +164,8 @@ def _is_other_temporary(shown: Shown, oid: int) -> bool:
 
 def _type_is_visible(shown: Shown, oid: int) -> bool:
     """Return whether the type's name alone stands for it."""
-    name = next((labels.name for labels in shown.database.types if object_oid(labels.type_id) == oid), None)
-    found = None if name is None else shown.names.type((name,))
-    return name is None or (found is not None and type_oid(found) == oid)
+    found = shown.user_type(oid)
+    return found is None or len(shown.names.type_parts(found)) == 1
 
 
 _UTF8 = 6

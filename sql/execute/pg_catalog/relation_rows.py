@@ -13,12 +13,13 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.object_ids import default_oid, role_oid, row_constraint_oids, type_oid
+from dsdb.sql.catalog.object_ids import default_oid, object_oid, role_oid, row_constraint_oids, row_type_oid, type_oid
 from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, class_oids, method_of
 from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.pg_catalog.access_lists import shown_list
+from dsdb.sql.execute.pg_catalog.composite_rows import composite_class, composites
 from dsdb.sql.execute.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
 from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
 from dsdb.sql.types.sql_type import SqlType
@@ -61,6 +62,7 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
             yield common | _table_class(shown, relation)
         else:
             yield common | {"relkind": "S", "relnatts": len(sequence_table(relation).columns), "reltuples": 1.0}
+    yield from map(composite_class, composites(shown, wanted, "oid") if "c" in wanted.get("relkind", "c") else ())
     for found in shown.indexes(wanted) if "i" in wanted.get("relkind", "i") else ():
         yield {
             "oid": found.oid,
@@ -85,6 +87,7 @@ def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
     audit = [f"audit={', '.join(table.audited)}"] if table.audited else []
     return {
         "relkind": "m" if table.is_materialized else "v" if is_view else "r",
+        "reltype": 0 if is_virtual(table) else row_type_oid(table.table_id),
         "relam": 0 if is_view else _HEAP,
         "relnatts": sum(not column.hidden for column in table.columns),
         "relhasindex": bool(shown.indexes_of(table)),
@@ -123,6 +126,9 @@ def attribute_rows(shown: Shown, wanted: Wanted) -> Rows:
             own["attacl"] = shown_list(shown, "r", table.owner_id, table.grants, column.column_id)
             own["attnotnull"] = not column.nullable or table is not relation
             yield _type_columns(column.type) | _attribute(column) | own
+    for composite in composites(shown, wanted, "attrelid"):
+        for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
+            yield _type_columns(type_) | {"attrelid": object_oid(composite.type_id), "attname": name, "attnum": number}
     for found in shown.indexes(wanted, "attrelid", ""):
         types = {column.column_id: (column.name, column.type) for column in found.table.columns}
         types |= {part.column_id: (part.word, part.type) for part in found.index.expressions}

@@ -24,6 +24,7 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.object_ids import (
+    FIRST_OID,
     PUBLIC_OID,
     ROOT_OID,
     descriptor_id,
@@ -33,6 +34,7 @@ from dsdb.sql.catalog.object_ids import (
     row_constraint_oids,
     schema_oid,
     table_ids_of_part,
+    type_id_of,
     type_oid,
 )
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
@@ -43,7 +45,7 @@ from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virt
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.names import quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
-from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import SqlType, array_of
 from dsdb.sql.types.type_ids import type_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import Span
@@ -152,18 +154,17 @@ class Shown:
         """Return the enum type with an oid."""
         return next((labels for labels in self.database.types if object_oid(labels.type_id) == oid), None)
 
+    def user_type(self, oid: int) -> SqlType | None:
+        """Return the user's type with an oid, which may be the row type of a table or an array."""
+        found = self.names.type_by_id(type_id_of(oid)) if oid >= FIRST_OID else None
+        return None if found is None else next((each for each in (found, array_of(found)) if type_oid(each) == oid), None)
+
     def type_text(self, oid: int, modifier: int | None = None) -> str:
         """Return the SQL name of a type, with its schema if search_path lacks that."""
-        arrays = {type_oid(array_of(SqlType(TypeName.ENUM, labels=known))): known for known in self.database.types}
-        if oid in arrays:
-            return f"{self.type_text(object_oid(arrays[oid].type_id))}[]"
-        labels = self.enum(oid)
-        if labels is None:
+        found = self.user_type(oid)
+        if found is None:
             return type_text(oid, modifier)
-        found = self.names.type((labels.name,))
-        schema = self.catalog.schema_by_id(labels.schema_id)
-        is_visible = found is not None and found.labels == labels
-        return str(labels) if is_visible else f"{PUBLIC_SCHEMA if schema is None else quoted_name(schema.name)}.{labels}"
+        return ".".join(map(quoted_name, self.names.type_parts(found))) + "[]" * (found.is_array and found.domain is None)
 
     # Relations.
 

@@ -1,12 +1,17 @@
 """Rows of the tables about types: pg_type, pg_enum, pg_cast and pg_opclass."""
 
-from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_oid
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_id_of, type_oid
 from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, OPERATOR_CLASSES
+from dsdb.sql.catalog.stored.row_types import row_type_of
+from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.execute.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
-from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry
+from dsdb.sql.types.sql_type import DEFINITIONS, RECORD, SqlType, TypeName, array_of
+from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry, entry_of
 
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _CASTS_FROM = 13_100
@@ -17,7 +22,7 @@ _ENUM: Fields = {"typtype": "e", "typcategory": "E", **dict(zip(("typinput", "ty
 _CONTEXTS = {CastContext.IMPLICIT: "i", CastContext.ASSIGNMENT: "a", CastContext.EXPLICIT: "e"}
 
 
-def type_rows(shown: Shown, _: Wanted) -> Rows:
+def type_rows(shown: Shown, wanted: Wanted) -> Rows:
     """Yield pg_type."""
     for labels in shown.database.types:
         type_ = SqlType(TypeName.ENUM, labels=labels)
@@ -28,10 +33,29 @@ def type_rows(shown: Shown, _: Wanted) -> Rows:
         yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | place | {"oid": oid, "typname": labels.name, "typarray": array}
         own: Fields = {"oid": array, "typname": f"_{labels.name}", "typelem": oid}
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
+    yield from _row_types(shown, wanted)
     for entry in TYPE_ENTRIES:
         yield _type(entry) | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
         if entry.array:
             yield _type(array_entry(entry)) | {"typelem": entry.oid}
+
+
+def _row_types(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield the composite types and the row types of tables and views, with their arrays."""
+    relations: Wanted = {}
+    if "oid" in wanted:
+        relations = {"oid": sorted({object_oid(type_id_of(oid)) for oid in wanted["oid"] if isinstance(oid, int)})}
+    elif "typname" in wanted:
+        relations = {"relname": [each for name in map(str, wanted["typname"]) for each in (name, name.removeprefix("_"))]}
+    holders: list[TableDescriptor | CompositeDescriptor] = [table for table in shown.tables(relations) if not is_virtual(table)]
+    row: Fields = _type(entry_of(RECORD)) | {"typtype": "c", "typcategory": "C"}
+    rows: Fields = _type(entry_of(array_of(RECORD))) | {"typtype": "b", "typcategory": "A"}
+    for held in (*holders, *composites(shown, relations, "oid")):
+        type_ = row_type_of(held) if isinstance(held, TableDescriptor) else held.defined_type
+        oid, array = type_oid(type_), type_oid(array_of(type_))
+        place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
+        yield row | place | {"oid": oid, "typname": held.name, "typarray": array, "typrelid": object_oid(type_.row_type_id)}
+        yield rows | place | {"oid": array, "typname": f"_{held.name}", "typelem": oid}
 
 
 def _type(entry: TypeEntry) -> Fields:

@@ -23,6 +23,7 @@ from dsdb.sql.catalog.descriptors import (
     TableDescriptor,
 )
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
+from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.rights import EVERY_RIGHT, role_ids
@@ -141,12 +142,12 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
 
 def _type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
     """Return data_type, udt_schema and udt_name."""
-    labels = (type_.element or type_).labels
-    if labels is None:
+    named = named_type(type_)
+    if named is None:
         return "ARRAY" if type_.is_array else str(type_.plain), PG_CATALOG, short_name(type_)
-    schema = shown.catalog.schema_by_id(labels.schema_id)
+    schema = shown.catalog.schema_by_id(named.schema_id)
     place = PUBLIC_SCHEMA if schema is None else schema.name
-    return ("ARRAY", place, f"_{labels.name}") if type_.is_array else ("USER-DEFINED", place, labels.name)
+    return ("ARRAY", place, f"_{named.name}") if type_.is_array else ("USER-DEFINED", place, named.name)
 
 
 def _element_types(shown: ShownDatabase) -> Iterator[Row]:

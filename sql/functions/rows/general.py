@@ -5,6 +5,7 @@ Users cannot call these functions, because function names are folded to lower ca
 
 from collections.abc import Callable, Sequence
 from decimal import Decimal
+from functools import partial
 from typing import Any
 
 from dsdb.sql.functions.casts import cast_function, comparison_key
@@ -15,6 +16,7 @@ from dsdb.sql.types.json_text import canonical_numbers
 from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.encoding import key_parts
+from dsdb.storage.encoding.composite_codec import encode_composite
 
 
 def define_of_rows(signature: str, make: Maker, *, strict: bool = True) -> None:
@@ -35,6 +37,15 @@ def _is_null(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, bool], bool
     """Return the test that all fields are NULL, or that none is.  So a row with one NULL IS neither NULL nor NOT NULL."""
     nulls_of = row_function(types[0], lambda _: None, lambda _, items: {item is None for item in items})
     return lambda row, is_negated: not is_negated if row is None else is_negated not in nulls_of(row)
+
+
+def _with_field(type_: SqlType, row: Any, places: Sequence[int], value: Any) -> Any:
+    """Replace a field of a row, or a field of a field.  NULL is taken for a row of NULLs."""
+    if not places:
+        return value
+    assert type_.fields is not None, type_
+    items, place = row or (None,) * len(type_.fields.types), places[0]
+    return (*items[:place], _with_field(type_.fields.types[place], items[place], places[1:], value), *items[place + 1 :])
 
 
 def _canonical(type_: SqlType) -> Callable[[Any], Any] | None:
@@ -64,14 +75,25 @@ def _ordered(key: Any) -> bytes:
     return b"" if key is None else key_parts.decimal_bytes(Decimal(key))
 
 
+def _image(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], bytes]:
+    """Return the key of `*=` and `*<`, by which 1.0 and 1.00 differ.  As in PostgreSQL, integers are compared without their sign."""
+
+    def of_field(type_: SqlType) -> Callable[[Any], Any]:
+        return (lambda value: value % 2**64) if type_.is_integer else str if type_.is_text else encode_composite
+
+    return row_function(types[0], of_field, lambda _, keys: _ordered(tuple([(key is None, key) for key in keys])))
+
+
 def _cast(*, explicit: bool) -> Maker:
     return _strict(lambda types, result: cast_function(types[0], result, explicit=explicit) or (lambda value: value))
 
 
 define_of_rows("ROW(each...) -> any", lambda *_: lambda *values: values, strict=False)
 define_of_rows("ROW_FIELD(each, int4) -> any", lambda *_: tuple.__getitem__)
+define_of_rows("ROW_WITH_FIELD(each, int4[], each) -> any", lambda types, _: partial(_with_field, types[0]), strict=False)
 define_of_rows("ROW_IS_NULL(each, bool) -> bool", _is_null, strict=False)
 define_of_rows("ROW_CANONICAL(each) -> any", lambda types, _: _canonical(types[0]) or (lambda value: value))
+define_of_rows("ROW_IMAGE(each) -> bytea", _image)
 engine_row_key = engine_rule("ROW_KEY", _strict(_key))
 """Prints the BLOB by which the engine compares a row."""
 ENGINE_ROW_CASTS = {explicit: engine_rule("ROW_CAST" if explicit else "ROW_ASSIGN", _cast(explicit=explicit)) for explicit in (True, False)}

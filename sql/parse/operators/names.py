@@ -34,9 +34,11 @@ _NODES: dict[str, type[exp.Expr]] = {
     "#-": exp.JSONBDeleteAtPath,
     "@?": exp.JSONBPathExists,
 }
-"""The syntax node of each operator.  `?` and `@@` are an `exp.Operator`, which prints as OPERATOR(?)."""
+"""The syntax node of each operator.  `?`, `@@` and those of IMAGE_OPERATORS are an `exp.Operator`, which prints as OPERATOR(?)."""
 OPERATOR_NODES = {class_: name for name, class_ in _NODES.items()}
-_NAMES = frozenset({*_NODES, "?", "@@"})
+IMAGE_OPERATORS: dict[str, type[exp.Expr]] = {"*=": exp.EQ, "*<>": exp.NEQ, "*<": exp.LT, "*<=": exp.LTE, "*>": exp.GT, "*>=": exp.GTE}
+"""The operators that compare rows by how they are stored, each with its comparison."""
+_NAMES = frozenset({*_NODES, *IMAGE_OPERATORS, "?", "@@"})
 _TYPES = Dialect.get_or_raise("postgres").parser_class.TYPE_TOKENS - {TokenType.NULL, TokenType.INTERVAL}
 _NAMED = _TYPES | {TokenType.VAR, TokenType.IDENTIFIER, TokenType.STRING, TokenType.NUMBER}
 _ENDS_VALUE = _NAMED | {TokenType.R_PAREN, TokenType.R_BRACKET}
@@ -46,7 +48,7 @@ _BEGINS_VALUE = _NAMED | {TokenType.L_PAREN, TokenType.PLACEHOLDER, TokenType.PA
 def mark_operators(tokens: list[Token]) -> list[Token]:
     """Tell the operators `?`, `?|`, `?&` and `@?` from parameters, and write OPERATOR(name) as the operator itself."""
     kinds = {token.token_type for token in tokens}
-    if TokenType.OPERATOR not in kinds and TokenType.PLACEHOLDER not in kinds:
+    if kinds.isdisjoint((TokenType.OPERATOR, TokenType.PLACEHOLDER, TokenType.STAR)):
         return tokens
     kept: list[Token] = []
     index = 0
@@ -67,6 +69,8 @@ def _operator_at(tokens: list[Token], index: int, *, is_after_value: bool) -> tu
     if first.token_type is TokenType.OPERATOR and index + 1 < len(tokens) and tokens[index + 1].token_type is TokenType.L_PAREN:
         end = next((place for place in range(index, len(tokens)) if tokens[place].token_type is TokenType.R_PAREN), index)
         return (_joined(tokens[end - 1 : end]), end + 1) if end > index + 2 else None
+    if first.token_type is TokenType.STAR and "".join(keywords(pair := tokens[index : index + 2])) in IMAGE_OPERATORS:
+        return (_joined(pair), index + 2) if first.end + 1 == pair[1].start else None
     if not is_after_value:
         return None
     # The tokenizer reads `?|`, `?&` and `@?` as two tokens each, because a parameter may stand before or after an operator.

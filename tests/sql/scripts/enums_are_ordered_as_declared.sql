@@ -179,10 +179,10 @@ DROP TYPE IF EXISTS s.feeling;
 notice: 00000 type "s.feeling" does not exist, skipping
 DROP TYPE
 
-CREATE TYPE pair AS (a INT, b INT);
+CREATE TYPE span AS RANGE (subtype = int);
 ---
-0A000 CREATE TYPE only supports enums
-hint: Write CREATE TYPE name AS ENUM ('label', …).
+0A000 CREATE TYPE only supports enums and composite types
+hint: Write AS ENUM ('label', …) or AS (name type, …).
 
 INSERT INTO person (id, n) VALUES (9, 'happy') RETURNING *;
 ---

@@ -24,6 +24,7 @@ from dsdb.sql.errors import CheckViolationError, NotNullViolationError, SqlError
 from dsdb.sql.execute.copy.ingest import write_new
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.dml.whole_rows import WholeRows
+from dsdb.sql.execute.objects.composites.row_changes import follow_table_change
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.services import BlockNeededError, Execution
@@ -66,6 +67,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     execution.note_job_rows(found.num_rows)
     editor.replace_table(old, _replace(new, version=old.version + 1))
     check_changes(editor, execution.session)
+    follow_table_change(old, new, editor, execution.session)
     execution.note_edited(editor)
     table = execution.catalog.table_by_id(old.table_id)
     assert table is not None, "replaced above"

@@ -1,0 +1,85 @@
+"""Lets the catalogue follow a change of the fields of a composite type, or of the columns of a table whose row type others use.
+
+    change                       if a table stores values of the type
+    a field is added, renamed    the table's copy of the type is renewed; its rows stay, and have NULL in a new field
+    any other                    refused, because a stored value has its fields by their places
+
+Invariants:
+- No type contains itself.
+- Each stored expression and query still binds afterwards, and a view keeps the types of its columns.
+"""
+
+from collections.abc import Iterator
+
+from dsdb.sql.bind.definitions.named_types import bind_stored, replace_idle
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.session import Session
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.kinds.named_types import contains_type, with_each_type
+from dsdb.sql.catalog.stored.row_types import row_type_of
+from dsdb.sql.catalog.stored.texts import ids_in, texts_of
+from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, InvalidTableDefinitionError, SqlError
+from dsdb.sql.types.sql_type import SqlType
+
+
+def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalog) -> bool:
+    """Tell whether the row type of a table changes, and a column has it.  `follow_table_change` then needs a transaction."""
+    if row_type_of(old) == row_type_of(new):
+        return False
+    return any(contains_type(column.type, old.table_id) for table in (new, *_tables(old.database_id, catalog)) for column in table.columns)
+
+
+def follow_table_change(old: TableDescriptor, new: TableDescriptor, editor: CatalogEditor, session: Session) -> None:
+    """Do as `follow_row_change` for a table that the editor has replaced."""
+    if not is_row_type_used(old, new, editor.catalog):
+        return
+    before, after = ([column for column in table.columns if not column.hidden] for table in (old, new))
+    is_extended = [(each.column_id, each.type) for each in after[: len(before)]] == [(each.column_id, each.type) for each in before]
+    has_default = any(each.default or each.identity or each.generated for each in after[len(before) :])
+    follow_row_change(row_type_of(old), row_type_of(new), "table", editor, session, keeps_values=is_extended and not has_default)
+
+
+def follow_row_change(old: SqlType, new: SqlType, noun: str, editor: CatalogEditor, session: Session, *, keeps_values: bool) -> None:
+    """Renew and check all that uses a row type, which the editor has changed.  keeps_values: stored values stay valid.
+
+    Raises InvalidTableDefinitionError, FeatureNotSupportedError, DependentObjectsError, ObjectInUseError.
+    """
+    assert old.fields is not None, old
+    assert new.fields is not None, new
+    type_id, what = old.row_type_id, f'cannot alter {noun} "{old.fields.name}"'
+    if any(contains_type(field, type_id) for field in new.fields.types):
+        raise InvalidTableDefinitionError(f"composite type {old} cannot be made a member of itself")
+    binder = StatementBinder(editor.catalog.changed(editor.changes), session, (), 0).as_root()
+    tables = _tables(binder.database.database_id, binder.catalog)
+    for table in tables:
+        users = [column for column in table.columns if contains_type(column.type, type_id)]
+        if users and not keeps_values and not table.is_view:
+            place = f'because column "{table.name}.{users[0].name}" uses {"it" if noun == "type" else "its row type"}'
+            raise FeatureNotSupportedError(f"{what} {place}", hint="Create a new type, and convert the column with ALTER COLUMN … USING.")
+        if users:
+            replace_idle(editor, table, with_each_type(table, binder.catalog.present_type))
+            editor.excused.add(("table", table.table_id))
+    binder = binder.for_catalog(editor.catalog.changed(editor.changes))
+    for table in _possible_users(type_id, binder):
+        try:
+            for stored in texts_of(table):
+                bind_stored(stored, table, binder)
+        except SqlError as error:
+            hint = "Drop the view, default, constraint or index first, and create it again afterwards."
+            raise DependentObjectsError(f'{what} because "{table.name}" depends on it', detail=error.message, hint=hint) from None
+
+
+def _tables(database_id: int, catalog: Catalog) -> list[TableDescriptor]:
+    return [each for each in catalog.relations(database_id) if isinstance(each, TableDescriptor)]
+
+
+def _possible_users(type_id: int, binder: StatementBinder) -> Iterator[TableDescriptor]:
+    """Yield the tables and views whose stored texts can meet a type: they have it, read a table that has it, or name a type or routine."""
+    tables = _tables(binder.database.database_id, binder.catalog)
+    holders = {table.table_id for table in tables if any(contains_type(column.type, type_id) for column in table.columns)}
+    for table in tables:
+        read = {table.table_id, *(reference.table_id for reference in table.references)}
+        if table.policies or not holders.isdisjoint(read) or any(ids_in(stored.text) for stored in texts_of(table)):
+            yield table
