@@ -5,7 +5,7 @@
     Cast(Literal) or Null             constant: True, datum     (every constant, with its exact value)
     Parameter(n)                      parameter: n          (and literal: its slot, if it stands for a literal: `literal_parameters`)
     And Or Not EQ NEQ LT LTE GT GTE Is(Null) In Between Case Cast Coalesce      (operands of one type)
-    Add, …, Anonymous(name)           call: the key of the overload in `dsdb.sql.functions`
+    Add, …, Anonymous(name)           call: the key of the overload in `dsdb.sql.functions`   (and routine: the call of a user's function)
     Subquery, Exists                  (bound by `queries`)
     Var                               engine: True          (SQL for the engine, made by the planner)
 
@@ -23,6 +23,7 @@ from typing import Any
 
 from sqlglot import exp
 
+from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum
@@ -76,6 +77,12 @@ def call_of(node: exp.Expr) -> str | None:
     """Return the key of the overload that a node calls, or None if it is no call."""
     key: str | None = node.meta.get("call") if node._meta else None
     return key
+
+
+def routine_of(node: exp.Expr) -> RoutineCall | None:
+    """Return the user's function that a node calls, or None."""
+    found: RoutineCall | None = node._meta.get("routine") if node._meta else None
+    return found
 
 
 class Marks(dict[str, Any]):

@@ -17,12 +17,11 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, constant_of, is_constant, type_of
+from dsdb.sql.bind.bound import column, constant_of, is_constant, type_of
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
-from dsdb.sql.bind.scalars.overloads import arguments_of
+from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.errors import SqlError
-from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum, Kind
 
@@ -59,21 +58,8 @@ def _entails(known: exp.Expr, condition: exp.Expr) -> bool:
         case exp.Or():
             return _entails(known.this, condition) and _entails(known.expression, condition)
     if isinstance(condition, exp.Not) and isinstance(condition.this, exp.Is) and isinstance(condition.this.expression, exp.Null):
-        return _is_null_with(known, condition.this.this)
+        return is_null_with(known, lambda node: is_same(node, condition.this.this))
     return any(_passes(comparison, condition) for comparison in _comparisons(known))
-
-
-def _is_null_with(node: exp.Expr, subject: exp.Expr) -> bool:
-    """Return whether an expression is NULL if the subject is."""
-    if is_same(node, subject):
-        return True
-    match node:
-        case exp.EQ() | exp.NEQ() | exp.LT() | exp.LTE() | exp.GT() | exp.GTE():
-            return _is_null_with(node.this, subject) or _is_null_with(node.expression, subject)
-        case exp.In() | exp.Not() | exp.Cast() if not is_constant(node):
-            return _is_null_with(node.this, subject)
-    key = call_of(node)
-    return key is not None and OVERLOADS[key].strict and any(_is_null_with(argument, subject) for argument in arguments_of(node))
 
 
 def _comparisons(node: exp.Expr) -> Iterator[_Comparison]:

@@ -77,9 +77,9 @@ def reads_session(node: exp.Expr) -> bool:
 
 
 def is_volatile(node: exp.Expr) -> bool:
-    """Tell whether a node has an effect, or may have another value each time."""
+    """Tell whether a node has an effect, or may have another value each time.  A stable function of a user is only awaited."""
     key = call_of(node)
-    return is_effect(node) or (key is not None and OVERLOADS[key].volatility is Volatility.VOLATILE)
+    return is_effect(node) if key is None else OVERLOADS[key].volatility is Volatility.VOLATILE
 
 
 def from_items(select: exp.Expr) -> list[exp.Expr]:

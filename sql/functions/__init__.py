@@ -26,7 +26,7 @@ from dsdb.sql.functions import (
 from dsdb.sql.functions.network import macaddr
 from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
 from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
-from dsdb.sql.functions.sessions import catalog_functions, effects
+from dsdb.sql.functions.sessions import catalog_functions, effects, routines
 
 TABLES = (
     enums,
@@ -50,6 +50,7 @@ TABLES = (
     arrays,
     effects,
     sets,
+    routines,
 )
 """Importing these modules registers their overloads."""
 

@@ -8,6 +8,7 @@ SELECT '{1}'::oid[]
 SELECT * FROM (VALUES (1) UNION VALUES (2)) t                     the same as ((VALUES (1)) UNION VALUES (2))
 """
 
+from sqlglot import exp
 from sqlglot.dialects.dialect import Dialect
 from sqlglot.tokenizer_core import Token, TokenType
 
@@ -15,6 +16,9 @@ from dsdb.sql.parse.word_reader import TYPE_MARK, keyword, keywords
 
 NULLS_DISTINCT = "nulls_distinct"
 """Name of the storage parameter for NULLS [NOT] DISTINCT."""
+IS_BUILT_IN = "is built in"
+"""Mark of a parsed call that no user's function may match."""
+_ARROWS = (TokenType.FARROW, TokenType.COLON_EQ)
 _CATALOG = ("PG_CATALOG", '"pg_catalog"')
 
 
@@ -34,6 +38,36 @@ def without_catalog_names(tokens: list[Token]) -> list[Token]:
         kept.append(token)
         index += 1
     return kept
+
+
+def mark_catalog_calls(tree: exp.Expr, tokens: list[Token]) -> None:
+    """Mark the calls that had `pg_catalog.` before their names.  tokens: before `without_catalog_names`."""
+    starts = {name.start for schema, name in zip(tokens, tokens[2:]) if keyword(schema) in _CATALOG}
+    for call in tree.find_all(exp.Anonymous):
+        if call.meta.get("start") in starts:
+            call.meta[IS_BUILT_IN] = True
+
+
+def with_argument_names(tokens: list[Token]) -> list[Token]:
+    """Write each named argument as `"name" => value`, and `VARIADIC name => array` as `"name" => VARIADIC array`."""
+    for at in [at for at, token in enumerate(tokens) if token.token_type in _ARROWS and at]:
+        name, arrow = tokens[at - 1 : at + 1]
+        text = name.text if name.token_type is TokenType.IDENTIFIER else name.text.lower()
+        pair = [Token(TokenType.IDENTIFIER, text, name.line, name.col, name.start, name.end)]
+        pair.append(Token(TokenType.FARROW, "=>", arrow.line, arrow.col, arrow.start, arrow.end))
+        before = keywords(tokens[max(at - 2, 0) : at - 1])
+        if before == ["VARIADIC"]:
+            tokens = [*tokens[: at - 2], *pair, tokens[at - 2], *tokens[at + 1 :]]
+        elif before in (["("], [","]) and (name.token_type is TokenType.IDENTIFIER or keyword(name).isidentifier()):
+            tokens = [*tokens[: at - 1], *pair, *tokens[at + 1 :]]
+    return tokens
+
+
+def without_lateral_rows(tokens: list[Token]) -> list[Token]:
+    """Remove LATERAL before ROWS FROM, whose functions see the items to their left anyway."""
+    places = [at for at, token in enumerate(tokens) if token.token_type is TokenType.LATERAL]
+    needless = {at for at in places if keywords(tokens[at + 1 : at + 3]) == ["ROWS", "FROM"]}
+    return [token for at, token in enumerate(tokens) if at not in needless] if needless else tokens
 
 
 def _is_table_next(before: list[Token]) -> bool:

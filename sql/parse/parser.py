@@ -34,12 +34,15 @@ from dsdb.sql.parse.constraint_words import SetConstraints, without_default_word
 from dsdb.sql.parse.copy_statement import CopyStatement, parse_copy
 from dsdb.sql.parse.feed_statements import FeedStatement, parse_feed
 from dsdb.sql.parse.missing_syntax import (
+    mark_catalog_calls,
+    with_argument_names,
     with_array_brackets,
     with_bit_types,
     with_method_first,
     with_null_treatment,
     with_values_in_parentheses,
     without_catalog_names,
+    without_lateral_rows,
     without_read_only,
 )
 from dsdb.sql.parse.object_statements import OBJECT_VERBS, ObjectStatement, parse_object
@@ -194,7 +197,7 @@ _DIALECT.INDEX_OFFSET = 0  # keep subscripts as written; sqlglot would subtract 
 _PARSER = _DIALECT.parser_class
 exp.Values.arg_types["with_"] = False  # sqlglot accepts WITH only before nodes that have this optional part
 _SPECIAL_SYNTAX = word_set(
-    "CAST EXTRACT POSITION SUBSTRING TRIM OVERLAY FILTER OVER WITHIN VALUES IN EXISTS ANY ALL SOME UNNEST ARRAY ROW IF NOT AND OR AS ON "
+    "CAST EXTRACT POSITION SUBSTRING TRIM OVERLAY FILTER OVER WITHIN VALUES IN EXISTS ANY ALL SOME UNNEST ARRAY ROW NOT AND OR AS ON "
     "CASE LIKE USING CHAR VARCHAR CHARACTER NCHAR BPCHAR DECIMAL NUMERIC FLOAT BIT TIME TIMESTAMP TIMESTAMPTZ INTERVAL KEY CHECK "
     "UNIQUE REFERENCES DEFAULT PARTITION INSERT"
 )
@@ -385,7 +388,9 @@ _INSERT_HEAD_TOKENS_MAX = 10
 def _parse_tree(tokens: list[Token], sql: str) -> exp.Expr:
     tokens, has_forms = (formed := with_normal_forms(tokens)), formed is not tokens
     tokens = with_bit_types(with_array_brackets(with_values_in_parentheses(without_read_only(tokens))))
-    tokens = _mark_names(without_catalog_names(rewrite_typed_literals(join_negated_matches(tokens))))
+    qualified = with_argument_names(rewrite_typed_literals(join_negated_matches(without_lateral_rows(tokens))))
+    tokens = _mark_names(without_catalog_names(qualified))
+    has_catalog_calls = len(tokens) < len(qualified)
     tokens, has_operators = (named := name_operators(tokens)), named is not tokens
     try:
         with without_warnings():
@@ -400,6 +405,8 @@ def _parse_tree(tokens: list[Token], sql: str) -> exp.Expr:
     if has_forms:
         call_normal_tests(tree)
     _fold(tree)
+    if has_catalog_calls:
+        mark_catalog_calls(tree, qualified)
     return tree
 
 

@@ -1,6 +1,7 @@
 """Corrects the token list where sqlglot reads literals differently than PostgreSQL.
 
     1_000  0x1F           ─▶  1000, 31                       sqlglot splits grouped digits, and reads 0x1F as a bit string
+    $1.name               ─▶  ($1).name                      sqlglot reads the number `1.`
     123abc                ─▶  an error                       sqlglot reads a number and an alias
     DATE '…'::text        ─▶  CAST('…' AS DATE)::text        sqlglot would cast the literal to text first, then to DATE
     JSON '…'              ─▶  CAST('…' AS JSON)              sqlglot reads a function
@@ -28,6 +29,8 @@ _NUMBER = re.compile(
     r"0[xX](?:_?[0-9a-fA-F])+|0[oO](?:_?[0-7])+|0[bB](?:_?[01])+"
     r"|(?:\d(?:_?\d)*(?:\.(?:\d(?:_?\d)*)?)?|\.\d(?:_?\d)*)(?:[eE][+-]?\d(?:_?\d)*)?"
 )
+_FIELD = re.compile(r'(?P<number>\d+)\.(?P<name>\*|[^\W\d][\w$]*|"(?:[^"]|"")+")')
+"""The rest of a parameter with a field."""
 _BASES = {"x": 16, "o": 8, "b": 2}
 _BASE_CHARS_MAX = 1_000
 """Longest number of base 16, 8 or 2, in characters: Python takes quadratic time to convert it to decimal."""
@@ -55,6 +58,10 @@ def fix_literals(tokens: list[Token], sql: str) -> list[Token]:
         if token.start <= end:
             continue
         kind = token.token_type
+        if kind is TokenType.NUMBER and sql[token.start - 1 : token.start] == "$" and (field := _FIELD.match(sql, token.start)):
+            end = field.end() - 1
+            mended[-1:] = _field_of_parameter(mended[-1], field)
+            continue
         if kind in _NUMERIC_STARTS and (kind is TokenType.NUMBER or sql[token.start].isdigit()):
             found = _NUMBER.match(sql, token.start)
             assert found is not None, "it begins with a digit"
@@ -66,6 +73,21 @@ def fix_literals(tokens: list[Token], sql: str) -> list[Token]:
                 token = Token(TokenType.NUMBER, _decimal_digits(found[0], token), token.line, token.col, token.start, end)
         mended.append(token)
     return mended
+
+
+def _field_of_parameter(dollar: Token, field: re.Match[str]) -> list[Token]:
+    """Return the tokens of `$1.name` as those of `($1).name`."""
+    name, dot = field["name"], field.end("number")
+    kind = TokenType.STAR if name == "*" else TokenType.IDENTIFIER
+    parts = [
+        (TokenType.L_PAREN, "(", dollar.start, dollar.start),
+        (TokenType.PARAMETER, "$", dollar.start, dollar.start),
+        (TokenType.NUMBER, field["number"], field.start(), dot - 1),
+        (TokenType.R_PAREN, ")", dot, dot),
+        (TokenType.DOT, ".", dot, dot),
+        (kind, name[1:-1].replace('""', '"') if name[0] == '"' else name.lower(), dot + 1, field.end() - 1),
+    ]
+    return [Token(kind, text, dollar.line, dollar.col, start, end) for kind, text, start, end in parts]
 
 
 def _trailing_junk(sql: str, start: int) -> SqlSyntaxError:

@@ -39,7 +39,7 @@ def test_no_function_is_listed_as_present_and_missing() -> None:
 def test_every_overload_has_an_implementation() -> None:
     for overload in OVERLOADS.values():
         if overload.has_effect:
-            assert overload.name in EFFECTS
+            assert overload.name in EFFECTS or overload.name.endswith(("_ROUTINE", "_ROWS"))
             continue
         assert overload.engine is not None or overload.evaluate is not None, overload.key
         if overload.kind is not FunctionKind.SCALAR:

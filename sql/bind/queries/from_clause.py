@@ -158,8 +158,8 @@ def _bind_operand(state: QueryState, node: exp.Expr, before: FromItem, environme
             item = bind_changes(state, node)
         case exp.Table() if isinstance(node.this, exp.Func) and (named := named_table(node)) is not None:
             item = _bind_table(state, named, environment)
-        case exp.Table() if isinstance(node.this, exp.Func):
-            return bind_table_function(state, node, environment.inside(scope_of(before, environment)))
+        case exp.Table() if isinstance(node.this, exp.Func) or node.args.get("rows_from"):
+            item = bind_table_function(state, node, environment.inside(scope_of(before, environment)))
         case exp.Table():
             item = _bind_table(state, node, environment)
         case exp.Subquery() if _is_join(node.this):

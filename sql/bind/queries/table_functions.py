@@ -7,22 +7,34 @@
 Not here: the columns of each function (`dsdb.sql.bind.scalars.set_functions`), and the SELECTs with their calls (`expansion`).
 """
 
+from collections import Counter
 from collections.abc import Sequence
+from typing import NamedTuple
 
+import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, constant, type_of
+from dsdb.sql.bind.bound import as_output, column, constant, mark, type_of
 from dsdb.sql.bind.queries.expansion import Expansions
-from dsdb.sql.bind.queries.scope import FromItem, QueryScope, Relation, RelationColumn, function_relation
+from dsdb.sql.bind.queries.inlined_functions import inlined_query
+from dsdb.sql.bind.queries.scope import BoundQuery, FromItem, QueryScope, Relation, RelationColumn, function_relation
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
+from dsdb.sql.bind.rewriting import with_clauses
+from dsdb.sql.bind.routines.arguments import call_in
+from dsdb.sql.bind.routines.calls import Resolved, call_node, resolve_function
+from dsdb.sql.bind.routines.inlining import bind_routine_call
+from dsdb.sql.bind.scalars.binder import Binder
+from dsdb.sql.bind.scalars.calls import is_built_in
 from dsdb.sql.bind.scalars.coerce import cast, coerce
+from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.set_functions import PAIRS, SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
+from dsdb.sql.bind.scalars.row_values import field_of
+from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.pg_catalog import CALLABLE_TABLES, PG_CATALOG
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
+from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BIGINT, JSON, JSONB, TEXT, UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import BIGINT, INT, JSON, JSONB, RECORD, TEXT, UNKNOWN, SqlType, row_of
 
 _RECORDS = frozenset(
     {f"{code}_{name}" for code in ("json", "jsonb") for name in ("to_record", "to_recordset", "populate_record", "populate_recordset")}
@@ -48,29 +60,158 @@ def as_table(node: exp.Unnest, lateral: exp.Expr | None = None) -> exp.Table:
     return exp.Table(this=call, alias=alias, ordinality=bool(offset))
 
 
+class _Function(NamedTuple):
+    """A bound call in FROM.
+
+    is_set: its values have set-returning calls.  is_row: it gives rows, even if they have one column.  source: see `_item`.
+    """
+
+    name: str
+    values: Columns
+    is_set: bool
+    is_row: bool = False
+    source: exp.Expr | None = None
+    row_type: SqlType | None = None
+    """The type of its rows, if that has a name."""
+    query: BoundQuery | None = None
+    """The inlined body, whose columns are the values."""
+
+
+class _ArgumentBinder(Binder):
+    """Binds the arguments of a function in FROM."""
+
+    def __init__(self, state: QueryState, scope: QueryScope) -> None:
+        super().__init__(scope, state.context)
+        self.state = state
+        self.query_scope = scope
+
+    def bind(self, node: exp.Expr) -> exp.Expr:
+        return self.state.scalar(node, self.query_scope, Clause.FUNCTION)
+
+
 def bind_table_function(state: QueryState, node: exp.Expr, environment: Environment) -> FromItem:
-    """Bind a function in FROM.  One that returns no set is a relation with one row.  Raises SqlErrors."""
-    refuse_clauses(node, "this", "alias", "joins", "ordinality", "view", "outer", "cross_apply", "db")
-    function, alias, position = node.this, node.args.get("alias"), position_of(node)
-    name = function.name if isinstance(function, exp.Anonymous) else str(function.key)
-    schema = "information_schema" if name == PAIRS else PG_CATALOG
-    if node.args.get("joins") or (node.args.get("db") and node.args["db"].name != schema):
-        raise FeatureNotSupportedError("this form of a function in FROM is not supported", position=position)
-    scope, source = environment.parent or QueryScope((), ()), None
-    if name in _RECORDS:
-        values, source = _records(state, node, scope)
-    elif name in SET_FUNCTIONS:
-        values = set_columns(name, function.expressions, lambda part: state.scalar(part, scope, Clause.FUNCTION), position_of(function))
-    else:
-        values = [("", state.scalar(function, scope, Clause.FUNCTION))]
-        if type_of(values[0][1]) == UNKNOWN:
-            raise FeatureNotSupportedError(f"this use of function {name} in FROM is not supported", position=position)
+    """Bind a function in FROM, or the several of ROWS FROM.  One that returns no set is a relation with one row.  Raises SqlErrors."""
+    refuse_clauses(node, "this", "rows_from", "alias", "joins", "ordinality", "view", "outer", "cross_apply", "db", "catalog")
+    alias, position = node.args.get("alias"), position_of(node)
+    binder, calls = _ArgumentBinder(state, environment.parent or QueryScope((), ())), _calls(node)
+    functions = [_function(each, binder, is_alone=len(calls) == 1 and not node.args.get("ordinality")) for each in calls]
+    if len(functions) > 1:
+        functions = [_as_set(each, position) for each in functions]
+    first, names = functions[0], [each.name for each in alias.columns] if alias is not None else []
+    relation_name = alias.name if alias is not None and alias.name else first.name
+    values = [(own or (each.name if len(functions) > 1 else ""), value) for each in functions for own, value in each.values]
     if node.args.get("ordinality"):
-        values.append(("ordinality", ordinality() if name in SET_FUNCTIONS else constant(1, BIGINT)))
-    relation_name = alias.name if alias is not None and alias.name else name
-    columns = _columns(state, values, [each.name for each in alias.columns] if alias is not None else [], relation_name, position)
-    relation = Relation(alias=relation_name, columns=columns) if name in _RECORDS else function_relation(relation_name, columns)
-    return _item(state, relation, [value for _, value in values], source)
+        values.append(("ordinality", ordinality() if first.is_set else constant(1, BIGINT)))
+    columns = _columns(state, values, names, relation_name, position)
+    relation = function_relation(relation_name, columns)
+    if first.is_row:
+        relation = Relation(alias=relation_name, columns=columns, row_type=first.row_type)
+    if first.query is not None:
+        return _inlined_item(state, relation, first.query)
+    return _item(state, relation, [value for _, value in values], first.source)
+
+
+def _inlined_item(state: QueryState, relation: Relation, query: BoundQuery) -> FromItem:
+    columns = tuple([msgspec.structs.replace(found, name=named.name) for found, named in zip(query.columns, relation.columns)])
+    tree, relation = query.tree.subquery(state.query_name(), copy=False), msgspec.structs.replace(relation, columns=columns)
+    return FromItem(tree=tree, joins=[], relations=(relation,), visible=columns, filterable=query.filterable)
+
+
+def _calls(node: exp.Expr) -> list[exp.Expr]:
+    """Return an item for each function, whose alias has its column definitions.  Raises SqlSyntaxError."""
+    calls = [as_table(each) if isinstance(each, exp.Unnest) else each for each in node.args.get("rows_from") or ()]
+    if _definitions(node) and node.args.get("ordinality"):
+        hint = "Put the column definition list inside ROWS FROM()."
+        raise SqlSyntaxError("WITH ORDINALITY cannot be used with a column definition list", hint=hint, position=position_of(node))
+    if not calls or not _definitions(node):
+        return calls or [node]
+    if len(calls) > 1:
+        hint = "Put a separate column definition list for each function inside ROWS FROM()."
+        message = "ROWS FROM() with multiple functions cannot have a column definition list"
+        raise SqlSyntaxError(message, hint=hint, position=position_of(node))
+    if _definitions(calls[0]):
+        raise SqlSyntaxError("multiple column definition lists are not allowed for the same function", position=position_of(node))
+    return [with_clauses(calls[0], alias=node.args["alias"].copy())]
+
+
+def _definitions(node: exp.Expr) -> list[exp.Expr]:
+    """Return the column definition list of an item; none if its alias has only names."""
+    columns = node.args["alias"].columns if node.args.get("alias") else []
+    return columns if all(isinstance(each, exp.ColumnDef) for each in columns) else []
+
+
+def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Function:
+    """Bind one call.  is_alone: no other function, and no number, stands beside its rows."""
+    if not isinstance(node.this, exp.Func | exp.Dot):
+        raise SqlSyntaxError("ROWS FROM takes calls of functions", position=position_of(node))
+    function = call_in(node.this) or node.this
+    name = function.name if isinstance(function, exp.Anonymous) else str(function.key)
+    arguments = resolve_function(function, binder, is_built_in) if isinstance(function, exp.Anonymous) else function.expressions
+    if isinstance(arguments, Resolved):
+        return _of_user(arguments, node, binder, is_alone=is_alone)._replace(name=name)
+    if name in _RECORDS:
+        values, source = _records(binder.state, with_clauses(node, this=function.copy()), binder.query_scope)
+        return _Function(name, values, source is None, is_row=True, source=source)
+    if name in SET_FUNCTIONS:
+        found = _Function(name, set_columns(name, arguments, binder.bind, position_of(function)), is_set=True)
+    else:
+        found = _Function(name, [("", binder.bind(function))], is_set=False)
+    if type_of(found.values[0][1]) == UNKNOWN:
+        raise FeatureNotSupportedError(f"this use of function {name} in FROM is not supported", position=position_of(node))
+    if _definitions(node):
+        raise _needless_definitions(node, "a function with OUT parameters" if len(found.values) > 1 else None)
+    return found
+
+
+def _of_user(resolved: Resolved, node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Function:
+    """Bind the call of a user's function."""
+    routine, result = resolved.call.routine, resolved.call.result
+    if result == RECORD:
+        result = row_of(*zip(*_defined_columns(binder.state, node)))
+        resolved = resolved._replace(call=msgspec.structs.replace(resolved.call, result=result))
+    elif _definitions(node):
+        kind = "a function with OUT parameters" if len(routine.outputs) > 1 else "a function returning a named composite type"
+        raise _needless_definitions(node, None if result.fields is None else kind)
+    names = [routine.outputs[0].name if routine.outputs else ""] if result.fields is None else result.fields.names
+    if not routine.returns_set and result.fields is None:
+        return _Function("", [(names[0], bind_routine_call(resolved, binder, position_of(node)))], is_set=False)
+    query = inlined_query(binder.state, resolved) if is_alone else None
+    if query is not None:
+        values = [column(each.engine_name, each.type, nullable=True, ordinal=0) for each in query.columns]
+    else:
+        value = call_node(resolved, position_of(node), is_set=True)
+        values = [value] if result.fields is None else [field_of(value.copy(), at) for at in range(len(names))]
+    return _Function(
+        "", list(zip(names, values)), is_set=True, is_row=result.is_row, row_type=result if result.row_type_id else None, query=query
+    )
+
+
+def _defined_columns(state: QueryState, node: exp.Expr) -> list[tuple[str, SqlType]]:
+    """Return the columns that an item defines for a function that returns `record`.  Raises SqlSyntaxError, DuplicateColumnError."""
+    columns = [(each.name, type_from(each.args["kind"], state.context.find_type)) for each in _definitions(node)]
+    if not columns:
+        raise SqlSyntaxError('a column definition list is required for functions returning "record"', position=position_of(node))
+    for name, count in Counter(name for name, _ in columns).items():
+        if count > 1:
+            raise DuplicateColumnError(f'column name "{name}" specified more than once')
+    return columns
+
+
+def _needless_definitions(node: exp.Expr, kind: str | None) -> SqlSyntaxError:
+    reason = 'only allowed for functions returning "record"' if kind is None else f"redundant for {kind}"
+    return SqlSyntaxError(f"a column definition list is {reason}", position=position_of(node.args["alias"]))
+
+
+def _as_set(function: _Function, position: int | None) -> _Function:
+    """Let a function that returns no set give NULLs after the first row of ROWS FROM."""
+    if function.source is not None:
+        raise FeatureNotSupportedError(f"{function.name} is not supported beside other functions in ROWS FROM", position=position)
+    if function.is_set:
+        return function
+    [(_, one)] = SET_FUNCTIONS["generate_series"]("generate_series", [constant(1, INT), constant(1, INT)], position)
+    [(name, value)] = function.values
+    once = exp.Case(ifs=[exp.If(this=compare(exp.EQ, one, constant(1, INT)), true=value)], default=constant(None, type_of(value)))
+    return function._replace(values=[(name, mark(once, type_of(value)))], is_set=True)
 
 
 def _columns(state: QueryState, values: Columns, names: Sequence[str], relation: str, position: int | None) -> tuple[RelationColumn, ...]:
@@ -101,14 +242,11 @@ def _item(state: QueryState, relation: Relation, values: Sequence[exp.Expr], sou
 def _records(state: QueryState, node: exp.Expr, scope: QueryScope) -> tuple[Columns, exp.Expr | None]:
     """Bind one of _RECORDS.  Return its columns, and the item that gives its only record."""
     function, arguments = str(node.this.this), list(node.this.expressions)
-    given = node.args["alias"].columns if node.args.get("alias") else []
     if "_populate_" in function and arguments:
         fields = _fields_of_table(state, arguments.pop(0), function)
-    elif given and all(isinstance(each, exp.ColumnDef) for each in given):
-        fields = [(each.name, type_from(each.args["kind"], state.context.find_type)) for each in given]
     else:
-        raise SqlSyntaxError('a column definition list is required for functions returning "record"', position=position_of(node))
-    if node.args.get("ordinality") or len(arguments) != 1 or len(given) > len(fields):
+        fields = _defined_columns(state, node)
+    if len(arguments) != 1:
         raise FeatureNotSupportedError(f"this form of {function} is not supported", position=position_of(node))
     code = function.partition("_")[0]
     value, source = coerce(state.scalar(arguments[0], scope, Clause.FUNCTION), JSONB if code == "jsonb" else JSON), None

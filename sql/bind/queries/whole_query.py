@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of
+from dsdb.sql.bind.bound import call_of, routine_of
 from dsdb.sql.bind.queries.barriers import lift_policy_queries
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
@@ -14,9 +14,10 @@ from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import BindContext
+from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions import OVERLOADS, Volatility
 from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.rows.result_columns import ResultColumn, with_origin
 
@@ -29,7 +30,11 @@ class Effects(msgspec.Struct, frozen=True, kw_only=True):
     locks: bool = False
     calls: frozenset[str] = frozenset()
     calls_with_effect: bool = False
-    """Whether it calls a function such as nextval()."""
+    """Whether it calls a function such as nextval(), or a volatile one of a user."""
+    routines: tuple[RoutineCall, ...] = ()
+    """The users' functions that it calls, except inlined ones."""
+    has_routines: bool = False
+    """Whether it calls a user's function, inlined or not."""
 
     @property
     def is_repeatable(self) -> bool:
@@ -97,7 +102,9 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
         writes=exp.Merge in kinds,
         locks=exp.Lock in kinds,
         calls=frozenset(call.name for call in calls),
-        calls_with_effect=any(call.has_effect for call in calls),
+        calls_with_effect=any(call.has_effect and call.volatility is Volatility.VOLATILE for call in calls),
+        routines=tuple(filter(None, map(routine_of, nodes))),
+        has_routines=bool(state.context.called),
     )
 
 

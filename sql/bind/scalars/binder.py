@@ -14,7 +14,9 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import mark
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import NO_TABLES, GivenTables
@@ -73,6 +75,7 @@ class BindContext:
     with the statement.  search_path: schemas for names without one.
     has_schema: tells whether there is a schema of a name.  find_type: returns a user's type by its dotted name.
     access: what the user may read; None for statements of the node itself.  is_seeded: whether the session has called setseed().
+    names: finds users' functions.
     """
 
     def __init__(
@@ -91,6 +94,7 @@ class BindContext:
         find_type: Callable[[Sequence[str]], SqlType | None] = lambda parts: None,
         access: Access | None = None,
         is_seeded: bool = False,
+        names: Names | None = None,
     ) -> None:
         self.parameters = parameters or ParameterTypes()
         self.parameter_count = parameter_count
@@ -105,12 +109,15 @@ class BindContext:
         self.find_type = find_type
         self.access = access
         self.is_seeded = is_seeded
+        self.names = names
+        self.called: list[RoutineDescriptor] = []
+        """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
 
     def within(
         self, clause: str, *, allow_aggregates: bool = False, allow_windows: bool = False, bind_subquery: SubqueryBinder | None = None
     ) -> "BindContext":
         """Return the context of another clause of the same statement, with the same parameters."""
-        return BindContext(
+        context = BindContext(
             parameters=self.parameters,
             parameter_count=self.parameter_count,
             clause=clause,
@@ -124,7 +131,10 @@ class BindContext:
             find_type=self.find_type,
             access=self.access,
             is_seeded=self.is_seeded,
+            names=self.names,
         )
+        context.called = self.called
+        return context
 
 
 class Binder:

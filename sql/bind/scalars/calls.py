@@ -10,6 +10,8 @@ from contextlib import nullcontext
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, constant, constant_of, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.routines.calls import Resolved, resolve_function
+from dsdb.sql.bind.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.binder import Binder, refuse_unread, rule
 from dsdb.sql.bind.scalars.coerce import (
     cast,
@@ -30,7 +32,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
-from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call
+from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting
 from dsdb.sql.bind.scalars.type_names import type_of_function
 from dsdb.sql.bind.scalars.variadic import listed_arguments
@@ -106,9 +108,13 @@ def is_windowed(node: exp.Expr) -> bool:
 
 @rule(exp.Anonymous)
 def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
-    name = str(node.this)
-    position = position_of(node)
-    arguments = listed_arguments(node, binder)
+    name, position = node.name, position_of(node)
+    found = resolve_function(node, binder, is_built_in)
+    if isinstance(found, Resolved):
+        if found.call.routine.returns_set:
+            check_set_place(node, binder)
+        return bind_routine_call(found, binder, position)
+    arguments = listed_arguments(node, found, binder)
     special = _SPECIAL.get(name)
     if special is not None:
         return special(node, arguments, binder)
@@ -119,13 +125,16 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
             raise SqlSyntaxError(f"DISTINCT and ORDER BY are for aggregates; {name} is not one", position=position)
         if isinstance(argument, exp.Star):
             raise SqlSyntaxError(f"{name}(*) is not a call", position=position)
-        if isinstance(argument, exp.PropertyEQ | exp.Kwarg):
-            raise FeatureNotSupportedError("named arguments are not supported", position=position)
     bound = [binder.bind(argument) for argument in arguments]
     if len(bound) == 1 and name not in BY_NAME and (place := place_of_field(type_of(bound[0]), name, position)) is not None:
         return field_of(bound[0], place)
     target = None if name in BY_NAME else type_of_function(name, binder.context.find_type)
     return make_call(name, bound, position) if target is None else _bind_as_cast(node, bound, target)
+
+
+def is_built_in(name: str) -> bool:
+    """Tell whether a built-in function has a name."""
+    return name in BY_NAME or name in _SPECIAL or type_of_function(name, lambda _: None) is not None
 
 
 def _bind_coalesce(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:

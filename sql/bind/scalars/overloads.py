@@ -5,12 +5,12 @@ Invariants:
 """
 
 import difflib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, constant_of, is_constant, nullable_of, session_number, type_of
+from dsdb.sql.bind.bound import call, call_of, constant_of, is_constant, nullable_of, session_number, type_of
 from dsdb.sql.bind.scalars.coerce import (
     coerce,
     coerce_exactly,
@@ -24,7 +24,7 @@ from dsdb.sql.bind.scalars.coerce import (
 )
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, session_zone
 from dsdb.sql.errors import AmbiguousFunctionError, FeatureNotSupportedError, UndefinedFunctionError
-from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, choose
+from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, choose
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.types.array_format import several_dimensions
@@ -193,3 +193,16 @@ def arguments_of(node: exp.Expr) -> list[exp.Expr]:
         return list(node.expressions)
     operands = [node.this, node.args.get("expression")]
     return [operand for operand in operands if isinstance(operand, exp.Expr)]
+
+
+def is_null_with(node: exp.Expr, is_subject: Callable[[exp.Expr], bool]) -> bool:
+    """Return whether a bound expression is NULL if some part of it, the subject, is."""
+    if is_subject(node):
+        return True
+    match node:
+        case exp.EQ() | exp.NEQ() | exp.LT() | exp.LTE() | exp.GT() | exp.GTE():
+            return is_null_with(node.this, is_subject) or is_null_with(node.expression, is_subject)
+        case exp.In() | exp.Not() | exp.Cast() if not is_constant(node):
+            return is_null_with(node.this, is_subject)
+    key = call_of(node)
+    return key is not None and OVERLOADS[key].strict and any(is_null_with(argument, is_subject) for argument in arguments_of(node))

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, column, conjunction, constant, mark, type_of
+from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
 from dsdb.sql.bind.scalars.coerce import as_shown, coerce_exactly
 from dsdb.sql.bind.scalars.row_values import field_of, make_row, null_unless_joined
@@ -16,7 +17,6 @@ from dsdb.sql.errors import (
     AmbiguousColumnError,
     DatatypeMismatchError,
     FeatureNotSupportedError,
-    InvalidSchemaNameError,
     UndefinedColumnError,
     UndefinedFunctionError,
     WrongObjectTypeError,
@@ -73,13 +73,8 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> e
 @rule(exp.Dot)
 def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
     schema, named = node.this, node.args["expression"]
-    home = "information_schema" if named.name == "_pg_expandarray" else "pg_catalog"
-    if isinstance(schema, exp.Identifier) and schema.name in (home, "pg_catalog") and isinstance(named, exp.Anonymous | exp.Explode):
+    if call_in(node) is not None or (isinstance(named, exp.Explode) and schema.name == "pg_catalog"):
         return binder.bind(named)
-    if isinstance(schema, exp.Identifier) and isinstance(named, exp.Anonymous):
-        if not binder.context.has_schema(schema.name):
-            raise InvalidSchemaNameError(f'schema "{schema.name}" does not exist', position=position_of(node))
-        raise UndefinedFunctionError(f"function {schema.name}.{named.name}() does not exist", position=position_of(node))
     if isinstance(schema, exp.Identifier) or isinstance(named, exp.Func):
         raise FeatureNotSupportedError(f"{node.sql(dialect='postgres')} is not supported", position=position_of(node))
     row = binder.bind(schema)

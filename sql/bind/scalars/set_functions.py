@@ -77,14 +77,18 @@ def set_columns(name: str, nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr],
 
 def bind_set_columns(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> Columns:
     """Bind the columns of such a call in an expression.  Raises FeatureNotSupportedError."""
-    name, position = node.name if isinstance(node, exp.Anonymous) else UNNEST, position_of(node)
+    check_set_place(node, binder)
+    return set_columns(node.name if isinstance(node, exp.Anonymous) else UNNEST, arguments, binder.bind, position_of(node))
+
+
+def check_set_place(node: exp.Expr, binder: Binder) -> None:
+    """Check that a parsed call stands where it may return a set.  Raises FeatureNotSupportedError."""
     around = node.parent
     while around is not None and not isinstance(around, exp.Query | exp.Case) and not _is_coalesce(around):
         around = around.parent
     place = "CASE" if isinstance(around, exp.Case) else "COALESCE" if _is_coalesce(around) else binder.context.clause
     if place not in _CLAUSES:
-        raise FeatureNotSupportedError(f"set-returning functions are not allowed in {place}", hint=_HINT, position=position)
-    return set_columns(name, arguments, binder.bind, position)
+        raise FeatureNotSupportedError(f"set-returning functions are not allowed in {place}", hint=_HINT, position=position_of(node))
 
 
 def bind_set_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> exp.Expr:

@@ -20,7 +20,7 @@ from dsdb.sql.parse.session.procedure_calls import CallStatement
 from dsdb.sql.types.sql_type import TEXT, SqlType
 
 VARIABLE = "variable"
-"""Key in the `meta` of a name that may be a variable: the number of its parameter, and the rule for conflicts with columns."""
+"""Key in the `meta` of a name that may be a variable: the number of its parameter or a bound value, and the rule for conflicts."""
 
 _Name: TypeAlias = tuple[str, ...]
 _replace = msgspec.structs.replace
@@ -82,6 +82,8 @@ def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
                 return None
             detail = "It could refer to either a PL/pgSQL variable or a table column."
             raise AmbiguousColumnError(f'column reference "{".".join(parts)}" is ambiguous', detail=detail, position=position_of(node))
+    if isinstance(number, exp.Expr):
+        return number.copy()
     return parameter_node(number, binder.context.parameters.get(number), binder.context.parameters)
 
 

@@ -25,9 +25,9 @@ _ARGUMENTS_BEFORE = {
 """For each function that takes VARIADIC, the number of its other arguments."""
 
 
-def listed_arguments(call: exp.Expr, binder: Binder) -> list[exp.Expr]:
+def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> list[exp.Expr]:
     """Return the parsed arguments of a call, with one for each item of an array after VARIADIC.  Raises SqlErrors."""
-    arguments, position = list(call.expressions), position_of(call)
+    position = position_of(call)
     if not arguments or not isinstance(arguments[-1], exp.Variadic):
         return arguments
     array = arguments.pop().this

@@ -67,6 +67,7 @@ class StatementBinder:
             find_type=self.names.type,
             access=self.access,
             is_seeded=session.random_values is not None,
+            names=self.names,
         )
 
     def _session_values(self) -> Mapping[str, str | None]:
@@ -92,7 +93,7 @@ class StatementBinder:
         binder.names = names_of(catalog, self.session)
         binder.context = copy(self.context)
         binder.context.settings = binder._session_values
-        binder.context.find_type = binder.names.type
+        binder.context.find_type, binder.context.names = binder.names.type, binder.names
         binder.access = binder.context.access = Access(catalog, self.session.current_user)
         return binder
 

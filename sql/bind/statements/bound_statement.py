@@ -128,6 +128,15 @@ def describe_general(statement: ParsedStatement, binder: StatementBinder) -> Pre
     return PreparedStatement(statement=statement, types=tuple([TEXT if each == UNKNOWN else each for each in types]), columns=columns)
 
 
+def result_columns(statement: ParsedStatement, binder: StatementBinder) -> tuple[ResultColumn, ...] | None:
+    """Bind a query or a change of rows, and return its columns; None if it has no rows, and for other statements.  Raises SqlErrors."""
+    tree = statement.tree
+    if not isinstance(tree, (exp.Query, exp.Values, *WRITES)):
+        return None
+    columns = (binder.bind_writing(statement) if writes_in(tree) else binder.bind_query(tree)).columns
+    return columns if not isinstance(tree, WRITES) or tree.args.get("returning") else None
+
+
 def bind_argument(node: exp.Expr, number: int, type_: SqlType, binder: StatementBinder) -> exp.Expr:
     """Bind an argument of EXECUTE to the type of its parameter.  Raises SqlErrors."""
     with binder.formats():

@@ -309,6 +309,8 @@ class ExpressionPrinter:
                 return Printed(f"{left}.{(self.text if isinstance(node.expression, exp.Func) else self.name)(node.expression)}")
             case exp.Anonymous():
                 return Printed(self._call(node))
+            case exp.Kwarg():
+                return Printed(f"{quoted_name(node.name)} => {self.text(node.expression)}")
             case exp.Variadic():
                 return Printed(f"VARIADIC {self.text(node.this)}")
         return None

@@ -44,6 +44,13 @@ def marked_tree(text: str, use: Use, references: Sequence[ViewReference]) -> exp
     return tree
 
 
+def default_tree(text: str, names: Names) -> exp.Expr:
+    """Return the tree of the default of a routine's argument."""
+    tree = marked_tree(text, Use.DEFAULT, ())
+    resolve_types(tree, stored_types(None, names))
+    return tree
+
+
 def view_query(view: TableDescriptor, names: Names) -> exp.Expr:
     """Return the query of a view, in which the tables have their references."""
     assert view.query is not None, view.name

@@ -16,6 +16,7 @@ from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_clauses
 from dsdb.sql.bind.rewriting import own_nodes
+from dsdb.sql.bind.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.scalars.type_names import type_node
@@ -149,7 +150,8 @@ def _rows(write: WriteBinder, rows: Sequence[Sequence[exp.Expr]], positions: Seq
 
 def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: Environment) -> _Source:
     write, scope = listed.write, QueryScope((), (), None, outer.ctes)
-    if len(rows) == 1 and any(is_set_returning(node) for value in rows[0] for node in own_nodes(value)):
+    calls = [node for value in rows[0] for node in own_nodes(value) if isinstance(node, exp.Func)] if len(rows) == 1 else []
+    if any(is_set_returning(node) or may_return_set(node, write.state.context) for node in calls):
         return _of_query(listed, exp.Select(expressions=[value.copy() for value in listed.merged(rows[0], scope)]), outer)
     if len(rows) == 1:
         return _Source(_rows(write, [()], ())[0], *listed.of_row(rows[0], scope))

@@ -12,14 +12,16 @@ from typing import Any, TypeAlias, assert_never, cast
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, type_of
+from dsdb.sql.bind.bound import call_of, column, routine_of, type_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.statements.binder import Compiled
+from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
+from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.plan.operators import Operator, Subplan, SubplanKind, subplan_of, subplans_in
@@ -31,6 +33,8 @@ Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
 Compile: TypeAlias = Callable[[Operator], Producer]
 """Compiles an operator and those below it."""
 
+ROUTINE_COST = 10
+"""The least work of a call of a user's function, as `Meter` counts it."""
 _ROWS_NEEDED = {SubplanKind.EXISTS: 1, SubplanKind.VALUE: 2}
 _RESULTS = "results of calls"
 """A further column of the row, with a dict, for a scalar that has copies of a call."""
@@ -106,16 +110,27 @@ def _after_operands(node: exp.Expr, columns: Sequence[str], part: Callable[[exp.
 
 def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -> Awaited:
     overload, origin = OVERLOADS[call_of(node) or ""], written_at(node)
-    function = effect_of(overload.name)
+    routine = routine_of(node)
+    effect = effect_of(overload.name) if routine is None else None
 
     async def evaluate(row: Row, run: Run) -> Any:
         results: Any = {} if results_at is None else row[results_at]
         if origin not in results:
             values = [await operand(row, run) for operand in operands]
-            results[origin] = None if overload.strict and None in values else await function(run.execution, *values)
+            if routine is not None:
+                results[origin] = await await_routine(routine, values, run)
+            elif effect is not None:
+                results[origin] = None if overload.strict and None in values else await effect(run.execution, *values)
         return results[origin]
 
     return evaluate
+
+
+async def await_routine(routine: RoutineCall, arguments: Sequence[Any], run: Run) -> Any:
+    """Call a user's function."""
+    if run.meter.spend(ROUTINE_COST):
+        await run.pause()
+    return await call_routine(run.execution, routine, arguments)
 
 
 def _connector(operands: Sequence[Awaited], *, decisive: bool) -> Awaited:

@@ -6,13 +6,14 @@ Invariants:
 """
 
 import itertools
-from collections.abc import Awaitable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of
-from dsdb.sql.execute.operators.expressions import Compile, has_effects
+from dsdb.sql.bind.bound import call_of, routine_of
+from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.execute.operators.expressions import Compile, await_routine, has_effects
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import projecting
 from dsdb.sql.functions import OVERLOADS
@@ -33,9 +34,13 @@ class _CompiledProjectSet:
     def __init__(self, project: ProjectSet, compile_: Compile) -> None:
         arguments = [argument for call in project.calls for argument in call.expressions]
         self._source, self._arguments = compile_(project.source), projecting(arguments, project.source.columns, compile_)
-        self._is_lazy = has_effects(arguments)
+        self._is_lazy = has_effects(project.calls)
         self._parameters = [node.meta["parameter"] - 1 for argument in arguments for node in argument.find_all(exp.Parameter)]
-        self._functions = [(OVERLOADS[call_of(call) or ""].elements, len(call.expressions)) for call in project.calls]
+        ends = list(itertools.accumulate([len(call.expressions) for call in project.calls]))
+        self._places = list(map(slice, [0, *ends], ends))
+        """For each call, the place of its arguments among those of all."""
+        self._functions = [OVERLOADS[call_of(call) or ""].elements for call in project.calls]
+        self._routines = [(at, routine) for at, call in enumerate(project.calls) if (routine := routine_of(call)) is not None]
         self._number_at = next((at for at, call in enumerate(project.calls) if call.name == ORDINALITY), None)
         self._unmatched: list[Row] = [(None,) * len(project.calls)] if project.is_outer else []
 
@@ -46,8 +51,10 @@ class _CompiledProjectSet:
         async def take(rows: Sequence[Row]) -> int:
             nonlocal wanted
             for part in [(row,) for row in rows] if self._is_lazy else (rows,):
-                pairs = zip(part, await self._arguments(part, run))
-                made = (row + values for row, arguments in pairs for values in self._values(arguments, run, wanted))
+                given = await self._arguments(part, run)
+                # With a user's function, a part is one row.
+                awaited = {at: await _rows(routine, given[0][self._places[at]], run) for at, routine in self._routines}
+                made = (row + values for row, arguments in zip(part, given) for values in self._values(arguments, awaited, run, wanted))
                 while wanted > 0 and (batch := list(itertools.islice(made, min(wanted, BATCH_ROWS_MAX)))):
                     if run.meter.spend(len(batch)):
                         await run.pause()
@@ -58,20 +65,24 @@ class _CompiledProjectSet:
 
         return self._source(run, take, wanted)
 
-    def _values(self, arguments: Row, run: Run, wanted: int) -> Iterator[Row]:
-        """Yield the values of all calls for one row, in step.  arguments: those of one call after another."""
+    def _values(self, arguments: Row, awaited: Mapping[int, Sequence[Any]], run: Run, wanted: int) -> Iterator[Row]:
+        """Yield the values of all calls for one row, in step.  arguments: those of one call after another; awaited: the values of users' functions."""
         columns: list[Iterable[Any]] = []
-        for function, count in self._functions:
-            assert function is not None, "each set-returning function has one"
-            given, arguments = arguments[:count], arguments[count:]
-            columns.append(values := () if None in given else function(*given))
+        for at, (function, place) in enumerate(zip(self._functions, self._places)):
+            given = arguments[place]
+            columns.append(values := awaited[at] if function is None else () if None in given else function(*given))
             if isinstance(values, range | tuple | list):
                 run.meter.expect(len(values[:wanted]))
-        at, number = self._number_at, 0
+        last, number = self._number_at, 0
         for number, row in enumerate(itertools.zip_longest(*columns), 1):
-            yield row if at is None else (*row[:at], number, *row[at + 1 :])
+            yield row if last is None else (*row[:last], number, *row[last + 1 :])
         if not number:
             yield from self._unmatched
+
+
+async def _rows(routine: RoutineCall, arguments: Row, run: Run) -> Sequence[Any]:
+    found = await await_routine(routine, arguments, run)
+    return found or () if routine.routine.returns_set else (found,)
 
 
 def _size(value: object) -> int:

@@ -7,6 +7,7 @@ from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.execute.plpgsql import body as plpgsql
 from dsdb.sql.execute.routines.frame import Frame
+from dsdb.sql.execute.routines.sql_bodies import SqlBody, check_sql
 from dsdb.sql.execute.services import Execution
 from dsdb.storage.datum import Datum
 
@@ -27,6 +28,7 @@ class Language(NamedTuple):
 
 LANGUAGES: dict[str, Language] = {
     "plpgsql": Language(plpgsql.check, plpgsql.PlpgsqlBody),
+    "sql": Language(check_sql, SqlBody),
 }
 
 

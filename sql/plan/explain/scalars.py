@@ -8,12 +8,12 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant_of, is_constant, type_of
+from dsdb.sql.bind.bound import call_of, constant_of, is_constant, routine_of, type_of
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Printed, Style
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.names import quoted_text
+from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.plan.operators import Subplan, SubplanKind, subplan_of, subplans_in
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
@@ -55,6 +55,8 @@ class ScalarPrinter(ExpressionPrinter):
             return self._parameter(node)
         if (subplan := subplan_of(node)) is not None:
             return Printed(self._subplan(subplan, node.expressions))
+        if (called := routine_of(node)) is not None:
+            return Printed(f"{quoted_name(called.routine.name)}({self.listed(node.expressions)})")
         if (key := call_of(node)) is not None:
             return Printed(self._bound_call(node, OVERLOADS[key].name, reads_catalog=OVERLOADS[key].reads_catalog))
         return self._plain(node) or super()._printed(node)

@@ -42,7 +42,7 @@ def plan_tree(query: WholeQuery, options: Options) -> Tree:
     planning = Planning([query.tree], query.sources, options, plan_query)
     planning.types.update({name: column.type for name, column in zip(planning.names_of(query.tree), query.columns)} | planning.types)
     root = plan_query(query.tree, planning.scope(), Request(), query.columns)
-    return Tree(with_snapshot(root, query) if planning.write_count else root, tuple(planning.statistics.values()))
+    return Tree(with_snapshot(root, query) if planning.write_count or query.effects.routines else root, tuple(planning.statistics.values()))
 
 
 def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:

@@ -39,7 +39,10 @@ def plan_write(node: exp.Expr, source: Operator, scope: Scope) -> Operator:
 
 
 def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
-    """Put the plan of a statement under a `Snapshot` if it may read a table after it has written to it."""
+    """Put the plan of a statement under a `Snapshot` if it may read a table after it has written to it.
+
+    A user's function may read any table, and a volatile one may write to any.
+    """
     ids = {source.input_name: source.table.table_id for source in query.sources}
 
     def reads(tree: exp.Expr, table_id: int) -> int:
@@ -50,6 +53,10 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
         before, table_id = node if isinstance(node.this, exp.Values) else node.this, write_of(node).table.table_id
         return reads(query.tree, table_id) == reads(before, table_id)
 
-    if all(map(is_safe, query.tree.find_all(exp.Merge))):
+    effects = query.effects
+    volatilities = {call.routine.volatility for call in effects.routines}
+    has_reads = "s" in volatilities or "i" in volatilities
+    meets_routines = (has_reads and effects.writes) or ("v" in volatilities and (has_reads or bool(effects.reads)))
+    if not meets_routines and all(map(is_safe, query.tree.find_all(exp.Merge))):
         return root
     return Snapshot(columns=root.columns, estimate=root.estimate, source=root)

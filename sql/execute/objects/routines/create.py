@@ -26,6 +26,7 @@ from dsdb.sql.errors.definitions import DuplicateFunctionError, InvalidFunctionD
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.new_place import names_for_new
 from dsdb.sql.execute.result import Notice, Result
+from dsdb.sql.execute.routines.languages import check_body
 from dsdb.sql.execute.services import BlockNeededError, Execution
 from dsdb.sql.execute.session_state import SessionState, changeable_setting
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions
@@ -53,7 +54,7 @@ class CreateRoutinePlan(DdlPlan):
         routine = execution.catalog.routine_by_id(self._routine_id)
         assert routine is not None, "just created"
         if routine.is_standard_body or execution.session.settings["check_function_bodies"] == "on":
-            pass  # check_body
+            await check_body(routine, execution)
         return result
 
     async def _create(self, editor: CatalogEditor) -> tuple[Notice, ...]:

@@ -1,0 +1,110 @@
+"""Reads the name and the arguments of a parsed call: by position, by name, and after VARIADIC.
+
+make_interval(days => 2)   ─▶   make_interval(0, 0, 0, 2, 0, 0, 0)       for built-in functions, which take arguments by position only
+"""
+
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import Marks
+from dsdb.sql.bind.routines.built_in_names import ARGUMENT_NAMES
+from dsdb.sql.bind.scalars.binder import Binder, rule
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.functions import BY_NAME
+from dsdb.sql.parse.parser import parse_expression, position_of
+
+_BOUND = "bound"
+
+
+class WrittenCall(NamedTuple):
+    """A parsed call.  parts: its dotted name; names: of the last arguments; is_variadic: the last argument follows VARIADIC."""
+
+    node: exp.Expr
+    parts: tuple[str, ...]
+    arguments: tuple[exp.Expr, ...]
+    names: tuple[str, ...]
+    is_variadic: bool
+
+    @property
+    def position(self) -> int | None:
+        """Its position in the text."""
+        return position_of(self.node)
+
+    @property
+    def unnamed(self) -> int:
+        """The number of arguments that are given by position."""
+        return len(self.arguments) - len(self.names)
+
+
+def call_in(node: exp.Expr) -> exp.Expr | None:
+    """Return the call that a node is, with or without a schema; None if it is no call."""
+    if isinstance(node, exp.Dot) and all(isinstance(part, exp.Dot | exp.Identifier) for part in node.this.walk()):
+        node = node.expression
+    return node if isinstance(node, exp.Anonymous) else None
+
+
+def dotted_name(call: exp.Expr) -> tuple[str, ...]:
+    """Return the name of a call, with the schema that the node above it has."""
+    above = call.parent
+    if isinstance(above, exp.Dot) and call.arg_key == "expression":
+        return (*[part.name for part in above.this.find_all(exp.Identifier, bfs=False)], call.name)
+    if isinstance(above, exp.Table):
+        return (*filter(None, (above.catalog, above.db)), call.name)
+    return (call.name,)
+
+
+def written_call(node: exp.Expr) -> WrittenCall:
+    """Read the name and the arguments of a call.  Raises SqlSyntaxError."""
+    arguments, names, is_variadic = list[exp.Expr](), list[str](), False
+    for argument in node.expressions:
+        if is_variadic:
+            raise SqlSyntaxError(
+                'syntax error at or near ","', hint="VARIADIC stands before the last argument.", position=position_of(node)
+            )
+        if isinstance(argument, exp.Kwarg):
+            if argument.name in names:
+                raise SqlSyntaxError(f'argument name "{argument.name}" used more than once', position=position_of(argument))
+            names.append(argument.name)
+            argument = argument.expression
+        elif names:
+            raise SqlSyntaxError("positional argument cannot follow named argument", position=position_of(argument))
+        is_variadic = isinstance(argument, exp.Variadic)
+        arguments.append(argument.this if is_variadic else argument)
+    return WrittenCall(node, dotted_name(node), tuple(arguments), tuple(names), is_variadic)
+
+
+def by_position(call: WrittenCall) -> list[exp.Expr] | None:
+    """Return the arguments for a built-in function in their order, with the defaults that it needs; None if it lacks one of the names."""
+    arguments = [*call.arguments[:-1], exp.Variadic(this=call.arguments[-1].copy())] if call.is_variadic else list(call.arguments)
+    function = call.parts[-1]
+    named, arguments = dict(zip(call.names, arguments[call.unnamed :])), arguments[: call.unnamed]
+    for name, default in list(ARGUMENT_NAMES.get(function, {}).items())[call.unnamed :]:
+        if name in named:
+            arguments.append(named.pop(name))
+        elif default is not None and (named or (function in BY_NAME and not any(each.takes(len(arguments)) for each in BY_NAME[function]))):
+            arguments.append(_without_positions(parse_expression(default)))
+        else:
+            break
+    return None if named else arguments
+
+
+def _without_positions(tree: exp.Expr) -> exp.Expr:
+    for node in tree.walk():
+        node._meta = None
+    return tree
+
+
+def standing_for(bound: exp.Expr) -> exp.Expr:
+    """Return a parsed node that is bound as a copy of a bound one."""
+    node = exp.Placeholder()
+    node._meta = Marks({_BOUND: bound})
+    return node
+
+
+@rule(exp.Placeholder)
+def _bind_placeholder(node: exp.Expr, _: Binder) -> exp.Expr:
+    if _BOUND not in node.meta:
+        raise FeatureNotSupportedError(f"the expression {node.sql(dialect='postgres')} is not supported", position=position_of(node))
+    bound: exp.Expr = node.meta[_BOUND].copy()
+    return bound

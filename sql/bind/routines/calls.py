@@ -1,0 +1,177 @@
+"""Binds a call that may mean a user's routine: finds the routine, and gives it a value for each input.
+
+    f(1, c => 'x')     ─▶   RoutineCall(f(a bigint, b int = 7, c date)),   1::bigint, 7, 'x'::date
+
+Invariants:
+- A name that no user's routine has in the search path costs one look-up for each schema, which the plan then depends on.
+- A call in a stored text means the same function in every session: a user's by its id, else the built-in one.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import call, type_of
+from dsdb.sql.bind.routines.arguments import WrittenCall, by_position, call_in, dotted_name, standing_for, written_call
+from dsdb.sql.bind.routines.built_in_names import ARGUMENT_NAMES
+from dsdb.sql.bind.routines.polymorphism import choice_for, is_polymorphic, item_type
+from dsdb.sql.bind.routines.resolution import Candidate, call_text, choose_candidate, no_such_routine, parameters
+from dsdb.sql.bind.scalars.arrays import array_of_items
+from dsdb.sql.bind.scalars.binder import BindContext, Binder
+from dsdb.sql.bind.scalars.coerce import coerce, is_text_list
+from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.bind.stored.reading import default_tree
+from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.catalog.pg_catalog import PG_CATALOG
+from dsdb.sql.catalog.roles import Right
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidSchemaNameError, SqlError, WrongObjectTypeError
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.sessions.routines import routine_key
+from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
+from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, TypeName, array_of
+
+
+class Resolved(NamedTuple):
+    """A call of a user's routine, with a bound value for each of its inputs."""
+
+    call: RoutineCall
+    arguments: list[exp.Expr]
+
+
+def resolve_call(node: exp.Expr, binder: Binder, *, is_procedure: bool = False) -> Resolved:
+    """Resolve a parsed call, with or without a schema, that only a user's routine can match.  Raises SqlErrors."""
+    written = written_call(call_in(node) or node)
+    resolved = _resolve(written, routines_for(written.node, binder.context), binder, has_built_in=False, is_procedure=is_procedure)
+    assert isinstance(resolved, Resolved), "no built-in function was among the candidates"
+    return resolved
+
+
+def written_outputs(node: exp.Expr, procedure: RoutineDescriptor) -> list[exp.Expr | None]:
+    """Return the parsed argument that the call of a procedure has for each output; None where it has none."""
+    written = written_call(call_in(node) or node)
+    by_place, by_name = (
+        dict(enumerate(written.arguments[: written.unnamed])),
+        dict(zip(written.names, written.arguments[written.unnamed :])),
+    )
+    return [by_place.get(at, by_name.get(each.name)) for at, each in enumerate(procedure.arguments) if each.is_output]
+
+
+def routines_for(node: exp.Expr, context: BindContext) -> Sequence[RoutineDescriptor]:
+    """Return the users' routines that a call may mean.  Raises InvalidSchemaNameError."""
+    names, parts = context.names, dotted_name(node)
+    if names is None or (node._meta and IS_BUILT_IN in node._meta):
+        return ()
+    if len(parts) > 1 and not context.has_schema(parts[-2]):
+        raise InvalidSchemaNameError(f'schema "{parts[-2]}" does not exist', position=position_of(node.parent))
+    return names.routines(parts)
+
+
+def may_return_set(node: exp.Expr, context: BindContext) -> bool:
+    """Tell whether a parsed node may call a user's function that returns a set.  Raises InvalidSchemaNameError."""
+    return isinstance(node, exp.Anonymous) and any(each.returns_set for each in routines_for(node, context))
+
+
+def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str], bool]) -> Resolved | list[exp.Expr]:
+    """Resolve the call of a function.  For a built-in one, return its parsed arguments by position.  Raises SqlErrors."""
+    routines, parts = routines_for(node, binder.context), dotted_name(node)
+    is_plain = len(parts) == 1 or parts[-2] == PG_CATALOG or parts == ("information_schema", "_pg_expandarray")
+    has_names = node.name in ARGUMENT_NAMES or any(isinstance(each, exp.Kwarg) for each in node.expressions)
+    if is_plain and not routines and not has_names:
+        return list(node.expressions)
+    modified = next((each for each in node.expressions if isinstance(each, exp.Distinct | exp.Order | exp.Star)), None)
+    has_built_in = is_plain and is_built_in(parts[-1])
+    if modified is not None and has_built_in:
+        return list(node.expressions)
+    written = written_call(node)
+    if modified is not None:
+        words = f"{parts[-1]}(*)" if isinstance(modified, exp.Star) else "ORDER BY" if isinstance(modified, exp.Order) else "DISTINCT"
+        raise WrongObjectTypeError(f"{words} specified, but {parts[-1]} is not an aggregate function", position=written.position)
+    return _resolve(written, routines, binder, has_built_in=has_built_in, is_procedure=False)
+
+
+def _resolve(
+    written: WrittenCall, routines: Sequence[RoutineDescriptor], binder: Binder, *, has_built_in: bool, is_procedure: bool
+) -> Resolved | list[exp.Expr]:
+    names, kind = binder.context.names, "procedure" if is_procedure else "function"
+    if has_built_in and not routines and (arguments := by_position(written)) is not None:
+        return arguments
+    bound = list(map(binder.bind, written.arguments))
+    given = list(map(type_of, bound))
+    if names is None:
+        raise no_such_routine(written, given, kind)
+    try:
+        chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
+    except SqlError:
+        # A client's list of texts may stand for an array of any type, as a text does for any value.
+        given = [UNKNOWN if is_text_list(each) else type_of(each) for each in bound]
+        if given == list(map(type_of, bound)):
+            raise
+        chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
+    if chosen.routine is None:
+        # Binding an argument with calls again would double the work at each level.
+        kept = [standing_for(value) if node.find(exp.Anonymous, exp.Query) else node for node, value in zip(written.arguments, bound)]
+        if (arguments := by_position(written._replace(arguments=tuple(kept)))) is None:
+            raise no_such_routine(written, given, kind)
+        return arguments
+    if chosen.routine.is_procedure is not is_procedure:
+        hint = "To call a function, use SELECT." if is_procedure else "To call a procedure, use CALL."
+        message = f"{call_text(written, given)} is {'not ' if is_procedure else ''}a procedure"
+        raise WrongObjectTypeError(message, hint=hint, position=written.position)
+    if (access := binder.context.access) is not None:
+        if len(written.parts) > 1:
+            access.check_schema(chosen.routine)
+        # As in PostgreSQL, a definition needs no right: who uses it does.
+        if current_notes() is None:
+            access.check_reached(chosen.routine, Right.EXECUTE)
+    if chosen.routine.result == TRIGGER:
+        raise FeatureNotSupportedError("trigger functions can only be called as triggers")
+    binder.context.called.append(chosen.routine)
+    return _fitted(chosen.routine, chosen, bound, binder)
+
+
+def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[exp.Expr], binder: Binder) -> Resolved:
+    """Add the defaults, decide the polymorphic types, and convert the arguments."""
+    wanted = parameters(routine)
+    omitted = [at for at in range(len(wanted)) if at not in chosen.places]
+    values = [*bound, *[_default(wanted[at].default, binder) for at in omitted]]
+    choice = choice_for([*chosen.types, *[wanted[at].type for at in omitted]], list(map(type_of, values)))
+    if choice is None:
+        raise DatatypeMismatchError("arguments declared with polymorphic types are not all alike")
+    arguments = []
+    for at, parameter in enumerate(wanted):
+        if not parameter.is_input:
+            continue
+        own = [value for place, value in zip((*chosen.places, *omitted), values) if place == at]
+        if chosen.is_expanded and at == len(wanted) - 1:
+            item = choice.actual(item_type(parameter.type))
+            own = [coerce(array_of_items([_converted(each, item) for each in own], None, lambda each: each), array_of(item))]
+        arguments.append(_converted(own[0], choice.actual(parameter.type)))
+    inputs = iter(arguments)
+    # A parameter of the type `record` has the fields of its value.
+    types = [(next(inputs) if each.is_input else None, choice.actual(each.type)) for each in routine.arguments]
+    actual = tuple([type_of(value) if value is not None and type_ == RECORD else type_ for value, type_ in types])
+    return Resolved(RoutineCall(routine, actual, choice.actual(routine.result)), arguments)
+
+
+def _converted(value: exp.Expr, type_: SqlType) -> exp.Expr:
+    assert not is_polymorphic(type_), type_
+    return value if type_ == RECORD and type_of(value).name is TypeName.RECORD else coerce(value, type_, CastContext.ASSIGNMENT)
+
+
+def _default(text: str | None, binder: Binder) -> exp.Expr:
+    assert text is not None, "the candidate has a default for each omitted argument"
+    assert binder.context.names is not None, "they have found the routine"
+    return binder.bind(default_tree(text, binder.context.names))
+
+
+def call_node(resolved: Resolved, position: int | None, *, is_set: bool = False) -> exp.Expr:
+    """Make the node that the row executor awaits.  is_set: it is a set-returning call, with one value if the function returns no set."""
+    routine = resolved.call.routine
+    # The id makes calls of different routines unequal, and keeps their names apart from those of built-in functions.
+    node = exp.Anonymous(this=f"{routine.name}#{routine.routine_id}", expressions=resolved.arguments)
+    call(node, routine_key(routine.volatility, is_set=is_set), resolved.call.result, nullable=True, routine=resolved.call, origin=object())
+    if position is not None:
+        node.meta["start"] = position - 1
+    return node

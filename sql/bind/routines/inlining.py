@@ -1,0 +1,187 @@
+"""Decides how the call of a user's function runs, and binds a simple body in SQL in the place of its call, so that the engine can run it.
+
+    gross(price)  AS 'SELECT $1 * 1.19'                              ─▶  price * 1.19
+    the same, STRICT, AS 'SELECT coalesce($1, 0)'                    ─▶  CASE WHEN price IS NULL THEN NULL ELSE coalesce(price, 0) END
+    FROM of_shop(7)  STABLE AS 'SELECT * FROM sale WHERE shop = $1'  ─▶  FROM (SELECT * FROM sale WHERE shop = 7)
+
+Invariants:
+- An argument with an effect, a sub-query or an aggregate is evaluated as often as the call would evaluate it.
+- A body that cannot be bound is not inlined.  So its error comes only if the function is called.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from functools import lru_cache
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import Marks, balanced, call_of, constant, mark, nullable_of, type_of
+from dsdb.sql.bind.rewriting import is_effect, is_volatile
+from dsdb.sql.bind.routines.arguments import standing_for
+from dsdb.sql.bind.routines.bodies import input_named, result_form
+from dsdb.sql.bind.routines.calls import Resolved, call_node
+from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn
+from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
+from dsdb.sql.bind.scalars.overloads import is_null_with
+from dsdb.sql.bind.scalars.row_values import field_of
+from dsdb.sql.bind.scalars.variables import VARIABLE
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.errors import SqlError, UndefinedColumnError, UndefinedParameterError
+from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.parse.parser import parse_general
+from dsdb.sql.parse.writes.parts import writes_in
+from dsdb.sql.types.sql_type import BOOL, TEXT, VOID, SqlType
+
+DEPTH_MAX = 8
+"""Inlined calls within each other."""
+CALLS_MAX = 200
+"""Inlined calls within one call of the statement."""
+COPIED_NODES_MAX = 500
+"""Nodes in the further copies of an argument that a body uses several times."""
+BODY_CHARS_MAX = 10_000
+
+
+class _Inlined:
+    """The calls that are being inlined.  ids: of their functions, each within the one before; count: of all since the first."""
+
+    def __init__(self) -> None:
+        self.ids: list[int] = []
+        self.count = 0
+
+
+_inlined: ContextVar[_Inlined | None] = ContextVar("inlined calls", default=None)
+
+
+class _NoColumns:
+    """Implements `Scope` for a body, which cannot see the columns around its call."""
+
+    def resolve(self, parts: tuple[str, ...], position: int | None) -> ScopeColumn:
+        raise UndefinedColumnError(f'column "{".".join(parts)}" does not exist')
+
+    def row_of(self, parts: tuple[str, ...]) -> None:
+        return None
+
+
+def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) -> exp.Expr:
+    """Bind a resolved call in an expression: as its body if that is a simple expression, else as a node that is awaited."""
+    routine = resolved.call.routine
+    query = None if routine.returns_set else simple_query(routine)
+    if isinstance(query, exp.Select) and _is_expression(query) and resolved.call.result != VOID:
+        with suppress(SqlError), inlining(routine):
+            if (value := _bound_expression(query.expressions[0].unalias(), resolved, binder)) is not None:
+                return value
+    return call_node(resolved, position, is_set=routine.returns_set)
+
+
+def simple_query(routine: RoutineDescriptor) -> exp.Expr | None:
+    """Return the parsed body of a function that may be inlined here, which the caller must not change; None for other functions."""
+    if routine.language != "sql" or routine.is_security_definer or routine.settings or len(routine.body) > BODY_CHARS_MAX:
+        return None
+    around = _inlined.get()
+    if around is not None and (routine.routine_id in around.ids or len(around.ids) >= DEPTH_MAX or around.count >= CALLS_MAX):
+        return None
+    return _only_query(routine.body)
+
+
+@lru_cache(1_024)
+def _only_query(body: str) -> exp.Expr | None:
+    try:
+        statements = parse_general(body)
+    except SqlError:
+        return None
+    tree = statements[0].tree if len(statements) == 1 and statements[0].as_of is None else None
+    if not isinstance(tree, exp.Query | exp.Values) or writes_in(tree) or tree.find(exp.Lock):
+        return None
+    for node in tree.walk():
+        if node._meta:
+            node._meta.pop("start", None)  # it is a position in another text
+    return tree
+
+
+@contextmanager
+def inlining(routine: RoutineDescriptor) -> Iterator[None]:
+    """Count a body while it is bound."""
+    around = _inlined.get() or _Inlined()
+    token = _inlined.set(around)
+    around.ids.append(routine.routine_id)
+    around.count += 1
+    try:
+        yield
+    finally:
+        around.ids.pop()
+        _inlined.reset(token)
+
+
+def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[int]]:
+    """Copy a parsed body with the bound arguments in it.  Also return how often it may use each.  Raises UndefinedParameterError."""
+    root, uses = exp.Paren(this=body.copy()), [0] * len(resolved.arguments)
+    types = [type_ for each, type_ in zip(resolved.call.routine.arguments, resolved.call.types) if each.is_input]
+    for node in list(root.find_all(exp.Column, exp.Parameter)):
+        name = [part.name for part in node.parts] if isinstance(node, exp.Column) else [f"${node.name}"]
+        found = None if name[-1] == "*" else input_named(resolved.call, name)
+        if found is None and isinstance(node, exp.Parameter):
+            raise UndefinedParameterError(f"there is no parameter {name[0]}")
+        if found is None:
+            continue
+        uses[found.place] += 1
+        value = of_type(resolved.arguments[found.place].copy(), types[found.place])
+        value = value if found.field is None else field_of(value, found.field)
+        if isinstance(node, exp.Parameter):
+            node.replace(standing_for(value))
+        else:
+            node._meta = Marks({VARIABLE: (value, "use_column")})
+    return root.this.pop(), uses
+
+
+def of_type(value: exp.Expr, type_: SqlType) -> exp.Expr:
+    """Give a converted value the name of its type too.  A DECIMAL keeps its precision, which lets the engine compute with it."""
+    return value if type_of(value).name is type_.name else cast(value, type_, explicit=False)
+
+
+def _is_expression(query: exp.Select) -> bool:
+    has_clauses = any(value for name, value in query.args.items() if name != "expressions")
+    return not has_clauses and len(query.expressions) == 1 and query.expressions[0].find(exp.Query, exp.Window) is None
+
+
+def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> exp.Expr | None:
+    """Bind a body that is one expression; None if it would differ from a call.  Raises SqlErrors."""
+    called, arguments = resolved
+    tree, uses = with_arguments(body, resolved)
+    if not all(map(_may_copy, arguments, uses)):
+        return None
+    value = Binder(_NoColumns(), binder.context.within("the body of a function")).bind(tree)
+    value = coerce(value, TEXT) if is_unknown(value) else value
+    if result_form(called, [type_of(value)]).is_row:
+        return None
+    if called.routine.volatility != "v" and _count_volatile([value]) > _count_volatile(arguments):
+        return None
+    value = of_type(coerce(value, called.result, CastContext.ASSIGNMENT), called.result)
+    tested = [(each, count) for each, count in zip(arguments, uses) if called.routine.is_strict and nullable_of(each)]
+    # A part of the body may fail, or have an effect, before the NULL of another part decides.
+    if not tested or (all(is_null_with(value, each.__eq__) for each, _ in tested) and not any(map(is_effect, value.walk()))):
+        return value
+    if not all(_may_copy(each, count + 1) for each, count in tested):
+        return None
+    is_null = balanced(exp.Or, [mark(exp.Is(this=each.copy(), expression=exp.Null()), BOOL, nullable=False) for each, _ in tested])
+    return mark(exp.Case(ifs=[exp.If(this=is_null, true=constant(None, type_of(value)))], default=value), type_of(value))
+
+
+def _count_volatile(values: Sequence[exp.Expr]) -> int:
+    return sum(is_volatile(node) for value in values for node in value.walk())
+
+
+def _may_copy(argument: exp.Expr, uses: int) -> bool:
+    """Tell whether a bound argument can stand so often in a body."""
+    nodes = list(argument.walk())
+    if uses == 1:
+        return True
+    if uses == 0 and any((key := call_of(node)) is not None and OVERLOADS[key].kind is not FunctionKind.SCALAR for node in nodes):
+        return False
+    return is_plain(argument) and (uses - 1) * len(nodes) <= COPIED_NODES_MAX
+
+
+def is_plain(argument: exp.Expr) -> bool:
+    """Tell whether evaluating an argument again costs little, and gives the same value."""
+    return not any(isinstance(node, exp.Query) or is_effect(node) or is_volatile(node) for node in argument.walk())

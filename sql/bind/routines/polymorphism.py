@@ -1,0 +1,83 @@
+"""Decides what the polymorphic types of a signature stand for in one call.
+
+    f(anyarray, anyelement)              all items and values have one type, without a cast
+    f(anycompatible, anycompatible)      the values are cast to their common type
+
+The two families are independent of each other.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from dsdb.sql.bind.scalars.coerce import common_type
+from dsdb.sql.errors import DatatypeMismatchError, UndefinedObjectError
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName, array_of
+
+_SIMPLE = frozenset({TypeName.ANYELEMENT, TypeName.ANYARRAY, TypeName.ANYNONARRAY, TypeName.ANYENUM})
+_COMPATIBLE = frozenset({TypeName.ANYCOMPATIBLE, TypeName.ANYCOMPATIBLEARRAY, TypeName.ANYCOMPATIBLENONARRAY})
+_ARRAYS = frozenset({TypeName.ANYARRAY, TypeName.ANYCOMPATIBLEARRAY})
+_NO_ARRAYS = frozenset({TypeName.ANYNONARRAY, TypeName.ANYCOMPATIBLENONARRAY})
+_ITEMS = {TypeName.ANYARRAY: SqlType(TypeName.ANYELEMENT), TypeName.ANYCOMPATIBLEARRAY: SqlType(TypeName.ANYCOMPATIBLE)}
+
+
+def is_polymorphic(type_: SqlType) -> bool:
+    """Tell whether each call decides a type."""
+    return type_.name in _SIMPLE or type_.name in _COMPATIBLE
+
+
+def item_type(array: SqlType) -> SqlType:
+    """Return the type of the items of a VARIADIC argument."""
+    return array.element or _ITEMS.get(array.name, array)
+
+
+def identity(type_: SqlType) -> tuple[object, ...]:
+    """Return a value that is equal for the same type with any length, precision or domain."""
+    named = type_.labels or type_.fields
+    return type_.name, type_.element and identity(type_.element), 0 if named is None else named.type_id
+
+
+class Choice(NamedTuple):
+    """The type of the single values of each family; None if no argument decides it."""
+
+    simple: SqlType | None
+    compatible: SqlType | None
+
+    def actual(self, declared: SqlType) -> SqlType:
+        """Return the type that a declared one stands for.  Raises DatatypeMismatchError, UndefinedObjectError."""
+        if declared.fields is not None and not declared.fields.type_id:
+            return SqlType(
+                TypeName.RECORD, fields=type(declared.fields)(declared.fields.names, tuple(map(self.actual, declared.fields.types)))
+            )
+        if not is_polymorphic(declared):
+            return declared
+        found = self.simple if declared.name in _SIMPLE else self.compatible
+        if found is None:
+            raise DatatypeMismatchError("could not determine polymorphic type because input has type unknown")
+        if declared.name in _ARRAYS and found.is_array:
+            raise UndefinedObjectError(f"could not find array type for data type {found}")
+        if declared.name in _NO_ARRAYS and found.is_array:
+            raise DatatypeMismatchError(f"type matched to {declared} is an array type: {found}")
+        if declared.name is TypeName.ANYENUM and found.labels is None:
+            raise DatatypeMismatchError(f"type matched to anyenum is not an enum type: {found}")
+        return array_of(found) if declared.name in _ARRAYS else found
+
+
+def choice_for(declared: Sequence[SqlType], given: Sequence[SqlType]) -> Choice | None:
+    """Return what the polymorphic ones of some types stand for; None if the given types do not agree with them."""
+    simple, compatible = list[SqlType](), list[SqlType]()
+    for wanted, type_ in zip(declared, given):
+        if not is_polymorphic(wanted) or type_ == UNKNOWN:
+            continue
+        item = type_.element if wanted.name in _ARRAYS else type_
+        if item is None:
+            return None
+        (simple if wanted.name in _SIMPLE else compatible).append(item if item.fields is not None else item.plain)
+    names = {wanted.name for wanted in declared}
+    try:
+        choice = Choice(simple[0] if simple else None, None if names.isdisjoint(_COMPATIBLE) else common_type(compatible).plain)
+    except DatatypeMismatchError:
+        return None
+    if len(set(map(identity, simple))) > 1 or (TypeName.ANYENUM in names and (choice.simple is None or choice.simple.labels is None)):
+        return None
+    of_single = ((TypeName.ANYNONARRAY, choice.simple), (TypeName.ANYCOMPATIBLENONARRAY, choice.compatible))
+    return None if any(name in names and found is not None and found.is_array for name, found in of_single) else choice
