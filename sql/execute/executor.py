@@ -44,6 +44,7 @@ from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.execute.prepared.execute import CALLS, check_columns, resolve_execute
 from dsdb.sql.execute.result import Parameter, Result, as_batches
+from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.execute.routines.procedure_run import ProcedureRun
 from dsdb.sql.execute.routines.runner import NestedStatements
 from dsdb.sql.execute.services import Execution, Plan, Services
@@ -89,7 +90,7 @@ class StatementExecutor:
         self._services = services
         self._planner = StatementPlanner()
         self._transactions = SessionTransactions(services, self._planner)
-        services.nested = NestedStatements(self._planner)
+        services.nested, services.call_routine = NestedStatements(self._planner), call_routine
         services.run_alone = self._transactions.run_alone
         self.prepare = self._planner.prepare
         self.prepare_in_thread = self._planner.prepare_in_thread

@@ -234,6 +234,8 @@ class Services:
         """Runs the statement of a job.  The executor sets it."""
         self.nested: object = None
         """The `routines.frame.NestedRunner`.  The executor sets it."""
+        self.call_routine: Callable[..., Awaitable[Any]]
+        """`routines.invoke.call_routine`, for the operators, which its languages import.  The executor sets it."""
         self.bodies = SizedCache[Any](bytes_max=BODIES_BYTES_MAX, entries_max=BODIES_MAX)
         """Compiled routines (`routines.invoke`)."""
         self.is_stopping = False

@@ -55,7 +55,7 @@ def parameters(routine: RoutineDescriptor) -> tuple[RoutineArgument, ...]:
 def choose_candidate(
     call: WrittenCall, given: Sequence[SqlType], routines: Sequence[RoutineDescriptor], names: Names, *, has_built_in: bool, kind: str
 ) -> Candidate:
-    """Choose the routine for arguments of some types.  kind: its word in messages.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
+    """Choose the routine for some types.  kind: its word in messages.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
     found = [each._replace(rank=_rank(routine, names)) for routine in routines if (each := _candidate(routine, call)) is not None]
     if has_built_in:
         rank = names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1

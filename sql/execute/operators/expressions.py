@@ -21,7 +21,6 @@ from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
-from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.plan.operators import Operator, Subplan, SubplanKind, subplan_of, subplans_in
@@ -130,7 +129,7 @@ async def await_routine(routine: RoutineCall, arguments: Sequence[Any], run: Run
     """Call a user's function."""
     if run.meter.spend(ROUTINE_COST):
         await run.pause()
-    return await call_routine(run.execution, routine, arguments)
+    return await run.execution.services.call_routine(run.execution, routine, arguments)
 
 
 def _connector(operands: Sequence[Awaited], *, decisive: bool) -> Awaited:

@@ -66,7 +66,7 @@ class _CompiledProjectSet:
         return self._source(run, take, wanted)
 
     def _values(self, arguments: Row, awaited: Mapping[int, Sequence[Any]], run: Run, wanted: int) -> Iterator[Row]:
-        """Yield the values of all calls for one row, in step.  arguments: those of one call after another; awaited: the values of users' functions."""
+        """Yield the values of all calls for one row, in step.  arguments: of all calls; awaited: the values of users' functions."""
         columns: list[Iterable[Any]] = []
         for at, (function, place) in enumerate(zip(self._functions, self._places)):
             given = arguments[place]
