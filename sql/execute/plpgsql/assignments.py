@@ -11,7 +11,7 @@ from dsdb.sql.execute.plpgsql.variables import check_assignable, converted, null
 from dsdb.sql.functions.arrays import with_slice
 from dsdb.sql.functions.json.editing import with_member
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.types.sql_type import INT, JSONB, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import INT, JSONB, UNKNOWN, SqlType, array_of
 
 
 class _Subscript(NamedTuple):
@@ -54,7 +54,7 @@ async def _with_part(run: Activation, type_: SqlType, old: Any, path: Sequence[s
     step, rest = path[0], path[1:]
     if isinstance(step, str):
         changed = await _with_field(run, type_, old, step, rest, new)
-    elif type_.name is TypeName.JSONB:
+    elif type_.base == JSONB:
         changed = await _with_member(run, old, path, new)
     elif type_.element is not None:
         changed = await _with_items(run, type_.element, old or (), step, rest, new)
@@ -92,7 +92,7 @@ async def _with_member(run: Activation, old: str | None, path: Sequence[str | _S
         if isinstance(step, str) or step.is_slice or step.lower is None:
             raise DatatypeMismatchError("jsonb subscript does not support slices or fields")
         type_, key = await step.lower.value(run)
-        if not type_.is_integer and not type_.is_text and type_.name is not TypeName.UNKNOWN:
+        if not type_.is_integer and not type_.is_text and type_ != UNKNOWN:
             raise DatatypeMismatchError(
                 f"subscript type {type_} is not supported", hint="jsonb subscript must be coercible to either integer or text."
             )

@@ -22,7 +22,7 @@ from dsdb.sql.execute.plpgsql.variables import opened
 from dsdb.sql.execute.routines.frame import Frame, TriggerEvent
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.plpgsql.statements import parse_program
-from dsdb.sql.types.sql_type import BOOL, INT, NAME, OID, RECORD, TEXT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import BOOL, INT, NAME, OID, RECORD, TEXT, TRIGGER, VOID, SqlType, array_of
 from dsdb.storage.datum import Datum
 
 VARIANTS_MAX = 8
@@ -61,7 +61,7 @@ def _compile(call: RoutineCall, binder: StatementBinder, *, is_validating: bool 
         unit.binder, unit.is_validating = binder, is_validating
         scope = Scope(unit, Level(routine.name)).with_name("found", unit.variable("found", BOOL))
         of_trigger = []
-        if call.result.name is TypeName.TRIGGER:
+        if call.result == TRIGGER:
             scope = scope.with_name("new", unit.variable("new", RECORD)).with_name("old", unit.variable("old", RECORD))
             for name, (type_, read) in _TRIGGER_VARIABLES.items():
                 if name in routine.body.lower():
@@ -96,7 +96,7 @@ def _with_arguments(scope: Scope) -> tuple[Scope, list[int]]:
             input_slots.append(variable.slot)
         if argument.is_output:
             unit.outputs.append(variable)
-    if call.result.name not in (TypeName.VOID, TypeName.TRIGGER):
+    if call.result not in (VOID, TRIGGER):
         _check_supported(call.result, "return")
     if _example_of(call.routine.result) != call.routine.result and not unit.outputs:
         scope = scope.with_name("$0", unit.variable("$0", call.result))
@@ -110,9 +110,8 @@ def _check_supported(type_: SqlType, verb: str) -> None:
 
 def _example_of(type_: SqlType) -> SqlType:
     """Return a type that may stand for a polymorphic one while a body is checked; any other type as it is."""
-    if type_.name in (TypeName.ANYARRAY, TypeName.ANYCOMPATIBLEARRAY):
-        return array_of(INT)
-    return INT if type_.name.name.startswith("ANY") else type_
+    name = type_.name.name
+    return type_ if not name.startswith("ANY") else array_of(INT) if name.endswith("ARRAY") and "NON" not in name else INT
 
 
 def _too_deep() -> SqlError:
@@ -121,7 +120,7 @@ def _too_deep() -> SqlError:
 
 async def check(routine: RoutineDescriptor, execution: Execution) -> None:
     """Check a new routine's syntax, the names of its variables, and its declared types.  Raises SqlErrors."""
-    if routine.result.name is TypeName.TRIGGER and routine.arguments:
+    if routine.result == TRIGGER and routine.arguments:
         hint = "The arguments of the trigger can be accessed through TG_NARGS and TG_ARGV instead."
         raise condition_error("invalid_function_definition", "trigger functions cannot have declared arguments", hint=hint)
     call = RoutineCall(routine, tuple([_example_of(argument.type) for argument in routine.arguments]), _example_of(routine.result))
@@ -198,13 +197,13 @@ class PlpgsqlBody:
 
     def _begin(self, run: Activation, input_slots: Sequence[int], arguments: Sequence[Datum]) -> None:
         call = self._call
-        if call.result.name is TypeName.TRIGGER:
+        if call.result == TRIGGER:
             raise FeatureNotSupportedError("trigger functions can only be called as triggers")
         for slot, value in zip(input_slots, arguments):
             run.types[slot], run.values[slot] = opened(run.types[slot], value)
         if call.routine.returns_set:
             run.result = SetRows()
-        elif call.result.name is TypeName.VOID:
+        elif call.result == VOID:
             run.result = ""
 
 

@@ -15,7 +15,7 @@ from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import INT, TypeName
+from dsdb.sql.types.sql_type import INT, REFCURSOR
 
 Opener = Callable[[Activation], Awaitable[str]]
 """Opens a cursor, and returns its name."""
@@ -26,7 +26,7 @@ def cursor_variable(name: syntax.Name, scope: Scope) -> Variable:
     variable, fields = scope.reference(name)
     if fields or variable.is_row:
         raise DatatypeMismatchError("cursor variable must be a simple variable", position=name.offset + 1)
-    if variable.type.name is not TypeName.REFCURSOR:
+    if variable.type.base != REFCURSOR:
         raise DatatypeMismatchError(f'variable "{variable.name}" must be of type cursor or refcursor', position=name.offset + 1)
     return variable
 

@@ -8,7 +8,7 @@ from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, Sql
 from dsdb.sql.execute.plpgsql.scopes import Scope
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
 
 _COLLATIONS = frozenset({"default", "C", "POSIX", "ucs_basic"})
 """Those that sort by code point, as dsdb does."""
@@ -17,7 +17,7 @@ _parsed_type = lru_cache(maxsize=256)(parse_type)
 
 def is_supported(type_: SqlType) -> bool:
     """Tell whether a variable can have a type: any but the pseudo-types other than `record`."""
-    return not type_.is_pseudo or (type_.element or type_).name is TypeName.RECORD
+    return not type_.is_pseudo or (type_.element or type_).is_row
 
 
 def declared_type(declaration: syntax.Variable, scope: Scope) -> SqlType:

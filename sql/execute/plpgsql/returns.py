@@ -10,7 +10,7 @@ from dsdb.sql.execute.plpgsql.scopes import Scope, Unit
 from dsdb.sql.execute.plpgsql.variables import converted, nulls_of, opened
 from dsdb.sql.execute.result import Result
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.types.sql_type import RECORD, SqlType, TypeName
+from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, VOID, SqlType
 
 
 def outputs_of(run: Activation, unit: Unit) -> Any:
@@ -22,7 +22,7 @@ def outputs_of(run: Activation, unit: Unit) -> Any:
 def has_implicit_result(unit: Unit) -> bool:
     """Tell whether RETURN takes no value."""
     routine = unit.call.routine
-    return routine.returns_set or routine.is_procedure or bool(unit.outputs) or unit.call.result.name is TypeName.VOID
+    return routine.returns_set or routine.is_procedure or bool(unit.outputs) or unit.call.result == VOID
 
 
 def compile_return(statement: syntax.Return, scope: Scope) -> Step:
@@ -35,14 +35,14 @@ def compile_return(statement: syntax.Return, scope: Scope) -> Step:
             raise _has_value(unit, statement.value.offset + 1)
         return _return_nothing
     expression, result = _value_of(statement, scope), unit.call.result
-    is_trigger, nowait = result.name is TypeName.TRIGGER, expression.nowait
+    is_trigger, nowait = result == TRIGGER, expression.nowait
 
     async def return_value(run: Activation) -> Jump:
         type_, value = nowait(run) or await expression.wait_value(run)
         if is_trigger:
             trigger = run.frame.trigger
             run.result = value if trigger is not None and type_ is trigger.row_type else await _trigger_row(run, type_, value)
-        elif result.name is not TypeName.RECORD:
+        elif not result.is_row:
             run.place = " while casting return value to function's return type"
             run.result = await converted(run, value, type_, result)
         else:
@@ -74,7 +74,7 @@ def _has_value(unit: Unit, position: int) -> Exception:
 
 def _check_structure(found: tuple[SqlType, ...], expected: tuple[SqlType, ...], message: str) -> None:
     for number, (given, wanted) in enumerate(zip(found, expected), start=1):
-        if given.plain != wanted.plain and given.name is not TypeName.UNKNOWN:
+        if given.plain != wanted.plain and given != UNKNOWN:
             if given.fields is None or wanted.fields is None:
                 detail = f"Returned type {given} does not match expected type {wanted} in column {number}."
                 raise DatatypeMismatchError(message, detail=detail)
@@ -85,7 +85,7 @@ def _check_structure(found: tuple[SqlType, ...], expected: tuple[SqlType, ...], 
 
 
 async def _returned_row(run: Activation, type_: SqlType, value: Any, result: SqlType, mismatch: str) -> Any:
-    if value is not None and type_.name is not TypeName.RECORD:
+    if value is not None and not type_.is_row:
         raise DatatypeMismatchError("cannot return non-composite value from function returning composite type")
     type_, value = opened(type_, value)
     if value is not None and type_.fields is not None and result.fields is not None and type_ != result:
@@ -96,7 +96,7 @@ async def _returned_row(run: Activation, type_: SqlType, value: Any, result: Sql
 async def _trigger_row(run: Activation, type_: SqlType, value: Any) -> Any:
     trigger = run.frame.trigger
     assert trigger is not None
-    if trigger.level != "ROW" and (value is None or type_.name is TypeName.RECORD):
+    if trigger.level != "ROW" and (value is None or type_.is_row):
         return None
     return await _returned_row(
         run, type_, value, trigger.row_type, "returned row structure does not match the structure of the triggering table"
@@ -119,7 +119,7 @@ def _return_next(statement: syntax.Return, scope: Scope) -> Step:
     async def return_next(run: Activation) -> None:
         if expression is None:
             row = outputs_of(run, unit)
-        elif result.name is not TypeName.RECORD:
+        elif not result.is_row:
             row = await expression.value_as(run, result)
         else:
             type_, value = await expression.value(run)

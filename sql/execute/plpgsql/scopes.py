@@ -15,7 +15,7 @@ from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.execute.plpgsql.activation import Jump
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
 
 
 class CursorQuery(NamedTuple):
@@ -40,7 +40,7 @@ class Variable(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_row(self) -> bool:
         """Whether it has fields."""
-        return self.type.name is TypeName.RECORD
+        return self.type.is_row
 
 
 class Reference(NamedTuple):
@@ -86,7 +86,7 @@ class Unit:
     def variable(self, name: str, type_: SqlType, **options: Any) -> Variable:
         """Return a variable in a new slot."""
         self.types.append(type_)
-        options.setdefault("is_flexible", type_.name is TypeName.RECORD and type_.fields is None)
+        options.setdefault("is_flexible", type_.is_row and type_.fields is None)
         return Variable(name=name, slot=len(self.types) - 1, type=type_, **options)
 
 

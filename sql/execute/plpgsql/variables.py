@@ -15,7 +15,7 @@ from dsdb.sql.execute.plpgsql.activation import SIZED, Activation, Typed
 from dsdb.sql.execute.plpgsql.scopes import Reference, Scope, Variable
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.types.record_format import described_row, self_describer
-from dsdb.sql.types.sql_type import RECORD, UNKNOWN, RowFields, SqlType, TypeName
+from dsdb.sql.types.sql_type import RECORD, UNKNOWN, RowFields, SqlType
 
 Reader = Callable[[Activation], Typed]
 Target = Callable[[Activation, SqlType, Any], Awaitable[None]]
@@ -55,7 +55,7 @@ def reader_of(reference: Reference) -> Reader:
 
 def opened(type_: SqlType, value: Any) -> Typed:
     """Return a value of the type `record` as a row with its own type, and any other value as it is."""
-    return described_row(value) if type_.name is TypeName.RECORD and type_.fields is None and value is not None else (type_, value)
+    return described_row(value) if type_.is_row and type_.fields is None and value is not None else (type_, value)
 
 
 async def converted(run: Activation, value: Any, source: SqlType, target: SqlType) -> Any:

@@ -44,7 +44,7 @@ def parse_raise(reader: Reader, place: Place) -> Raise:
             raise SqlSyntaxError(f"too {'many' if len(values) >= len(pieces) else 'few'} parameters specified for RAISE")
     elif reader.peek().key != "using":
         condition, (code, *_) = parse_condition(reader, allows_others=False)
-    options = []
+    options: list[Argument] = []
     while reader.take("," if options else "using"):
         option = reader.take_any(_OPTIONS)
         if option is None:
