@@ -19,6 +19,7 @@ import msgspec
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.routines.procedure_call import ProcedureCall
 from dsdb.sql.bind.scalars.session_formats import Formats, formats_of, in_formats, text_parser
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import BoundStatement, Declare, Explain, Prepare, PreparedStatement, bind_statement
@@ -94,7 +95,7 @@ from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSeq
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.parse.session.prepared import DeallocateStatement
-from dsdb.sql.parse.session.procedure_calls import CallStatement, DoStatement
+from dsdb.sql.parse.session.procedure_calls import DoStatement
 from dsdb.sql.parse.session.settings import DiscardStatement, SetStatement, ShowStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.tables.lock_statement import LockStatement
@@ -298,6 +299,8 @@ def _plan_statement(bound: BoundStatement, binder: StatementBinder, session: Ses
             return ExplainPlan(_plan_statement(bound.statement, binder, session), bound.options, bound.text)
         case Declare():
             return DeclarePlan(bound.options, _plan_statement(bound.query, binder, session), bound.text)
+        case ProcedureCall():
+            return CallPlan(bound)
         case Prepare():
             return PreparePlan(bound)
         case _:
@@ -310,8 +313,6 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
             return PLANNERS[type(command)](command, binder)
         case ChannelStatement():
             return ChannelPlan(command)
-        case CallStatement():
-            return CallPlan()
         case DoStatement():
             return DoPlan(command, binder)
         case SetConstraints():

@@ -160,11 +160,12 @@ Command: TypeAlias = (
     | AlterStatement
     | TableStatement
     | LockStatement
-    | CallStatement
     | DoStatement
 )
 """Statements that are typed values once they are parsed.  Their names are looked up when they run."""
-OwnStatement: TypeAlias = Command | TransactionStatement | ExplainStatement | PrepareStatement | ExecuteStatement | DeclareStatement
+OwnStatement: TypeAlias = (
+    Command | CallStatement | TransactionStatement | ExplainStatement | PrepareStatement | ExecuteStatement | DeclareStatement
+)
 
 
 class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):

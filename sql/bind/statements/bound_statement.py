@@ -3,6 +3,7 @@
     a query, or a change of rows     WholeQuery, with its `Effects`
     CREATE TABLE, CREATE INDEX       their definitions
     EXPLAIN, DECLARE, PREPARE        the statement within, bound or described
+    CALL                             the procedure and its arguments
     all others                       the `Command` that the parser gives
 
 Invariants:
@@ -20,6 +21,7 @@ from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTab
 from dsdb.sql.bind.definitions.indexes import CreateIndex, bind_create_index
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.routines.procedure_call import ProcedureCall, bind_procedure_call
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.statements.binder import StatementBinder
@@ -31,6 +33,7 @@ from dsdb.sql.parse.parser import Command, DeclareStatement, ExplainStatement, P
 from dsdb.sql.parse.session.cursors import CursorOptions
 from dsdb.sql.parse.session.explain_options import ExplainOptions
 from dsdb.sql.parse.session.prepared import ExecuteStatement
+from dsdb.sql.parse.session.procedure_calls import CallStatement
 from dsdb.sql.parse.transaction_statements import TransactionStatement
 from dsdb.sql.parse.writes.parts import WRITES, writes_in
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -68,7 +71,9 @@ class Declare(msgspec.Struct, frozen=True):
     text: str
 
 
-BoundStatement: TypeAlias = WholeQuery | CreateTable | CreateInvalidTable | CreateIndex | Explain | Declare | Prepare | Command
+BoundStatement: TypeAlias = (
+    WholeQuery | CreateTable | CreateInvalidTable | CreateIndex | Explain | Declare | Prepare | ProcedureCall | Command
+)
 
 
 def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> BoundStatement:
@@ -83,6 +88,8 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
             return Explain(bind_statement(tree.statement, binder), tree.options, tree.statement.text)
         case DeclareStatement():
             return Declare(bind_statement(tree.query, binder), tree.options, tree.query.text)
+        case CallStatement():
+            return bind_procedure_call(tree, binder)
         case PrepareStatement():
             count = max(tree.statement.parameters, len(tree.types))
             declared = [UNKNOWN if node is None else binder.type_named(node) for node in tree.types]
@@ -126,6 +133,13 @@ def describe_general(statement: ParsedStatement, binder: StatementBinder) -> Pre
         # Only this second pass knows the types of all parameters from its start.
         columns = (binder.bind_writing(statement) if writes_in(tree) else binder.bind_query(tree)).columns
     return PreparedStatement(statement=statement, types=tuple([TEXT if each == UNKNOWN else each for each in types]), columns=columns)
+
+
+def describe_call(statement: ParsedStatement, call: CallStatement, binder: StatementBinder) -> PreparedStatement:
+    """Describe a CALL.  Raises the errors of the statement."""
+    columns = bind_procedure_call(call, binder).columns
+    types = [TEXT if each == UNKNOWN else each for each in binder.parameter_types.types(statement.parameters)]
+    return PreparedStatement(statement=statement, types=tuple(types), columns=columns or None)
 
 
 def result_columns(statement: ParsedStatement, binder: StatementBinder) -> tuple[ResultColumn, ...] | None:

@@ -3,13 +3,14 @@
 import msgspec
 
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.bound_statement import PreparedStatement, describe_general
+from dsdb.sql.bind.statements.bound_statement import PreparedStatement, describe_call, describe_general
 from dsdb.sql.execute.copy.copy_from import copied_columns
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.parse.session.prepared import ExecuteStatement
+from dsdb.sql.parse.session.procedure_calls import CallStatement
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import TEXT
 
@@ -29,6 +30,8 @@ def describe_statement(statement: ParsedStatement, session: SessionState, binder
         return describe_general(statement, binder)
     if isinstance(tree, DeclareStatement):
         return msgspec.structs.replace(describe_statement(tree.query, session, binder), statement=statement, columns=None)
+    if isinstance(tree, CallStatement):
+        return describe_call(statement, tree, binder)
     if isinstance(tree, CopyStatement):
         return PreparedStatement(statement=statement, types=(), columns=copied_columns(tree, binder))
     return PreparedStatement(statement=statement, types=(), columns=_own_columns(statement, session))

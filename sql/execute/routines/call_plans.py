@@ -3,11 +3,13 @@
 Not here: the transactions of a procedure that commits (`procedure_run`).
 """
 
-from typing import Any
-
+from dsdb.sql.bind.routines.procedure_call import ProcedureCall
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.execute.operators.compiler import compile_operator
+from dsdb.sql.execute.operators.expressions import compile_awaited
+from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.execute.routines.languages import check_body, language_named
@@ -25,9 +27,15 @@ class CallPlan:
     is_writing = False
     is_reading = True
 
-    async def run(self, execution: Execution) -> Any:
+    def __init__(self, bound: ProcedureCall) -> None:
+        self._bound = bound
+        self._arguments = [compile_awaited(argument, (), compile_operator) for argument in bound.arguments]
+
+    async def run(self, execution: Execution) -> Result:
         """Call the procedure."""
-        raise FeatureNotSupportedError("CALL is not supported")
+        run, columns = begin_run(execution), self._bound.columns
+        outputs = await call_routine(execution, self._bound.call, [await argument((), run) for argument in self._arguments])
+        return Result("CALL", columns=columns, rows=[outputs or (None,) * len(columns)]) if columns else Result("CALL")
 
 
 class DoPlan:
