@@ -8,17 +8,20 @@ Invariants:
 - Statements share plans only if they have the same text and the same variables.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import TypeAlias
 
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.scalars.evaluate import Compiled
 from dsdb.sql.bind.scalars.variables import assignment_query, mark_variables
 from dsdb.sql.bind.statements.effects import catalog_change
+from dsdb.sql.execute.result import Parameter
 from dsdb.sql.parse.parser import ParsedStatement, parse_general
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Datum
 
 VariableName: TypeAlias = tuple[str, ...]
 """A dotted name as it is written: ("x",), ("new", "id"), ("rec", "*"), ("$1",)."""
@@ -27,11 +30,26 @@ ASSIGNMENTS_MAX = 1_024
 """Size of the cache of `assignment_to`."""
 
 
-class NestedStatement(msgspec.Struct, frozen=True):
+class KnownScalar(msgspec.Struct, frozen=True):
+    """The plan with which a statement was evaluated, and all that this depends on: the settings also stand for their session.
+
+    compute: None if it is no quick expression; values: returns the plan's parameters (`CachedPlan.values`).
+    """
+
+    settings: object
+    context: tuple[object, ...]
+    type: SqlType
+    compute: Compiled | None
+    values: Callable[[Sequence[Parameter], int, int], tuple[Datum, ...]]
+
+
+class NestedStatement(msgspec.Struct, eq=False):
     """A statement of a routine.  variables: the names whose values are its parameters, in their order."""
 
     parsed: ParsedStatement
     variables: tuple[VariableName, ...]
+    last_scalar: KnownScalar | None = None
+    """Spares the next evaluation the look-up in the cache of plans, which takes longer than most expressions."""
 
     @property
     def text(self) -> str:

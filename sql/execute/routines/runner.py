@@ -33,10 +33,11 @@ from dsdb.sql.execute.port_failures import finish_error, to_sql_error
 from dsdb.sql.execute.prepared.execute import CALLS, resolve_execute
 from dsdb.sql.execute.query.engine_runs import row_parts, table_of
 from dsdb.sql.execute.query.query_plan import QueryPlan
-from dsdb.sql.execute.result import Parameter, Result, as_batches, value_of_parameter
+from dsdb.sql.execute.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
 from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.execute.routines.frame import WORK_MAX, Frame, no_query
-from dsdb.sql.execute.routines.nested import NestedStatement
+from dsdb.sql.execute.routines.nested import KnownScalar, NestedStatement
+from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.routines.pauses import commits_with_catalog, leave_catalog, yield_now
 from dsdb.sql.execute.routines.subtransactions import InnerSavepoint
 from dsdb.sql.execute.services import BlockNeededError, Execution, Plan
@@ -50,12 +51,15 @@ from dsdb.sql.parse.transaction_statements import TransactionStatement
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.ports import Isolation, RowLockedError, StatementRetryError
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.sql.worker_thread import are_heavy, is_statement_heavy, mark_statement
 from dsdb.storage.datum import Datum
 
 STATEMENT_WORK = 25
 """The work of a statement, in turns of a loop."""
+INLINE_ITEMS_MAX = 20_000
+"""Items of the arrays of an expression that is evaluated on the event loop.  Printing them takes some 10 ms."""
+ITEMS_PER_WORK = 100
 
 _REPLAYED = (QueryPlan, ChannelPlan, CallPlan, DoPlan)
 """Plans whose only effects are writes of the transaction, recorded calls, and those of their own nested statements."""
@@ -70,20 +74,35 @@ class NestedStatements:
     def evaluate_nowait(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
         """See `Frame.evaluate_nowait`."""
         execution = frame.execution
-        session = execution.session
-        inputs, session.inputs = session.inputs, frame.inputs
+        session, catalog, known = execution.session, (execution.outermost or execution).catalog, statement.last_scalar
+        is_seeded = session.random_values is not None
+        context = (catalog.version, session.temporary.number, session.database, is_seeded, *map(type_of_parameter, parameters))
         try:
-            cached = self._planner.plan(session, statement.parsed, parameters, (execution.outermost or execution).catalog)
-            plan = cached.plan
-            if type(plan) is not QueryPlan or plan.scalar is None:
+            if known is None or known.settings is not session.settings or known.context != context:
+                known = statement.last_scalar = self._scalar(frame, statement, parameters, context)
+            if known.compute is None:
                 return None
-            values = cached.values(parameters, session.now, session.caller.number)
-            return None if are_heavy(values) else (plan.columns[0].type, plan.scalar((), values))
+            values = known.values(parameters, session.now, session.caller.number)
+            if are_heavy(values) and not _take_long_arrays(values, frame.nesting):
+                return None
+            return known.type, known.compute((), values)
         except SqlError as error:
             error.position = None
             raise
+
+    def _scalar(
+        self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], context: tuple[object, ...]
+    ) -> KnownScalar:
+        session = frame.execution.session
+        inputs, session.inputs = session.inputs, frame.inputs
+        try:
+            cached = self._planner.plan(session, statement.parsed, parameters, frame.execution.root.catalog)
         finally:
             session.inputs = inputs
+        plan = cached.plan
+        if type(plan) is not QueryPlan or plan.scalar is None:
+            return KnownScalar(session.settings, context, UNKNOWN, None, lambda *_: ())
+        return KnownScalar(session.settings, context, plan.columns[0].type, plan.scalar, cached.values)
 
     async def run(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int) -> Result:
         """See `Frame.run`."""
@@ -149,6 +168,15 @@ class NestedStatements:
         finally:
             session.inputs, session.next_runs = of_caller[:2]
             mark_statement(of_caller[2])
+
+
+def _take_long_arrays(values: Sequence[Datum], nesting: Nesting) -> bool:
+    """Tell whether the only heavy values are arrays of moderate length, and count their work.  A thread would slow loops over them."""
+    items = sum([len(value) for value in values if type(value) is tuple])
+    if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if type(value) is not tuple]):
+        return False
+    nesting.work += items // ITEMS_PER_WORK
+    return True
 
 
 async def _batches_of(found: pa.Table) -> AsyncIterator[pa.RecordBatch]:
