@@ -15,8 +15,8 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.scalars.evaluate import Compiled
 from dsdb.sql.bind.scalars.variables import assignment_query, mark_variables
+from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.execute.result import Parameter
 from dsdb.sql.parse.parser import ParsedStatement, parse_general
