@@ -1,34 +1,25 @@
-"""Changes owners: OWNER TO, REASSIGN OWNED and DROP OWNED.
+"""Owners of objects: who may become one, REASSIGN OWNED and DROP OWNED, and what keeps a role from being dropped.
 
 Invariants:
 - A role gives an object only to itself or to a role that it is a member of, so nobody gets objects against his will.
 """
 
-from collections.abc import Iterator
-from typing import TypeVar
-
-import msgspec
-
-from dsdb.sql.bind.statements.session import Session, names_of
+from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.grants.chains import supported
-from dsdb.sql.catalog.policies import PolicyDescriptor
-from dsdb.sql.catalog.rights import Access, Owned, has_only_root, role_ids
-from dsdb.sql.catalog.roles import OWNER_ID, Grant
-from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
+from dsdb.sql.catalog.rights import Access, has_only_root, role_ids
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.errors import InsufficientPrivilegeError, ObjectInUseError, UndefinedObjectError
-from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.objects.removal import Removal
+from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit, check_is_online
+from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject, Place
+from dsdb.sql.execute.objects.kinds.containers import Database
+from dsdb.sql.execute.objects.kinds.graph import ObjectGraph, place_of
+from dsdb.sql.execute.objects.removal import remove_objects
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import PRESENT_USER, role_id_of
-from dsdb.sql.execute.roles.type_owners import edited, give_types
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.roles.grant_statements import OwnedStatement
-from dsdb.sql.types.enum_labels import EnumLabels
-
-_OwnedT = TypeVar("_OwnedT", TableDescriptor, SequenceDescriptor, SchemaDescriptor, DatabaseDescriptor)
 
 
 def new_owner_id(name: str | None, editor: CatalogEditor, session: Session) -> int:
@@ -48,74 +39,23 @@ def new_owner_id(name: str | None, editor: CatalogEditor, session: Session) -> i
     return role_id
 
 
-def give(held: Owned, owner_id: int, editor: CatalogEditor) -> None:
-    """Change the owner of an object, and of the sequences of a table's columns."""
-    match held:
-        case TableDescriptor():
-            editor.replace_table(held, msgspec.structs.replace(_given(held, owner_id), version=held.version + 1))
-            for sequence in editor.catalog.sequences(held.database_id):
-                if sequence.owner_table_id == held.table_id:
-                    editor.replace_sequence(sequence, _given(sequence, owner_id))
-        case SequenceDescriptor():
-            editor.replace_sequence(held, _given(held, owner_id))
-        case SchemaDescriptor():
-            editor.replace_schema(held, _given(held, owner_id))
-        case DatabaseDescriptor():
-            editor.replace_database(held, _given(held, owner_id))
-
-
-def _given(held: _OwnedT, owner_id: int) -> _OwnedT:
-    """Return an object with another owner.  As in PostgreSQL, the old one keeps no right, even if it had one before it was the owner."""
-    if owner_id == held.owner_id:
-        return held
-    grants: dict[tuple[int, int, int], Grant] = {}
-    for grant in [grant for grant in held.grants if grant.role_id != held.owner_id]:
-        grantor_id = OWNER_ID if grant.grantor_id == held.owner_id else grant.grantor_id
-        place = (grant.column_id, grant.role_id, grantor_id)
-        known = grants.get(place, grant)
-        grants[place] = Grant(grant.role_id, grant.rights | known.rights, grant.grantable | known.grantable, grant.column_id, grantor_id)
-    return msgspec.structs.replace(held, owner_id=owner_id, grants=tuple([grants[place] for place in sorted(grants)]))
-
-
-def objects_of(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[TableDescriptor | SequenceDescriptor | SchemaDescriptor]:
-    """Yield all that has an owner in a database."""
-    yield from catalog.schemas(database.database_id)
-    yield from catalog.relations(database.database_id)
-
-
-def named_by(catalog: Catalog, role_id: int) -> list[str]:
-    """Return what keeps a role from being dropped: the objects that it owns or has rights on, as sentences."""
+def named_by(catalog: Catalog, role_id: int, session: Session) -> list[str]:
+    """Return what keeps a role from being dropped: the objects that it owns, has rights on or is named in, as sentences."""
     found: list[str] = []
     for database in catalog.databases():
-        found += [f"owner of type {labels} in database {database.name}" for labels in _types_of({role_id}, database)]
-        every: list[Owned] = [database, *objects_of(catalog, database)]
-        for held in every:
-            public = held.public_grants if isinstance(held, DatabaseDescriptor) else ()
-            if held.owner_id == role_id:
-                found.append(f"owner of {_described(held, database)}")
-            elif any(grant.role_id == role_id for grant in held.grants):
-                found.append(f"privileges for {_described(held, database)}")
-            if any(grant.role_id == role_id for grant in public):
-                found.append(f"privileges for schema {PUBLIC_SCHEMA} in database {database.name}")
-            policies = held.policies if isinstance(held, TableDescriptor) else ()
-            found += [f"target of policy {each.name} on {_described(held, database)}" for each in policies if role_id in each.role_ids]
+        place = Place(catalog, database, Names(catalog, database.database_id, database.name, (PUBLIC_SCHEMA,)), session)
+        for each in (Database(place, database), *ObjectGraph(place).objects):
+            if (relationship := _relationship(each, role_id)) is not None:
+                found.append(f"{relationship} {each.description}" + ("" if isinstance(each, Database) else f" in database {database.name}"))
     return found
 
 
-def _types_of(role_ids: set[int], database: DatabaseDescriptor) -> list[EnumLabels]:
-    return [labels for labels in database.types if database.owner_of_type(labels.type_id) in role_ids]
-
-
-def _described(held: Owned, database: DatabaseDescriptor) -> str:
-    match held:
-        case DatabaseDescriptor():
-            return f"database {held.name}"
-        case SchemaDescriptor():
-            return f"schema {held.name} in database {database.name}"
-        case SequenceDescriptor():
-            return f"sequence {held.name} in database {database.name}"
-        case _:
-            return f"{'table' if held.query is None else 'view'} {held.name} in database {database.name}"
+def _relationship(each: CatalogObject, role_id: int) -> str | None:
+    if each.owner_id == role_id and (each.is_owned_alone or each.schema_id is not None):
+        return "owner of"
+    if any(grant.role_id == role_id for grant in each.grants):
+        return "privileges for"
+    return "target of" if role_id in each.named_roles() else None
 
 
 def plan_owned(statement: OwnedStatement) -> DdlPlan:
@@ -128,22 +68,20 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
             access = Access(catalog, session.current_user)
             if not access.role.is_superuser and not ids <= role_ids(catalog, access.role, is_inherited=False):
                 raise InsufficientPrivilegeError("permission denied to reassign or drop objects of other roles")
-            names = names_of(catalog, session)
-            database = catalog.database(names.database)
-            assert database is not None, "the session's"
+            place = place_of(catalog, session)
+            objects = ObjectGraph(place).objects
+            owned = [each for each in (*Database.every(place), *objects) if each.owner_id in ids and each.is_owned_alone]
             if statement.new_owner is not None:
                 owner_id = new_owner_id(statement.new_owner, editor, session)
-                for held in (*catalog.databases(), *objects_of(catalog, database)):
-                    if held.owner_id in ids and not (isinstance(held, SequenceDescriptor) and held.owner_table_id is not None):
-                        give(held, owner_id, editor)
-                give_types([labels.type_id for labels in _types_of(ids, database)], owner_id, database, editor)
+                for each in owned:
+                    each.give(editor, owner_id)
                 return ()
-            if any(found.owner_id in ids for found in catalog.databases()):
+            if any(isinstance(each, Database) for each in owned):
                 raise ObjectInUseError("a role that owns databases cannot drop all that it owns", hint="REASSIGN OWNED gives them away.")
-            owned = [*(held for held in objects_of(catalog, database) if held.owner_id in ids), *_types_of(ids, database)]
-            notices = Removal(editor, names).remove(owned, cascade=statement.cascade) if owned else ()
-            for held in (database, *objects_of(catalog, database)):
-                _revoke_all(held, ids, editor)
+            for each in (Database(place, place.database), *objects):
+                _revoke_all(each, ids, editor)
+            notices = remove_objects(owned, editor, cascade=statement.cascade)
+            check_is_online(editor, execution)
             return notices
 
         return edit
@@ -151,35 +89,10 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
     return DdlPlan("REASSIGN OWNED" if statement.new_owner is not None else "DROP OWNED", start)
 
 
-def _revoke_all(held: Owned, role_ids: set[int], editor: CatalogEditor) -> None:
-    """Remove the grants of roles on an object that stays, and what they have passed on."""
-
-    def left(grants: tuple[Grant, ...]) -> tuple[Grant, ...]:
-        return supported([grant for grant in grants if grant.role_id not in role_ids])
-
-    replace = msgspec.structs.replace
-    match held:
-        case DatabaseDescriptor():
-            defaults = tuple([each for each in held.default_grants if not {each.creator_id, each.grant.role_id} & role_ids])
-            current = edited(held, editor)
-            new = replace(current, grants=left(held.grants), public_grants=left(held.public_grants), default_grants=defaults)
-            if new != current:
-                editor.excused.add(("database", held.database_id))
-                editor.replace_database(held, new)
-        case TableDescriptor() if ("table", held.table_id) not in editor.changes:
-            policies = _without_roles(held.policies, role_ids)
-            if (left(held.grants), policies) != (held.grants, held.policies):
-                editor.excused.add(("table", held.table_id))
-                editor.replace_table(held, replace(held, version=held.version + 1, grants=left(held.grants), policies=policies))
-        case SequenceDescriptor() if left(held.grants) != held.grants and ("sequence", held.sequence_id) not in editor.changes:
-            editor.excused.add(("sequence", held.sequence_id))
-            editor.replace_sequence(held, replace(held, grants=left(held.grants)))
-        case SchemaDescriptor() if left(held.grants) != held.grants and ("schema", held.schema_id) not in editor.changes:
-            editor.excused.add(("schema", held.schema_id))
-            editor.replace_schema(held, replace(held, grants=left(held.grants)))
-
-
-def _without_roles(policies: tuple[PolicyDescriptor, ...], role_ids: set[int]) -> tuple[PolicyDescriptor, ...]:
-    """Remove roles from policies.  A policy for nobody else is dropped."""
-    left = [msgspec.structs.replace(each, role_ids=tuple([found for found in each.role_ids if found not in role_ids])) for each in policies]
-    return tuple([policy for policy in left if policy.role_ids])
+def _revoke_all(each: CatalogObject, role_ids: set[int], editor: CatalogEditor) -> None:
+    """Remove the grants of roles on an object, what they have passed on, and their other mentions."""
+    left = supported([grant for grant in each.grants if grant.role_id not in role_ids])
+    if left != each.grants:
+        each.change(editor, grants=left)
+    each.forget_roles(editor, role_ids)
+    editor.excused.add(each.stored_in)
