@@ -17,7 +17,7 @@ import msgspec
 from dsdb.sql.catalog.code.triggers import Firing, TriggerDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, DefaultGrant, Grant, Right
+from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, TYPE_GRANTS, DefaultGrant, Grant, Right
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.encoding.row_codec import RowLayout
@@ -401,6 +401,13 @@ class TypeComment(msgspec.Struct, frozen=True, array_like=True):
     text: str
 
 
+class TypeGrants(msgspec.Struct, frozen=True, array_like=True):
+    """The grants on an enum type, if they are not TYPE_GRANTS."""
+
+    type_id: int
+    grants: tuple[Grant, ...]
+
+
 class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """A database: a set of schemas."""
 
@@ -423,6 +430,11 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     public_comment: str | None = None
     """The comment on schema `public`."""
     type_comments: tuple[TypeComment, ...] = ()
+    type_grants: tuple[TypeGrants, ...] = ()
+
+    def grants_of_type(self, type_id: int) -> tuple[Grant, ...]:
+        """Return the grants on an enum type."""
+        return next((each.grants for each in self.type_grants if each.type_id == type_id), TYPE_GRANTS)
 
     def owner_of_type(self, type_id: int) -> int | None:
         """Return the id of the role that owns a type; None if none does."""

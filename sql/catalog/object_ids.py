@@ -15,6 +15,7 @@ Not here: the oids of PostgreSQL's own objects (`pg_catalog`, `types.type_ids`).
 from collections.abc import Iterable, Sequence
 from zlib import crc32
 
+from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID
@@ -81,6 +82,11 @@ def rule_oid(view: TableDescriptor) -> int:
 def policy_oid(table: TableDescriptor, policy: PolicyDescriptor) -> int:
     """Return the oid of a policy.  It changes if an earlier policy of the table is dropped."""
     return _POLICIES_FROM + (table.table_id * _POLICIES_OF_TABLE + table.policies.index(policy)) % _KIND_OIDS
+
+
+def trigger_oid(table: TableDescriptor, trigger: TriggerDescriptor) -> int:
+    """Return the oid of a trigger.  It shares the range of policies, which another table lists, and changes as theirs do."""
+    return _POLICIES_FROM + (table.table_id * _POLICIES_OF_TABLE + _KIND_OIDS // 2 + table.triggers.index(trigger)) % _KIND_OIDS
 
 
 def label_oid(type_id: int, place: int) -> int:

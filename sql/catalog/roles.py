@@ -52,10 +52,15 @@ class Grant(msgspec.Struct, frozen=True, array_like=True):
     grantor_id: int = OWNER_ID
 
 
+TYPE_GRANTS = (Grant(PUBLIC_ID, Right.USAGE),)
+"""The grants of a new type."""
+
+
 class DefaultGrant(msgspec.Struct, frozen=True, array_like=True):
     """Rights on all objects that a role will create (ALTER DEFAULT PRIVILEGES).
 
-    kind: `table`, `sequence` or `schema`, as of the catalogue's changes; schema_id: where, 0 for `public`, None for all schemas.
+    kind: `table`, `sequence`, `schema`, `routine` or `type`; schema_id: where, 0 for `public`, None for all schemas.  One for PUBLIC in all
+    schemas replaces the right that PUBLIC has on new routines and types, so it may be without rights.
     """
 
     creator_id: int

@@ -27,7 +27,7 @@ from dsdb.sql.catalog.descriptors import SchemaDescriptor, SequenceDescriptor, T
 from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.sequence_rows import delete_mark
-from dsdb.sql.catalog.stored.type_copies import with_types
+from dsdb.sql.catalog.stored.type_copies import with_present_types
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
 from dsdb.storage.timestamp import Timestamp
@@ -51,10 +51,9 @@ class SessionCatalog(Catalog):
 
     def __init__(self, shared: Catalog, objects: Mapping[tuple[str, int], Any]) -> None:
         # ALTER TYPE in other sessions cannot reach these tables.
-        types = {labels.type_id: labels for database in shared.databases() for labels in database.types}
-        if types:
-            objects = {key: with_types(each, types) if isinstance(each, TableDescriptor) else each for key, each in objects.items()}
-        self.__dict__.update(shared.with_objects(objects).__dict__)
+        merged = shared.with_objects(objects)
+        tables = {key: with_present_types(each, merged) for key, each in objects.items() if isinstance(each, TableDescriptor)}
+        self.__dict__.update(merged.with_objects({key: table for key, table in tables.items() if table is not objects[key]}).__dict__)
         self._shared = shared
 
     @property

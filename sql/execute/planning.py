@@ -52,7 +52,6 @@ from dsdb.sql.execute.dml.write_plan import WritePlan
 from dsdb.sql.execute.locks.lock_rows import table_lock
 from dsdb.sql.execute.locks.tables import LockPlan
 from dsdb.sql.execute.notifications.statements import ChannelPlan
-from dsdb.sql.execute.objects.comments import COMMENTED_OBJECTS, plan_object_comment
 from dsdb.sql.execute.objects.new_tables import plan_create_table
 from dsdb.sql.execute.objects.statements import PLANNERS, plan_object
 from dsdb.sql.execute.objects.views import RefreshPlan, plan_create_view
@@ -336,7 +335,7 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
         case ReindexStatement():
             return ReindexPlan(command, binder)
         case CommentStatement():
-            return plan_object_comment(command, binder.session) if command.kind in COMMENTED_OBJECTS else plan_comment(command, binder)
+            return plan_comment(command, binder)
         case AnalyzeStatement():
             return AnalyzePlan(command, binder)
         case ImportStatement():

@@ -1,6 +1,5 @@
-"""Parses the statements about databases, schemas and enum types, DROP of relations, and TRUNCATE."""
+"""Parses CREATE of databases, schemas and enum types, DROP DATABASE, changes of labels, and TRUNCATE."""
 
-import enum
 from typing import Literal, TypeAlias
 
 import msgspec
@@ -23,54 +22,12 @@ class DropDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
     if_exists: bool = False
 
 
-class RenameDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER DATABASE name RENAME TO new_name, or OWNER TO owner."""
-
-    name: str
-    new_name: str | None = None
-    owner: str | None = None
-
-
 class CreateSchemaStatement(msgspec.Struct, frozen=True, kw_only=True):
     """CREATE SCHEMA [IF NOT EXISTS] [name] [AUTHORIZATION owner].  name: None for the owner's; owner: None for the present user."""
 
     name: str | None
     owner: str | None = None
     if_not_exists: bool = False
-
-
-class DropSchemaStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """DROP SCHEMA [IF EXISTS] name [, …] [CASCADE | RESTRICT]."""
-
-    names: tuple[str, ...]
-    if_exists: bool = False
-    cascade: bool = False
-
-
-class RenameSchemaStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER SCHEMA name RENAME TO new_name, or OWNER TO owner."""
-
-    name: str
-    new_name: str | None = None
-    owner: str | None = None
-
-
-class RelationKind(enum.Enum):
-    """A kind of relation.  The value is its name in statements."""
-
-    TABLE = "TABLE"
-    VIEW = "VIEW"
-    MATERIALIZED_VIEW = "MATERIALIZED VIEW"
-    SEQUENCE = "SEQUENCE"
-
-
-class DropStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """DROP kind [IF EXISTS] name [, …] [CASCADE | RESTRICT]."""
-
-    kind: RelationKind
-    names: tuple[TableName, ...]
-    if_exists: bool = False
-    cascade: bool = False
 
 
 class TruncateStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -104,41 +61,15 @@ class RenameLabel(msgspec.Struct, frozen=True, kw_only=True):
     new_label: str
 
 
-class MoveType(msgspec.Struct, frozen=True, kw_only=True):
-    """RENAME TO name, SET SCHEMA schema, or OWNER TO owner."""
-
-    name: str | None = None
-    schema: str | None = None
-    owner: str | None = None
-
-
 class AlterTypeStatement(msgspec.Struct, frozen=True, kw_only=True):
     """ALTER TYPE name action."""
 
     name: TableName
-    action: AddLabel | RenameLabel | MoveType
-
-
-class DropTypeStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """DROP TYPE [IF EXISTS] name [, …] [CASCADE | RESTRICT]."""
-
-    names: tuple[TableName, ...]
-    if_exists: bool = False
-    cascade: bool = False
+    action: AddLabel | RenameLabel
 
 
 ObjectStatement: TypeAlias = (
-    CreateDatabaseStatement
-    | DropDatabaseStatement
-    | RenameDatabaseStatement
-    | CreateSchemaStatement
-    | DropSchemaStatement
-    | RenameSchemaStatement
-    | DropStatement
-    | TruncateStatement
-    | CreateTypeStatement
-    | AlterTypeStatement
-    | DropTypeStatement
+    CreateDatabaseStatement | DropDatabaseStatement | CreateSchemaStatement | TruncateStatement | CreateTypeStatement | AlterTypeStatement
 )
 
 
@@ -156,22 +87,12 @@ def parse_object(words: Words, verb: str) -> ObjectStatement | None:
             return _parse_drop_database(words)
         case "CREATE", "SCHEMA":
             return _parse_create_schema(words)
-        case "DROP", "SCHEMA":
-            return _parse_drop_schema(words)
         case "ALTER", "DATABASE":
-            return _parse_alter_database(words)
-        case "ALTER", "SCHEMA":
-            return _parse_alter_schema(words)
+            raise FeatureNotSupportedError("ALTER DATABASE only supports RENAME TO, OWNER TO, SET and RESET")
         case "CREATE", "TYPE":
             return _parse_create_type(words)
         case "ALTER", "TYPE":
             return _parse_alter_type(words)
-        case "DROP", "TYPE":
-            words.expect("TYPE")
-            if_exists, names = _parse_dropped(words)
-            return DropTypeStatement(names=names, if_exists=if_exists, cascade=take_cascade(words))
-    if verb == "DROP":
-        return _parse_drop(words)
     return None
 
 
@@ -202,20 +123,6 @@ def _parse_drop_database(words: Words) -> DropDatabaseStatement:
     return drop
 
 
-def _parse_alter_database(words: Words) -> RenameDatabaseStatement:
-    words.expect("DATABASE")
-    name = words.word()
-    if words.peek() not in ("RENAME", "OWNER"):
-        raise FeatureNotSupportedError("ALTER DATABASE only supports RENAME TO, OWNER TO, SET and RESET")
-    if words.take("OWNER", "TO"):
-        altered = RenameDatabaseStatement(name=name, owner=words.word())
-    else:
-        words.expect("RENAME", "TO")
-        altered = RenameDatabaseStatement(name=name, new_name=words.word())
-    words.end()
-    return altered
-
-
 def _parse_create_schema(words: Words) -> CreateSchemaStatement:
     words.expect("SCHEMA")
     if_not_exists = words.take("IF", "NOT", "EXISTS")
@@ -227,44 +134,6 @@ def _parse_create_schema(words: Words) -> CreateSchemaStatement:
         )
     words.end()
     return CreateSchemaStatement(name=name, owner=owner, if_not_exists=if_not_exists)
-
-
-def _parse_drop_schema(words: Words) -> DropSchemaStatement:
-    words.expect("SCHEMA")
-    if_exists = words.take("IF", "EXISTS")
-    names = [words.word()]
-    while words.take(","):
-        names.append(words.word())
-    return DropSchemaStatement(names=tuple(dict.fromkeys(names)), if_exists=if_exists, cascade=take_cascade(words))
-
-
-def _parse_alter_schema(words: Words) -> RenameSchemaStatement:
-    words.expect("SCHEMA")
-    name = words.word()
-    if words.take("OWNER", "TO"):
-        owned = RenameSchemaStatement(name=name, owner=words.word())
-        words.end()
-        return owned
-    words.expect("RENAME", "TO")
-    rename = RenameSchemaStatement(name=name, new_name=words.word())
-    words.end()
-    return rename
-
-
-def _parse_drop(words: Words) -> DropStatement | None:
-    kind = next((kind for kind in RelationKind if words.take(*kind.value.split())), None)
-    if kind is None:
-        return None
-    if_exists, names = _parse_dropped(words)
-    return DropStatement(kind=kind, names=names, if_exists=if_exists, cascade=take_cascade(words))
-
-
-def _parse_dropped(words: Words) -> tuple[bool, tuple[TableName, ...]]:
-    if_exists = words.take("IF", "EXISTS")
-    names = [words.name()]
-    while words.take(","):
-        names.append(words.name())
-    return if_exists, tuple(dict.fromkeys(names))
 
 
 def _parse_create_type(words: Words) -> CreateTypeStatement:
@@ -291,17 +160,11 @@ def _parse_alter_type(words: Words) -> AlterTypeStatement:
         if_not_exists, label = words.take("IF", "NOT", "EXISTS"), words.string()
         side: Literal["BEFORE", "AFTER"] | None = "BEFORE" if words.take("BEFORE") else "AFTER" if words.take("AFTER") else None
         neighbour = None if side is None else words.string()
-        action: AddLabel | RenameLabel | MoveType = AddLabel(label=label, if_not_exists=if_not_exists, side=side, neighbour=neighbour)
+        action: AddLabel | RenameLabel = AddLabel(label=label, if_not_exists=if_not_exists, side=side, neighbour=neighbour)
     elif words.take("RENAME", "VALUE"):
         label = words.string()
         words.expect("TO")
         action = RenameLabel(label=label, new_label=words.string())
-    elif words.take("RENAME", "TO"):
-        action = MoveType(name=words.word())
-    elif words.take("SET", "SCHEMA"):
-        action = MoveType(schema=words.word())
-    elif words.take("OWNER", "TO"):
-        action = MoveType(owner=words.word())
     else:
         raise FeatureNotSupportedError("this form of ALTER TYPE is not supported")
     words.end()

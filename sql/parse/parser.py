@@ -486,7 +486,7 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return feed
     if (role := parse_role(words, verb)) is not None:
         return role
-    if (rights := parse_rights(words, verb)) is not None:
+    if (rights := parse_rights(words, verb, sql)) is not None:
         return rights
     if (policy := parse_policy(words, verb, sql)) is not None:
         return policy

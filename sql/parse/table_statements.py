@@ -2,7 +2,7 @@
 
 DROP INDEX [CONCURRENTLY] [IF EXISTS] i [, …] [CASCADE]
 REINDEX [(options)] TABLE | INDEX [CONCURRENTLY] name
-COMMENT ON TABLE | COLUMN | INDEX | CONSTRAINT | SCHEMA … IS 'text' | NULL
+COMMENT ON TABLE | VIEW | COLUMN | INDEX | CONSTRAINT … IS 'text' | NULL
 """
 
 from typing import TypeAlias
@@ -29,7 +29,7 @@ class ReindexStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CommentStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """COMMENT ON.  name: of the object, or of its table; part: of a column, constraint or policy; text: None for IS NULL."""
+    """COMMENT ON.  name: of the object, or of its table; part: of a column or constraint; text: None for IS NULL."""
 
     kind: str
     name: TableName
@@ -81,10 +81,6 @@ def _reindex(words: Words) -> ReindexStatement:
     return ReindexStatement(name=name, is_index=is_index)
 
 
-_IN_SCHEMAS = ("TABLE", "VIEW", "INDEX", "SEQUENCE", "TYPE")
-_UNQUALIFIED = ("SCHEMA", "DATABASE", "ROLE")
-
-
 def _comment(words: Words) -> CommentStatement:
     words.expect("ON")
     kind, part = words.peek(), None
@@ -95,13 +91,13 @@ def _comment(words: Words) -> CommentStatement:
         name = tuple(table)
         if not name:
             raise FeatureNotSupportedError("column name must be qualified")
-    elif words.take("CONSTRAINT") or words.take("POLICY"):
+    elif words.take("CONSTRAINT"):
         part = words.word()
         words.expect("ON")
         name = words.name()
-    elif kind in (*_IN_SCHEMAS, *_UNQUALIFIED):
+    elif kind in ("TABLE", "VIEW", "INDEX"):
         words.index += 1
-        name = words.name() if kind in _IN_SCHEMAS else (words.word(),)
+        name = words.name()
     elif kind.isalpha():
         raise FeatureNotSupportedError(f"COMMENT ON {kind} is not supported")
     else:

@@ -74,7 +74,8 @@ def replace_idle(editor: CatalogEditor, old: TableDescriptor, new: TableDescript
         return
     if old.pending:
         raise ObjectInUseError(f'table "{old.name}" is being changed', hint="Wait for the schema change to end (SHOW JOBS).")
-    editor.replace_table(old, _replace(new, version=old.version + 1))
+    editor.put(new)
+    editor.excused.add(("table", old.table_id))
 
 
 def migrate_types(types: Sequence[EnumLabels], editor: CatalogEditor, session: Session) -> None:
@@ -83,7 +84,6 @@ def migrate_types(types: Sequence[EnumLabels], editor: CatalogEditor, session: S
     for table in editor.catalog.relations(binder.database.database_id) if types else ():
         if isinstance(table, TableDescriptor) and (new := with_type_ids(table, [labels.name for labels in types], binder)) != table:
             replace_idle(editor, table, new)
-            editor.excused.add(("table", table.table_id))
 
 
 def _tree_and_binding(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> tuple[exp.Expr, Callable[[exp.Expr], None]]:

@@ -10,7 +10,7 @@ from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.catalog.code.routines import DEFAULT_COST, DEFAULT_ROWS, ArgumentMode, RoutineArgument, RoutineDescriptor
 from dsdb.sql.catalog.kinds.named_types import id_of_type
-from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, parse_search_path
+from dsdb.sql.catalog.search_path import Names, parse_search_path
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
 
@@ -24,13 +24,7 @@ def type_text(type_: SqlType, names: Names) -> str:
     """Return the name of a type."""
     if type_.domain is None and type_.element is not None:
         return f"{type_text(type_.element, names)}[]"
-    named = type_.domain or type_.labels or type_.fields
-    if named is None or not named.type_id:
-        return str(type_)
-    found, schema = names.type((named.name,)), names.catalog.schema_by_id(named.schema_id)
-    if found is not None and id_of_type(found) == named.type_id:
-        return quoted_name(named.name)
-    return f"{PUBLIC_SCHEMA if schema is None else quoted_name(schema.name)}.{quoted_name(named.name)}"
+    return ".".join(map(quoted_name, names.type_parts(type_))) if id_of_type(type_) else str(type_)
 
 
 def routine_name(routine: RoutineDescriptor, names: Names) -> str:

@@ -18,11 +18,6 @@ from dsdb.sql.parse.object_statements import (
     CreateSchemaStatement,
     CreateTypeStatement,
     DropDatabaseStatement,
-    DropSchemaStatement,
-    DropStatement,
-    DropTypeStatement,
-    RenameDatabaseStatement,
-    RenameSchemaStatement,
     TruncateStatement,
 )
 from dsdb.sql.parse.objects.definition import Definition
@@ -32,9 +27,7 @@ from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, Gr
 from dsdb.sql.parse.roles.policy_statements import (
     AlterPolicyStatement,
     CreatePolicyStatement,
-    DropPolicyStatement,
 )
-from dsdb.sql.parse.roles.rights_of_everyone import EveryoneRightsStatement
 from dsdb.sql.parse.roles.role_statements import AlterRoleStatement, CreateRoleStatement, DropRoleStatement, GrantRoleStatement
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
@@ -55,22 +48,16 @@ _OWN_CHANGES: dict[type, str] = {
     CommentStatement: "COMMENT",
     CreateDatabaseStatement: "CREATE DATABASE",
     DropDatabaseStatement: "DROP DATABASE",
-    RenameDatabaseStatement: "ALTER DATABASE",
     CreateSchemaStatement: "CREATE SCHEMA",
-    DropSchemaStatement: "DROP SCHEMA",
-    RenameSchemaStatement: "ALTER SCHEMA",
     CreateTypeStatement: "CREATE TYPE",
     AlterTypeStatement: "ALTER TYPE",
-    DropTypeStatement: "DROP TYPE",
     CreateRoleStatement: "CREATE ROLE",
     AlterRoleStatement: "ALTER ROLE",
     DropRoleStatement: "DROP ROLE",
     GrantRoleStatement: "GRANT",
     GrantStatement: "GRANT",
-    EveryoneRightsStatement: "GRANT",
     CreatePolicyStatement: "CREATE POLICY",
     AlterPolicyStatement: "ALTER POLICY",
-    DropPolicyStatement: "DROP POLICY",
     DefaultPrivilegesStatement: "ALTER DEFAULT PRIVILEGES",
     OwnedStatement: "DROP OWNED",
     CreateSequenceStatement: "CREATE SEQUENCE",
@@ -107,8 +94,6 @@ def catalog_change(statement: ParsedStatement) -> str | None:
         return f"ALTER {'TABLE …' if tree.table else 'CLUSTER'} CONFIGURE {tree.subject.value}"
     if isinstance(tree, CreateViewStatement):
         return "CREATE MATERIALIZED VIEW" if tree.is_materialized else "CREATE VIEW"
-    if isinstance(tree, DropStatement):
-        return f"DROP {tree.kind.value}"
     if isinstance(tree, ChangeScheduleStatement):
         return f"{tree.change.value} SCHEDULE"
     return _OWN_CHANGES.get(type(tree))

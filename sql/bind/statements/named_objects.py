@@ -3,6 +3,8 @@
 `roles.ownership` of execution checks what a statement has changed.  That alone would let others run statements that happen to change
 nothing, and learn about a table from their errors.
 
+Not here: the statements that all kinds of objects have (`dsdb.sql.execute.objects.kinds.graph`).
+
 Invariants:
 - A schema change names only objects in schemas on which the user has USAGE, even if the user owns them.
 - Only its owner alters a relation, and moves it only to a schema on which the owner has CREATE.
@@ -17,9 +19,9 @@ from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
-from dsdb.sql.parse.object_statements import AlterTypeStatement, DropStatement, DropTypeStatement, TruncateStatement
+from dsdb.sql.parse.object_statements import AlterTypeStatement, TruncateStatement
 from dsdb.sql.parse.parser import table_parts
-from dsdb.sql.parse.roles.grant_statements import GrantedKind, GrantStatement
+from dsdb.sql.parse.roles.grant_statements import GrantStatement
 from dsdb.sql.parse.roles.policy_statements import PolicyStatement
 from dsdb.sql.parse.sequence_statements import AlterSequenceStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
@@ -53,8 +55,6 @@ def _check_right(schema: str, right: Right, binder: StatementBinder) -> None:
 def _altered(tree: object) -> _Names:
     """Return the names of the relations that a statement alters."""
     match tree:
-        case CommentStatement(kind="TYPE" | "SCHEMA" | "DATABASE" | "ROLE"):
-            return []
         case AlterStatement() | AlterSequenceStatement() | CommentStatement() | ReindexStatement() | RefreshStatement():
             return [tree.name]
         case DropIndexStatement():
@@ -69,16 +69,12 @@ def _altered(tree: object) -> _Names:
 def _named_otherwise(tree: object) -> _Names:
     """Return the names of objects in schemas for which a statement checks other rights itself."""
     match tree:
-        case DropStatement() | DropTypeStatement():
-            return tree.names
         case TruncateStatement():
             return tree.tables
-        case AlterTypeStatement() | CommentStatement(kind="TYPE"):
+        case AlterTypeStatement():
             return [tree.name]
         case AnalyzeStatement():
             return [name for name, _ in tree.tables]
         case GrantStatement(is_all=True):
-            return [(name[-1], "") for name in tree.names]
-        case GrantStatement() if tree.kind not in (GrantedKind.DATABASE, GrantedKind.SCHEMA):
-            return tree.names
+            return [(str(name), "") for name in tree.names]
     return []

@@ -18,7 +18,8 @@ from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
 from dsdb.sql.parse.copy_statement import CopyStatement
-from dsdb.sql.parse.object_statements import DropSchemaStatement, DropStatement, TruncateStatement
+from dsdb.sql.parse.object_statements import TruncateStatement
+from dsdb.sql.parse.objects.common_statements import AlterObject, DropObjects
 from dsdb.sql.parse.roles.policy_statements import PolicyStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.tables.lock_statement import LockStatement
@@ -27,6 +28,7 @@ from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
 from dsdb.sql.parse.word_reader import TableName
 
 TableMode: TypeAlias = tuple[TableDescriptor, LockMode]
+_TABLES = ("TABLE", "VIEW", "MATERIALIZED VIEW")
 
 
 def table_modes(bound: BoundStatement, named: Iterable[TableDescriptor], names: Names) -> list[TableMode]:
@@ -46,8 +48,8 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
             yield from _stronger(bound.statement, names)
         case Declare() | CreateTable():
             yield from _stronger(bound.query, names)
-        case DropSchemaStatement(cascade=True):
-            ids = [names.schema_id(name) for name in bound.names]
+        case DropObjects(cascade=True, tag="DROP SCHEMA"):
+            ids = [names.schema_id(str(name)) for name in bound.names]
             for table in (*names.catalog.tables(names.database_id), *names.catalog.views(names.database_id)):
                 if (table.schema_id or table.database_id) in ids:
                     yield table, LockMode.ACCESS_EXCLUSIVE
@@ -89,7 +91,11 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
             return LockMode.SHARE, [bound.name]
         case AlterStatement() | RefreshStatement() | CreateViewStatement(or_replace=True):
             return LockMode.ACCESS_EXCLUSIVE, [bound.name]
-        case DropStatement() | DropIndexStatement():
+        case DropObjects():
+            return LockMode.ACCESS_EXCLUSIVE, [name.parts if name.kind in _TABLES else name.table for name in bound.names]
+        case AlterObject():
+            return LockMode.ACCESS_EXCLUSIVE, [bound.name.table]
+        case DropIndexStatement():
             return LockMode.ACCESS_EXCLUSIVE, bound.names
         case TruncateStatement():
             return LockMode.ACCESS_EXCLUSIVE, bound.tables

@@ -20,9 +20,9 @@ from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.stored.expression_printer import Level, Style
 from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
-from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, type_of_name
+from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, resolve_types, stored_types, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, query_text
-from dsdb.sql.bind.stored.reading import own_columns, policy_condition, stored_tree, view_query
+from dsdb.sql.bind.stored.reading import marked_tree, own_columns, policy_condition, stored_tree, view_query
 from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -48,6 +48,12 @@ class Display(NamedTuple):
     def expression(self, text: str, table: TableDescriptor, level: Level = Level.OR) -> str:
         """Show an expression of a table, in parentheses unless it binds as tightly as `level`."""
         return expression_text(self._named(stored_tree(text, Use.DEFAULT, table, self.names), table), self.style, level)
+
+    def free_expression(self, text: str) -> str:
+        """Show an expression that belongs to no table, such as the default of an argument."""
+        tree = marked_tree(text, Use.DEFAULT, ())
+        resolve_types(tree, stored_types(None, self.names))
+        return expression_text(self._named(tree, None), self.style)
 
     def default(self, column: ColumnDescriptor, table: TableDescriptor) -> str | None:
         """Show the DEFAULT of a column, or the sequence of its identity; None if it has neither."""

@@ -18,6 +18,8 @@ from dsdb.sql.types.sql_type import SqlType
 
 LANGUAGE_OIDS = {"sql": 14, "plpgsql": 13_563, "plpython3u": 13_600}
 """The languages in which routines can be written."""
+DEFAULT_COST, DEFAULT_ROWS = 100.0, 1_000.0
+"""The COST of a routine, and the ROWS of a function that returns a set, unless it has its own."""
 
 
 class ArgumentMode(enum.StrEnum):
@@ -76,7 +78,7 @@ class RoutineDescriptor(Member, frozen=True, kw_only=True):
     is_leakproof: bool = False
     parallel: str = "u"
     """As in pg_proc: s, r or u.  Like the cost, it has no effect."""
-    cost: float = 100.0
+    cost: float = DEFAULT_COST
     rows: float = 0.0
     settings: tuple[tuple[str, str], ...] = ()
     """Those of its SET clauses."""

@@ -57,6 +57,11 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
         """The tables that its stored texts name."""
         return ()
 
+    @property
+    def used_ids(self) -> tuple[int, ...]:
+        """The ids of other objects that it needs, apart from those in its types, texts and references."""
+        return ()
+
     def with_texts(self, changed: Callable[[str], str]) -> Self:
         """Return it with each stored text (`stored.texts`) replaced by the result of a function."""
         return self

@@ -10,9 +10,6 @@ import msgspec
 
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.compatibility import can_coexist
-from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
@@ -26,14 +23,14 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     UndefinedTableError,
 )
-from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject, Place, check_schema_right
+from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit, check_is_online
+from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject, check_schema_right
 from dsdb.sql.execute.objects.kinds.containers import PublicSchema
 from dsdb.sql.execute.objects.kinds.graph import find_named, find_object, place_of
 from dsdb.sql.execute.objects.removal import remove_objects
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.owners import new_owner_id
-from dsdb.sql.execute.services import BlockNeededError, Execution
+from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.objects.common_statements import AlterObject, CommentOnObject, DropObjects
 from dsdb.sql.parse.objects.object_names import ObjectName
 
@@ -75,15 +72,6 @@ def _skipped(name: ObjectName, error: SqlError) -> str:
     return error.message.replace('" for table "', '" for relation "') if name.table else error.message
 
 
-def check_is_online(editor: CatalogEditor, execution: Execution) -> None:
-    """Raise BlockNeededError if other statements could not go on using a table that an editor changes, or another change is under way."""
-    for old, new in () if execution.is_in_block else editor.changes.values():
-        if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor):
-            is_only_listed = msgspec.structs.replace(old, version=new.version, referenced_by=new.referenced_by) == new
-            if not is_only_listed and (old.pending or not can_coexist(old, new)):
-                raise BlockNeededError
-
-
 def plan_alter(statement: AlterObject, binder: StatementBinder) -> DdlPlan:
     """Plan ALTER … OWNER TO, RENAME TO or SET SCHEMA."""
 
@@ -99,7 +87,7 @@ def plan_alter(statement: AlterObject, binder: StatementBinder) -> DdlPlan:
                 move(found, statement.schema, editor, access)
             elif statement.new_name is not None:
                 found.relocate(editor, statement.new_name, found.schema_id)
-            elif not (isinstance(found, PublicSchema) and statement.owner == DATABASE_OWNER.name):
+            elif not (isinstance(found, PublicSchema) and statement.owner == "pg_database_owner"):
                 found.give(editor, new_owner_id(statement.owner, editor, session))
             check_is_online(editor, execution)
             return ()
@@ -116,7 +104,7 @@ def move(moved: CatalogObject, schema_name: str, editor: CatalogEditor, access: 
     schema = moved.place.names.schema(schema_name)
     schema_id = 0 if schema is None else schema.schema_id
     if schema_id != moved.schema_id:
-        check_schema_right(schema_id, Right.CREATE, moved.place, access)
+        check_schema_right(schema_name, Right.CREATE, moved.place, access)
         moved.relocate(editor, moved.name, schema_id)
 
 

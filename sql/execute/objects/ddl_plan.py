@@ -10,8 +10,12 @@ Not here: changes of one table that take several steps (`table_change`).
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
+import msgspec
+
 from dsdb.sql.bind.statements.effects import must_be_alone
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.compatibility import can_coexist
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.temporary import has_temporary
 from dsdb.sql.execute.ddl.unfinished_changes import busy_table, wait_idle
 from dsdb.sql.execute.result import Notice, Result
@@ -61,3 +65,12 @@ class DdlPlan:
         await self._edit(execution)(trial)
         if has_temporary(trial.changes, execution.catalog):
             raise BlockNeededError
+
+
+def check_is_online(editor: CatalogEditor, execution: Execution) -> None:
+    """Raise BlockNeededError if other statements could not go on using a table that an editor changes, or another change is under way."""
+    for old, new in () if execution.is_in_block else editor.changes.values():
+        if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor):
+            is_only_listed = msgspec.structs.replace(old, version=new.version, referenced_by=new.referenced_by) == new
+            if not is_only_listed and (old.pending or not can_coexist(old, new)):
+                raise BlockNeededError

@@ -39,7 +39,9 @@ def remove_objects(targets: Sequence[CatalogObject], editor: CatalogEditor, *, c
         each.remove(editor)
         editor.excused.add(each.stored_in)
     lines = [f"drop cascades to {each.description}" for each, _ in reported]
-    return (Notice(f"drop cascades to {len(lines)} other objects", detail=_shown(lines)),) if len(lines) > 1 else tuple(map(Notice, lines))
+    if len(lines) > 1:
+        lines = [f"drop cascades to {len(lines)} other objects\nDETAIL:  {_shown(lines)}"]
+    return tuple(map(Notice, lines))
 
 
 def _reached(

@@ -4,18 +4,15 @@ from collections.abc import Callable, Mapping
 from typing import Any, assert_never
 
 from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.execute.objects.common_plans import plan_alter, plan_comment, plan_drop
 from dsdb.sql.execute.objects.composites.statements import CompositePlan
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
-from dsdb.sql.execute.objects.drop import plan_drop, plan_drop_objects
-from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type, plan_drop_type
+from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type
 from dsdb.sql.execute.objects.routines.create import CreateRoutinePlan, plan_alter_routine
 from dsdb.sql.execute.objects.schemas import (
     plan_create_database,
     plan_create_schema,
     plan_drop_database,
-    plan_drop_schema,
-    plan_rename_database,
-    plan_rename_schema,
 )
 from dsdb.sql.execute.objects.truncate import plan_truncate
 from dsdb.sql.execute.services import Plan
@@ -25,21 +22,18 @@ from dsdb.sql.parse.object_statements import (
     CreateSchemaStatement,
     CreateTypeStatement,
     DropDatabaseStatement,
-    DropSchemaStatement,
-    DropStatement,
-    DropTypeStatement,
     ObjectStatement,
-    RenameDatabaseStatement,
-    RenameSchemaStatement,
     TruncateStatement,
 )
-from dsdb.sql.parse.objects.common_statements import DropObjects
+from dsdb.sql.parse.objects.common_statements import AlterObject, CommentOnObject, DropObjects
 from dsdb.sql.parse.objects.composite_statements import CompositeStatement
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
 
 PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
-    DropObjects: plan_drop_objects,
+    DropObjects: plan_drop,
+    AlterObject: plan_alter,
+    CommentOnObject: plan_comment,
     CompositeStatement: CompositePlan,
     CreateRoutineStatement: CreateRoutinePlan,
     AlterRoutineStatement: plan_alter_routine,
@@ -54,23 +48,13 @@ def plan_object(statement: ObjectStatement, binder: StatementBinder) -> DdlPlan:
             return plan_create_database(statement)
         case DropDatabaseStatement():
             return plan_drop_database(statement)
-        case RenameDatabaseStatement():
-            return plan_rename_database(statement)
         case CreateSchemaStatement():
             return plan_create_schema(statement)
-        case DropSchemaStatement():
-            return plan_drop_schema(statement)
-        case RenameSchemaStatement():
-            return plan_rename_schema(statement)
-        case DropStatement():
-            return plan_drop(statement, binder)
         case TruncateStatement():
             return plan_truncate(statement, binder)
         case CreateTypeStatement():
             return plan_create_type(statement, binder)
         case AlterTypeStatement():
             return plan_alter_type(statement, binder)
-        case DropTypeStatement():
-            return plan_drop_type(statement, binder)
         case _:
             assert_never(statement)

@@ -8,7 +8,7 @@ import msgspec
 from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.rights import Access, role_ids
-from dsdb.sql.catalog.roles import DefaultGrant, Grant, Right
+from dsdb.sql.catalog.roles import PUBLIC_ID, DefaultGrant, Grant, Right
 from dsdb.sql.errors import InsufficientPrivilegeError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.result import Notice
@@ -49,16 +49,18 @@ def plan_default_privileges(statement: DefaultPrivilegesStatement) -> DdlPlan:
 def _changed(
     grants: tuple[DefaultGrant, ...], creator_id: int, schema_id: int | None, role_id: int, statement: DefaultPrivilegesStatement
 ) -> tuple[DefaultGrant, ...]:
-    change, kind = statement.grant, statement.grant.kind.value.lower()
+    change, kind = statement.grant, statement.grant.kind.value.lower().replace("function", "routine")
+    is_everyone = role_id == PUBLIC_ID and schema_id is None
+    usual = Grant(role_id, {"routine": Right.EXECUTE, "type": Right.USAGE}.get(kind, 0) if is_everyone else 0)
 
     def is_same(grant: DefaultGrant) -> bool:
         return (grant.creator_id, grant.kind, grant.schema_id, grant.grant.role_id) == (creator_id, kind, schema_id, role_id)
 
-    old = next((found.grant for found in grants if is_same(found)), Grant(role_id, 0))
+    old = next((found.grant for found in grants if is_same(found)), usual)
     if change.is_revoked:
         rights = Right(old.rights) if change.with_option else old.rights & ~change.rights
         new = Grant(role_id, rights, old.grantable & ~change.rights)
     else:
         new = Grant(role_id, old.rights | change.rights, old.grantable | (change.rights if change.with_option else 0))
     others = tuple([found for found in grants if not is_same(found)])
-    return (*others, DefaultGrant(creator_id, kind, schema_id, new)) if new.rights else others
+    return (*others, DefaultGrant(creator_id, kind, schema_id, new)) if new != usual else others

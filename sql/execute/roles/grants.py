@@ -1,4 +1,4 @@
-"""GRANT and REVOKE of rights on tables, columns, sequences, schemas and databases.
+"""GRANT and REVOKE of rights on objects of all kinds, and on columns.
 
 Invariants:
 - Who owns an object, or has a right WITH GRANT OPTION, may grant it.
@@ -8,32 +8,33 @@ Invariants:
 
 import copy
 from collections.abc import Sequence
-from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.bind.statements.session import Session, names_of
+from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.grants.chains import grantable, supported
-from dsdb.sql.catalog.rights import Access, denied
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, Grant, Right
-from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.errors import (
     DependentObjectsError,
     FeatureNotSupportedError,
-    InvalidCatalogNameError,
+    InsufficientPrivilegeError,
     InvalidGrantError,
     UndefinedColumnError,
     UndefinedObjectError,
 )
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
+from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject
+from dsdb.sql.execute.objects.kinds.graph import KINDS, find_named, place_of
+from dsdb.sql.execute.objects.kinds.relations import Relation
 from dsdb.sql.execute.result import Notice
+from dsdb.sql.execute.roles.built_in_rights import grant_on_built_in, is_built_in
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.parse.objects.object_names import ObjectName
 from dsdb.sql.parse.roles.grant_statements import COLUMN_RIGHTS, RIGHTS_OF, GrantedKind, GrantStatement
 
-_Granted: TypeAlias = TableDescriptor | SequenceDescriptor | SchemaDescriptor | DatabaseDescriptor
 PRESENT_USER = frozenset({"current_user", "session_user", "current_role"})
 """Words for the user in place of a role's name."""
 
@@ -68,7 +69,7 @@ class _GrantChange:
     def __init__(self, statement: GrantStatement, editor: CatalogEditor, session: SessionState) -> None:
         self._statement = statement
         self._editor = editor
-        self._names: Names = names_of(editor.catalog, session)
+        self._place = place_of(editor.catalog, session)
         self._access = Access(editor.catalog, session.current_user)
         self._role_ids = [role_id_of(name, editor, session) for name in statement.roles]
         if statement.grantor is not None and role_id_of(statement.grantor, editor, session) != self._access.role.role_id:
@@ -78,44 +79,25 @@ class _GrantChange:
         """Change the grants of all objects."""
         notices: list[Notice] = []
         for name in self._statement.names:
-            match self._statement.kind:
-                case GrantedKind.DATABASE:
-                    database = self._editor.catalog.database(name[-1])
-                    if database is None:
-                        raise InvalidCatalogNameError(f'database "{name[-1]}" does not exist')
-                    notices += self._change(database, database.grants, "grants")
-                case GrantedKind.SCHEMA if name[-1] == PUBLIC_SCHEMA:
-                    notices += self._change(self._database(), self._database().public_grants, "public_grants")
-                case GrantedKind.SCHEMA:
-                    schema = self._names.schema(name[-1])
-                    assert schema is not None, "it is not `public`"
-                    notices += self._change(schema, schema.grants, "grants")
-                case _:
-                    for relation in self._relations(name):
-                        notices += self._fitted(relation)._change(relation, relation.grants, "grants")
+            if is_built_in(name, self._place.names, is_all=self._statement.is_all):
+                notices += grant_on_built_in(name, self._statement, self._role_ids, self._access)
+                continue
+            for held in self._all_in(name) if self._statement.is_all else [find_named(name, self._place)]:
+                notices += self._fitted(held)._change(held)
         return tuple(notices)
 
-    def _database(self) -> DatabaseDescriptor:
-        found = self._editor.catalog.database(self._names.database)
-        assert found is not None, "the session's"
-        changed = self._editor.changes.get(("database", found.database_id), (None, found))[1]
-        assert isinstance(changed, DatabaseDescriptor), "no GRANT drops it"
-        return changed
+    def _all_in(self, name: ObjectName) -> list[CatalogObject]:
+        """Return the objects of a kind in a schema.  TABLES are also views, and ROUTINES both functions and procedures."""
+        schema = self._place.names.schema(str(name))
+        every = [each for kind in KINDS if name.kind in kind.WORDS for each in kind.every(self._place)]
+        found = [each for each in every if each.schema_id == (0 if schema is None else schema.schema_id)]
+        return [each for each in found if name.kind in ("TABLE", "ROUTINE", each.noun.upper())]
 
-    def _relations(self, name: Sequence[str]) -> list[TableDescriptor | SequenceDescriptor]:
-        wants_sequence = self._statement.kind is GrantedKind.SEQUENCE
-        if self._statement.is_all:
-            schema = self._names.schema(name[-1])
-            schema_id = 0 if schema is None else schema.schema_id
-            every = self._editor.catalog.relations(self._names.database_id)
-            return [each for each in every if each.schema_id == schema_id and isinstance(each, SequenceDescriptor) is wants_sequence]
-        if wants_sequence:
-            return [self._names.sequence(name)]
-        return [self._names.relation(name) or self._names.table(name)]
-
-    def _fitted(self, held: TableDescriptor | SequenceDescriptor) -> "_GrantChange":
+    def _fitted(self, held: CatalogObject) -> "_GrantChange":
         """Return the change with the rights that an object has whose kind the statement does not tell.  Raises InvalidGrantError."""
-        given, kind = self._statement.rights, GrantedKind.SEQUENCE if isinstance(held, SequenceDescriptor) else GrantedKind.TABLE
+        if not isinstance(held, Relation):
+            return self
+        given, kind = self._statement.rights, GrantedKind.SEQUENCE if held.noun == "sequence" else GrantedKind.TABLE
         if self._statement.kind is kind and not given & ~RIGHTS_OF[kind]:
             return self
         if given != RIGHTS_OF[GrantedKind.TABLE] | Right.USAGE and (wrong := given & ~RIGHTS_OF[kind]):  # the former is ALL
@@ -125,17 +107,17 @@ class _GrantChange:
         fitted._statement = msgspec.structs.replace(self._statement, kind=kind, rights=given & RIGHTS_OF[kind])
         return fitted
 
-    def _change(self, held: _Granted, grants: tuple[Grant, ...], field: str) -> tuple[Notice, ...]:
-        """Change the grants of an object, as far as the user may.  field: the one of the descriptor that has them."""
-        statement = self._statement
+    def _change(self, held: CatalogObject) -> tuple[Notice, ...]:
+        """Change the grants of an object, as far as the user may."""
+        statement, grants = self._statement, held.grants
         wanted = [(0, statement.rights), *self._columns(held)]
         grantor_id = self._grantor_id(held, grants, wanted)
         allowed = [(column_id, rights & grantable(grants, grantor_id, column_id)) for column_id, rights in wanted]
         # As in PostgreSQL, the user needs some right on the object, or some right that columns can have on each named column.
         for column_id, rights in wanted:
-            own = self._access.granted(held.owner_id, grants, column_id)
+            own = self._access.granted(self._owner_id(held), grants, column_id)
             if rights and not (own & COLUMN_RIGHTS if column_id else own):
-                raise denied(held)
+                raise InsufficientPrivilegeError(f"permission denied for {held.noun} {held.name}")
         changed = grants
         for role_id in self._role_ids:
             if role_id == PUBLIC_ID and statement.with_option and not statement.is_revoked:
@@ -148,14 +130,19 @@ class _GrantChange:
             if left != changed and not statement.cascade:
                 raise DependentObjectsError("dependent privileges exist", hint="Use CASCADE to revoke them too.")
             changed = left
-        self._replace(held, {field: changed})
+        held.change(self._editor, grants=changed)
+        self._editor.excused.add(held.stored_in)
         if statement.is_revoked and grantor_id == OWNER_ID and held.owner_id in self._role_ids:
             return (Notice(f'the owner of "{held.name}" keeps all privileges on it', "01006", "WARNING"),)
         return self._shortfall(held, wanted, allowed)
 
-    def _grantor_id(self, held: _Granted, grants: tuple[Grant, ...], wanted: Sequence[tuple[int, Right]]) -> int:
+    def _owner_id(self, held: CatalogObject) -> int:
+        """Return an object's owner.  For an enum without one, that is the owner of the database."""
+        return self._place.database.owner_id if held.owner_id is None else held.owner_id
+
+    def _grantor_id(self, held: CatalogObject, grants: tuple[Grant, ...], wanted: Sequence[tuple[int, Right]]) -> int:
         """Return the role in whose name the user grants or revokes: the one that may grant most of the rights, in doubt the user's own."""
-        if self._access.owns(held.owner_id):
+        if self._access.owns(self._owner_id(held)):
             return OWNER_ID
 
         def count(role_id: int) -> int:
@@ -164,7 +151,9 @@ class _GrantChange:
         own = self._access.role.role_id
         return max(sorted(self._access.ids), key=lambda role_id: (count(role_id), role_id == own))
 
-    def _shortfall(self, held: _Granted, wanted: Sequence[tuple[int, Right]], allowed: Sequence[tuple[int, Right]]) -> tuple[Notice, ...]:
+    def _shortfall(
+        self, held: CatalogObject, wanted: Sequence[tuple[int, Right]], allowed: Sequence[tuple[int, Right]]
+    ) -> tuple[Notice, ...]:
         """Return a warning if the user may not grant all that the statement names.  ALL names only what he may."""
         verb, code = ("could be revoked", "01006") if self._statement.is_revoked else ("were granted", "01007")
         if not any(rights for _, rights in allowed):
@@ -173,13 +162,13 @@ class _GrantChange:
             return ()
         return (Notice(f'not all privileges {verb} for "{held.name}"', code, "WARNING"),)
 
-    def _columns(self, held: _Granted) -> list[tuple[int, Right]]:
+    def _columns(self, held: CatalogObject) -> list[tuple[int, Right]]:
         found: list[tuple[int, Right]] = []
         for name, rights in self._statement.column_rights:
-            column = held.column(name) if isinstance(held, TableDescriptor) else None
-            if column is None or column.hidden:
+            column_id = held.column_id(name)
+            if column_id is None:
                 raise UndefinedColumnError(f'column "{name}" of relation "{held.name}" does not exist')
-            found.append((column.column_id, rights))
+            found.append((column_id, rights))
         return found
 
     def _granted(self, grants: tuple[Grant, ...], new: Grant) -> tuple[Grant, ...]:
@@ -202,22 +191,6 @@ class _GrantChange:
                 grant = msgspec.structs.replace(grant, rights=rights, grantable=grant.grantable & ~lost.rights)
             left.append(grant)
         return tuple([grant for grant in left if grant.rights])
-
-    def _replace(self, held: _Granted, changes: dict[str, tuple[Grant, ...]]) -> None:
-        editor = self._editor
-        match held:
-            case TableDescriptor():
-                editor.excused.add(("table", held.table_id))
-                editor.replace_table(held, msgspec.structs.replace(held, version=held.version + 1, **changes))
-            case SequenceDescriptor():
-                editor.excused.add(("sequence", held.sequence_id))
-                editor.replace_sequence(held, msgspec.structs.replace(held, **changes))
-            case SchemaDescriptor():
-                editor.excused.add(("schema", held.schema_id))
-                editor.replace_schema(held, msgspec.structs.replace(held, **changes))
-            case DatabaseDescriptor():
-                editor.excused.add(("database", held.database_id))
-                editor.replace_database(held, msgspec.structs.replace(held, **changes))
 
 
 def _place(grant: Grant) -> tuple[int, int, int]:

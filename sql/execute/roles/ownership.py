@@ -14,14 +14,14 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog
+from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.rights import Access, denied, kind_of_owned
+from dsdb.sql.catalog.rights import Access, denied
 from dsdb.sql.catalog.roles import ROOT_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError
-from dsdb.sql.execute.roles.type_owners import check_type_changes
+from dsdb.sql.execute.roles.type_owners import TYPE_FIELDS, check_type_changes
 from dsdb.sql.execute.session_state import SessionState
 
 T = TypeVar("T")
@@ -56,17 +56,28 @@ def _owned(new: Any, role: RoleDescriptor, catalog: Catalog) -> Any:
     """Return a new object with its owner, and with the rights that its creator has decided on by ALTER DEFAULT PRIVILEGES."""
     owner_id = role.role_id if new.owner_id == ROOT_ID else new.owner_id
     database = None if isinstance(new, DatabaseDescriptor) else catalog.descriptor("database", new.database_id)
-    defaults = database.default_grants if isinstance(database, DatabaseDescriptor) else ()
-    # TABLES are also views.
-    kind, place = "table" if isinstance(new, TableDescriptor) else kind_of_owned(new), getattr(new, "schema_id", None)
-    found = [each.grant for each in defaults if (each.creator_id, each.kind) == (role.role_id, kind) and each.schema_id in (None, place)]
-    if owner_id == new.owner_id and not found:
-        return new
+    grants = new.grants
+    if isinstance(database, DatabaseDescriptor):
+        # TABLES are also views.
+        kind = new.NAME_SPACE if isinstance(new, Member) else key_of(new)[0]
+        grants = first_grants(grants, kind, new.schema_id, role, database)
+    return new if (owner_id, grants) == (new.owner_id, new.grants) else msgspec.structs.replace(new, owner_id=owner_id, grants=grants)
+
+
+def first_grants(
+    usual: tuple[Grant, ...], kind: str, schema_id: int, role: RoleDescriptor, database: DatabaseDescriptor
+) -> tuple[Grant, ...]:
+    """Return the grants of an object that a role creates.  usual: those without default privileges; kind: as of `DefaultGrant`."""
+    found = [each for each in database.default_grants if (each.creator_id, each.kind) == (role.role_id, kind)]
+    replaced = {each.grant.role_id for each in found if each.schema_id is None}
+    given = [each.grant for each in found if each.schema_id in (None, schema_id)]
+    if not given:
+        return usual
     merged: dict[int, Grant] = {}
-    for grant in found:
+    for grant in [*[each for each in usual if each.role_id not in replaced], *given]:
         known = merged.get(grant.role_id, Grant(grant.role_id, 0))
         merged[grant.role_id] = Grant(grant.role_id, known.rights | grant.rights, known.grantable | grant.grantable)
-    return msgspec.structs.replace(new, owner_id=owner_id, **({"grants": tuple(merged.values())} if merged else {}))
+    return tuple([grant for grant in merged.values() if grant.rights])
 
 
 def _check_new(new: AnyDescriptor, access: Access, editor: CatalogEditor) -> None:
@@ -96,7 +107,7 @@ def _check_change(old: AnyDescriptor, new: AnyDescriptor | None, access: Access,
         ):
             return  # another table refers to it, for which the statement needs REFERENCES
         case DatabaseDescriptor(), DatabaseDescriptor() if (
-            msgspec.structs.replace(old, types=new.types, type_owners=new.type_owners, type_comments=new.type_comments) == new
+            msgspec.structs.replace(old, **{field: getattr(new, field) for field in TYPE_FIELDS}) == new
         ):
             check_type_changes(old, new, access, editor)
             return

@@ -1,4 +1,4 @@
-"""CREATE, ALTER and DROP POLICY.
+"""CREATE and ALTER POLICY.
 
 Invariants:
 - Only a table's owner changes its policies (`ownership`).
@@ -6,8 +6,6 @@ Invariants:
 
 Not here: what policies do to statements (`dsdb.sql.bind.queries.row_security`).
 """
-
-from typing import assert_never
 
 import msgspec
 from sqlglot import exp
@@ -33,7 +31,6 @@ from dsdb.sql.execute.roles.grants import role_id_of
 from dsdb.sql.parse.roles.policy_statements import (
     AlterPolicyStatement,
     CreatePolicyStatement,
-    DropPolicyStatement,
     PolicyStatement,
 )
 
@@ -47,26 +44,10 @@ def plan_policy(statement: PolicyStatement, binder: StatementBinder) -> DdlPlan:
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
         table = find_table(statement.table, editor.catalog, binder.session)
         change = _PolicyChange(table, editor, binder.for_catalog(editor.catalog))
-        new = change.of(statement)
-        if new is None:
-            assert isinstance(statement, DropPolicyStatement), "others find the policy, or fail"
-            return (Notice(f'policy "{statement.name}" for relation "{table.name}" does not exist, skipping'),)
-        editor.replace_table(table, _replace(new, version=table.version + 1))
+        editor.put(change.of(statement))
         return ()
 
-    return DdlPlan(_tag(statement), lambda execution: edit)
-
-
-def _tag(statement: PolicyStatement) -> str:
-    match statement:
-        case CreatePolicyStatement():
-            return "CREATE POLICY"
-        case AlterPolicyStatement():
-            return "ALTER POLICY"
-        case DropPolicyStatement():
-            return "DROP POLICY"
-        case _:
-            assert_never(statement)
+    return DdlPlan("CREATE POLICY" if isinstance(statement, CreatePolicyStatement) else "ALTER POLICY", lambda execution: edit)
 
 
 class _PolicyChange:
@@ -77,27 +58,14 @@ class _PolicyChange:
         self._editor = editor
         self._binder = binder
 
-    def of(self, statement: PolicyStatement) -> TableDescriptor | None:
-        """Return the table after the statement; None if the policy to drop does not exist."""
-        table = self._table
-        match statement:
-            case CreatePolicyStatement():
-                return self._with(None, self._created(statement))
-            case DropPolicyStatement():
-                old = self._find(statement.name, is_needed=not statement.if_exists)
-                return None if old is None else _replace(table, policies=tuple([each for each in table.policies if each != old]))
-            case AlterPolicyStatement():
-                old = self._find(statement.name)
-                assert old is not None, "needed"
-                return self._with(old, self._altered(old, statement))
-            case _:
-                assert_never(statement)
-
-    def _find(self, name: str, *, is_needed: bool = True) -> PolicyDescriptor | None:
-        found = next((policy for policy in self._table.policies if policy.name == name), None)
-        if found is None and is_needed:
-            raise UndefinedObjectError(f'policy "{name}" for table "{self._table.name}" does not exist')
-        return found
+    def of(self, statement: PolicyStatement) -> TableDescriptor:
+        """Return the table after the statement."""
+        if isinstance(statement, CreatePolicyStatement):
+            return self._with(None, self._created(statement))
+        old = next((policy for policy in self._table.policies if policy.name == statement.name), None)
+        if old is None:
+            raise UndefinedObjectError(f'policy "{statement.name}" for table "{self._table.name}" does not exist')
+        return self._with(old, self._altered(old, statement))
 
     def _with(self, old: PolicyDescriptor | None, new: PolicyDescriptor) -> TableDescriptor:
         others = [policy for policy in self._table.policies if policy is not old]
@@ -116,8 +84,6 @@ class _PolicyChange:
         return self._with_conditions(policy, statement.using, statement.check)
 
     def _altered(self, old: PolicyDescriptor, statement: AlterPolicyStatement) -> PolicyDescriptor:
-        if statement.new_name is not None:
-            return _replace(old, name=statement.new_name)
         if old.command in (SELECT, DELETE) and statement.check is not None:
             raise SqlSyntaxError("only USING expression allowed for SELECT, DELETE")
         if old.command == INSERT and statement.using is not None:

@@ -38,11 +38,9 @@ from dsdb.sql.execute.roles.grants import PRESENT_USER, plan_grant
 from dsdb.sql.execute.roles.memory_limits import check_not_raised
 from dsdb.sql.execute.roles.owners import named_by, plan_owned
 from dsdb.sql.execute.roles.passwords import PASSWORD_CHARS_MIN, make_verifier
-from dsdb.sql.execute.roles.rights_of_everyone import plan_everyone_rights
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState, changeable_setting
 from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement, RightsStatement
-from dsdb.sql.parse.roles.rights_of_everyone import EveryoneRightsStatement
 from dsdb.sql.parse.roles.role_statements import (
     AlterRoleStatement,
     CreateRoleStatement,
@@ -66,8 +64,6 @@ def plan_role(statement: RoleStatement | RightsStatement) -> DdlPlan:
     match statement:
         case GrantStatement():
             return plan_grant(statement)
-        case EveryoneRightsStatement():
-            return plan_everyone_rights(statement)
         case OwnedStatement():
             return plan_owned(statement)
         case DefaultPrivilegesStatement():
@@ -219,7 +215,7 @@ class _RoleChange:
                 left = tuple([each for each in member.member_of if each.role_id != role.role_id])
                 if left != member.member_of:
                     self._editor.replace_role(self._latest(member), msgspec.structs.replace(self._latest(member), member_of=left))
-            holding = named_by(catalog, role.role_id)
+            holding = named_by(catalog, role.role_id, self._session)
             scheduled = [each.name for each in self.schedules if each.owner_id == role.role_id]
             if scheduled and not holding:
                 raise DependentObjectsError(

@@ -20,18 +20,14 @@ from dsdb.sql.types.enum_labels import EnumLabels
 
 FORMAT_OF_TYPE_OWNERS = 3
 """CREATE TYPE stores an owner only from this format on, so that it also works while nodes of older versions run."""
-
-
-def edited(database: DatabaseDescriptor, editor: CatalogEditor) -> DatabaseDescriptor:
-    """Return a database of the catalogue with the changes that the editor has made so far."""
-    found = editor.changes.get(("database", database.database_id), (None, database))[1]
-    assert isinstance(found, DatabaseDescriptor), "it is not being dropped"
-    return found
+TYPE_FIELDS = ("types", "type_owners", "type_comments", "type_grants")
+"""The lists of a database's descriptor that have entries for its enums."""
 
 
 def give_types(type_ids: Collection[int], owner_id: int, database: DatabaseDescriptor, editor: CatalogEditor) -> None:
     """Change the owner of some types of a database."""
-    current = edited(database, editor)
+    current = editor.current(database)
+    assert current is not None, "it is not being dropped"
     others = [each for each in current.type_owners if each.type_id not in type_ids]
     owners = tuple(sorted([*others, *(TypeOwner(type_id, owner_id) for type_id in type_ids)], key=lambda each: each.type_id))
     if owners != current.type_owners:

@@ -68,5 +68,7 @@ def take_object_names(words: Words, kind: str, sql: str) -> tuple[ObjectName, ..
     """Take a list of names, without repetitions.  Raises SqlSyntaxError."""
     names = [take_object_name(words, kind, sql)]
     while NAMINGS[kind] is not Naming.ON_TABLE and words.take(","):
+        if words.peek() in ("TO", "FROM"):
+            raise words.error()
         names.append(take_object_name(words, kind, sql))
     return tuple(dict.fromkeys(names))

@@ -6,9 +6,10 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.roles.rights_of_everyone import EveryoneRightsStatement, parse_open_objects, wrong_right
-from dsdb.sql.parse.word_reader import TableName, Words, keywords
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidGrantError, SqlError, SqlSyntaxError
+from dsdb.sql.parse.objects.object_names import ObjectName, take_object_names
+from dsdb.sql.parse.objects.type_syntax import single_words
+from dsdb.sql.parse.word_reader import Words
 
 
 class GrantedKind(enum.Enum):
@@ -18,6 +19,11 @@ class GrantedKind(enum.Enum):
     SEQUENCE = "SEQUENCE"
     SCHEMA = "SCHEMA"
     DATABASE = "DATABASE"
+    FUNCTION = "FUNCTION"
+    PROCEDURE = "PROCEDURE"
+    ROUTINE = "ROUTINE"
+    TYPE = "TYPE"
+    DOMAIN = "DOMAIN"
 
 
 COLUMN_RIGHTS = Right.SELECT | Right.INSERT | Right.UPDATE | Right.REFERENCES
@@ -27,6 +33,8 @@ RIGHTS_OF = {
     GrantedKind.SEQUENCE: Right.SELECT | Right.UPDATE | Right.USAGE,
     GrantedKind.SCHEMA: Right.USAGE | Right.CREATE,
     GrantedKind.DATABASE: Right.CONNECT | Right.TEMPORARY | Right.CREATE,
+    **dict.fromkeys((GrantedKind.FUNCTION, GrantedKind.PROCEDURE, GrantedKind.ROUTINE), Right.EXECUTE),
+    **dict.fromkeys((GrantedKind.TYPE, GrantedKind.DOMAIN), Right.USAGE),
 }
 """The rights that each kind of object has."""
 _MISSING_KINDS = ("LANGUAGE", "LARGE", "TABLESPACE", "FOREIGN", "PARAMETER")
@@ -41,7 +49,7 @@ class GrantStatement(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     kind: GrantedKind
-    names: tuple[TableName, ...]
+    names: tuple[ObjectName, ...]
     roles: tuple[str, ...]
     rights: Right
     column_rights: tuple[tuple[str, Right], ...] = ()
@@ -68,16 +76,16 @@ class OwnedStatement(msgspec.Struct, frozen=True, kw_only=True):
     cascade: bool = False
 
 
-RightsStatement: TypeAlias = GrantStatement | EveryoneRightsStatement | DefaultPrivilegesStatement | OwnedStatement
+RightsStatement: TypeAlias = GrantStatement | DefaultPrivilegesStatement | OwnedStatement
 
 
-def parse_rights(words: Words, verb: str) -> RightsStatement | None:
+def parse_rights(words: Words, verb: str, sql: str) -> RightsStatement | None:
     """Parse a statement of this module; None if the statement is another one.  Raises SqlSyntaxError, FeatureNotSupportedError."""
     match verb:
         case "GRANT" | "REVOKE":
-            return _parse_grant(words, verb)
+            return _parse_grant(single_words(words), verb, sql)
         case "ALTER" if words.take("DEFAULT", "PRIVILEGES"):
-            return _parse_default(words)
+            return _parse_default(words, sql)
         case "REASSIGN":
             words.expect("OWNED", "BY")
             roles = parse_roles(words)
@@ -107,7 +115,7 @@ def _role(words: Words) -> str:
     return words.word()
 
 
-def _parse_default(words: Words) -> DefaultPrivilegesStatement | EveryoneRightsStatement:
+def _parse_default(words: Words, sql: str) -> DefaultPrivilegesStatement:
     creators: tuple[str, ...] = ()
     if words.take("FOR"):
         if not words.take("ROLE"):
@@ -117,18 +125,15 @@ def _parse_default(words: Words) -> DefaultPrivilegesStatement | EveryoneRightsS
     verb = "GRANT" if words.take("GRANT") else "REVOKE"
     if verb == "REVOKE":
         words.expect("REVOKE")
-    grant = _parse_grant(words, verb, is_default=True)
-    if isinstance(grant, EveryoneRightsStatement):
-        return grant
+    grant = _parse_grant(words, verb, sql, is_default=True)
     return DefaultPrivilegesStatement(creators=creators, schemas=schemas, grant=grant)
 
 
-def _parse_grant(words: Words, verb: str, *, is_default: bool = False) -> GrantStatement | EveryoneRightsStatement:
+def _parse_grant(words: Words, verb: str, sql: str, *, is_default: bool = False) -> GrantStatement:
     with_option = verb == "REVOKE" and words.take("GRANT", "OPTION", "FOR")
     begin = words.index
     _skip_rights(words)
-    common = parse_open_objects(words, keywords(words.tokens[begin : words.index - 1]), is_default=is_default)
-    kind, is_all, names = _parse_objects(words, is_default=is_default) if common is None else (GrantedKind.TABLE, False, ())
+    kind, is_all, names = _parse_objects(words, sql, is_default=is_default)
     words.expect("TO" if verb == "GRANT" else "FROM")
     roles = parse_roles(words)
     if verb == "GRANT":
@@ -138,8 +143,6 @@ def _parse_grant(words: Words, verb: str, *, is_default: bool = False) -> GrantS
     if verb == "REVOKE" and not cascade:
         words.take("RESTRICT")
     words.end()
-    if common is not None:
-        return msgspec.structs.replace(common, roles=roles, is_revoked=verb == "REVOKE")
     end, words.index = words.index, begin
     # Without the word SEQUENCE, a name can be of a table or a sequence.
     known = RIGHTS_OF[kind] | (Right.USAGE if kind is GrantedKind.TABLE and names and not is_all else Right(0))
@@ -166,28 +169,27 @@ def _skip_rights(words: Words) -> None:
     words.expect("ON")
 
 
-def _parse_objects(words: Words, *, is_default: bool) -> tuple[GrantedKind, bool, tuple[TableName, ...]]:
+def _parse_objects(words: Words, sql: str, *, is_default: bool) -> tuple[GrantedKind, bool, tuple[ObjectName, ...]]:
     if words.peek() in _MISSING_KINDS:
         raise FeatureNotSupportedError(f"rights on {words.peek()} are not supported")
     if is_default:
         for kind in GrantedKind:
-            if kind is not GrantedKind.DATABASE and words.take(f"{kind.value}S"):
+            if kind.value in ("TABLE", "SEQUENCE", "SCHEMA", "FUNCTION", "ROUTINE", "TYPE") and words.take(f"{kind.value}S"):
                 return kind, True, ()
         raise words.error()
-    for kind in (GrantedKind.TABLE, GrantedKind.SEQUENCE):
+    for kind in (GrantedKind.TABLE, GrantedKind.SEQUENCE, GrantedKind.FUNCTION, GrantedKind.PROCEDURE, GrantedKind.ROUTINE):
         if words.take("ALL", f"{kind.value}S", "IN", "SCHEMA"):
-            return kind, True, _names(words)
-    found = next((kind for kind in GrantedKind if words.take(kind.value)), GrantedKind.TABLE)
-    return found, False, _names(words)
+            return kind, True, tuple([ObjectName(kind=kind.value, parts=(name,)) for name in parse_roles(words)])
+    found = next((kind for kind in GrantedKind if words.after(1) not in ("TO", "FROM") and words.take(kind.value)), GrantedKind.TABLE)
+    return found, False, take_object_names(words, found.value, sql)
 
 
-def _names(words: Words) -> tuple[TableName, ...]:
-    names = [words.name()]
-    while words.take(","):
-        if words.peek() in ("TO", "FROM"):
-            raise words.error()
-        names.append(words.name())
-    return tuple(dict.fromkeys(names))
+def wrong_right(right: str, kind: str) -> SqlError:
+    """Return the error for a right that this kind of object does not have."""
+    if right in (*Right.__members__, "SET"):
+        hint = "For a sequence, write GRANT … ON SEQUENCE." if (right, kind) == ("USAGE", "relation") else None
+        return InvalidGrantError(f"invalid privilege type {right} for {kind}", hint=hint)
+    return SqlSyntaxError(f'unrecognized privilege type "{right.lower()}"')
 
 
 def _parse_rights(words: Words, kind: GrantedKind, known: Right) -> tuple[Right, tuple[tuple[str, Right], ...]]:

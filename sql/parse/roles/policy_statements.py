@@ -1,4 +1,4 @@
-"""Parses CREATE, ALTER and DROP POLICY."""
+"""Parses CREATE and ALTER POLICY."""
 
 from typing import TypeAlias
 
@@ -26,44 +26,24 @@ class AlterPolicyStatement(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     table: TableName
-    new_name: str | None = None
     roles: tuple[str, ...] = ()
     using: str | None = None
     check: str | None = None
 
 
-class DropPolicyStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """DROP POLICY [IF EXISTS] name ON table."""
-
-    name: str
-    table: TableName
-    if_exists: bool
-
-
-PolicyStatement: TypeAlias = CreatePolicyStatement | AlterPolicyStatement | DropPolicyStatement
+PolicyStatement: TypeAlias = CreatePolicyStatement | AlterPolicyStatement
 
 
 def parse_policy(words: Words, verb: str, sql: str) -> PolicyStatement | None:
     """Parse a statement of this module; None if the statement is another one.  Raises SqlSyntaxError."""
-    if verb not in ("CREATE", "ALTER", "DROP") or not words.take("POLICY"):
+    if verb not in ("CREATE", "ALTER") or not words.take("POLICY"):
         return None
-    if_exists = verb == "DROP" and words.take("IF", "EXISTS")
     name = words.word()
     words.expect("ON")
     table = words.name()
-    match verb:
-        case "DROP":
-            if not words.take("CASCADE"):
-                words.take("RESTRICT")
-            words.end()
-            return DropPolicyStatement(name=name, table=table, if_exists=if_exists)
-        case "ALTER" if words.take("RENAME", "TO"):
-            new_name = words.word()
-            words.end()
-            return AlterPolicyStatement(name=name, table=table, new_name=new_name)
-        case "ALTER":
-            roles = parse_roles(words) if words.take("TO") else ()
-            return AlterPolicyStatement(name=name, table=table, roles=roles, **_parse_conditions(words, sql))
+    if verb == "ALTER":
+        roles = parse_roles(words) if words.take("TO") else ()
+        return AlterPolicyStatement(name=name, table=table, roles=roles, **_parse_conditions(words, sql))
     is_permissive = not words.take("AS", "RESTRICTIVE")
     if is_permissive and words.take("AS"):
         words.expect("PERMISSIVE")

@@ -26,10 +26,11 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.ddl.alter.dependents import CASCADE_HINT, drop_foreign_key, drop_key_users, drop_sequence_users, drop_views
+from dsdb.sql.execute.ddl.alter.dependents import drop_foreign_key, drop_key_users, drop_sequence_users, drop_views
 from dsdb.sql.execute.ddl.alter.primary_key import add_primary_key, drop_primary_key
 from dsdb.sql.execute.ddl.alter.renames import free_hidden_name
 from dsdb.sql.execute.objects.new_place import add_own_sequences
+from dsdb.sql.execute.objects.removal import CASCADE_HINT
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
 from dsdb.sql.parse.tables.alter_actions import AddElement, DropColumn, SetDefault, SetNotNull

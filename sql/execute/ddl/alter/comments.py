@@ -1,6 +1,6 @@
 """COMMENT ON tables, views, columns, indexes and constraints.
 
-Not here: comments on other objects (`objects.comments`).
+Not here: comments on other objects (`objects.common_plans`).
 """
 
 import msgspec

@@ -5,16 +5,20 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, GroupingError, SqlError
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.objects.removal import PolicyOf, Removal, policies_of, views_of
+from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject
+from dsdb.sql.execute.objects.kinds.graph import ObjectGraph, place_of
+from dsdb.sql.execute.objects.kinds.members import Routine
+from dsdb.sql.execute.objects.kinds.relations import Table
+from dsdb.sql.execute.objects.kinds.table_parts import Column
+from dsdb.sql.execute.objects.kinds.table_rules import Policy
+from dsdb.sql.execute.objects.removal import CASCADE_HINT, remove_objects
 from dsdb.sql.execute.result import Notice
 
 _replace = msgspec.structs.replace
-CASCADE_HINT = "Use DROP ... CASCADE to drop the dependent objects too."
 
 
 def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], what: str, *, cascade: bool) -> None:
@@ -69,12 +73,27 @@ def _key_of(index: IndexDescriptor) -> frozenset[int]:
 
 
 def drop_views(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
-    """Drop the views and other tables' policies that use a column of the table.  Raises DependentObjectsError without `cascade`."""
-    table, editor = alteration.table, alteration.editor
-    policies = policies_of(editor.catalog, table, column.column_id)
-    found: list[TableDescriptor | PolicyOf] = list(views_of(editor.catalog, table, column.column_id))
-    found += [each for each in policies if each.table.table_id != table.table_id]
+    """Drop the views, routines and other tables' policies that use a column.  Raises DependentObjectsError without `cascade`."""
+    table = alteration.table
+    found = [each for each in _readers(alteration, column) if each.stored_in != ("table", table.table_id)]
     _drop_dependents(alteration, found, f"column {column.name} of table {table.name}", cascade=cascade)
+
+
+def _readers(alteration: Alteration, column: ColumnDescriptor) -> list[CatalogObject]:
+    """Return the objects whose stored queries read a column of the table."""
+    graph = _graph(alteration)
+    users = {each.key: each for each, _ in graph.dependents(Column(graph.place, alteration.table, column))}
+    readers = [each for each in users.values() if isinstance(each, Table | Routine | Policy)]
+    # A policy's own columns are not in a query.
+    return [each for each in readers if not isinstance(each, Policy) or _reads(each, alteration.table, column)]
+
+
+def _reads(policy: Policy, table: TableDescriptor, column: ColumnDescriptor) -> bool:
+    return any(each.table_id == table.table_id and column.column_id in dict(each.columns) for each in policy.references)
+
+
+def _graph(alteration: Alteration) -> ObjectGraph:
+    return ObjectGraph(place_of(alteration.editor.catalog, alteration.binder.session))
 
 
 def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
@@ -103,13 +122,15 @@ def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cas
 def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> None:
     """Drop the views whose GROUP BY needs the primary key that the table has just lost.  Raises DependentObjectsError without `cascade`."""
     first, catalog = alteration.first, alteration.binder.catalog
-    views = [view for view in views_of(catalog, first) if ("table", view.table_id) not in alteration.editor.changes]
+    graph = _graph(alteration)
+    users = {each.key: each for each, _ in graph.dependents(Table(graph.place, first))}
+    views = [each for each in users.values() if isinstance(each, Table) and each.stored_in not in alteration.editor.changes]
     if views:
         hidden = alteration.table.column_by_id(alteration.table.primary.columns[0].column_id)
         keyless = _replace(first, columns=(*first.columns, hidden), primary=alteration.table.primary)
         binder = alteration.binder.for_catalog(catalog.changed({("table", first.table_id): (first, keyless)}))
         binder.context.access = None
-        _drop_dependents(alteration, [view for view in views if _is_ungrouped(view, binder)], what, cascade=cascade)
+        _drop_dependents(alteration, [view for view in views if _is_ungrouped(view.held, binder)], what, cascade=cascade)
 
 
 def _is_ungrouped(view: TableDescriptor, binder: StatementBinder) -> bool:
@@ -120,31 +141,23 @@ def _is_ungrouped(view: TableDescriptor, binder: StatementBinder) -> bool:
     return False
 
 
-def _drop_dependents(alteration: Alteration, found: Sequence[TableDescriptor | PolicyOf], what: str, *, cascade: bool) -> None:
-    removal = Removal(alteration.editor, names_of(alteration.editor.catalog, alteration.binder.session))
+def _drop_dependents(alteration: Alteration, found: Sequence[CatalogObject], what: str, *, cascade: bool) -> None:
     if found and not cascade:
         raise DependentObjectsError(
             f"cannot drop {what} because other objects depend on it",
-            detail="\n".join(f"{removal.describe(each)} depends on {what}" for each in found),
+            detail="\n".join(f"{each.description} depends on {what}" for each in found),
             hint=CASCADE_HINT,
         )
     if found:
-        alteration.notices += [Notice(f"drop cascades to {removal.describe(each)}") for each in found]
-        alteration.notices += removal.remove(found, cascade=True)
-        alteration.editor.excused.update(("table", each.table_id) for each in found if isinstance(each, TableDescriptor))
+        alteration.notices += [Notice(f"drop cascades to {each.description}") for each in found]
+        alteration.notices += remove_objects(found, alteration.editor, cascade=True)
 
 
 def check_no_view_uses(alteration: Alteration, column: ColumnDescriptor) -> None:
     """Check that a column may get another type.  Raises FeatureNotSupportedError if a view uses it."""
-    views = views_of(alteration.editor.catalog, alteration.table, column.column_id)
-    if views:
-        raise FeatureNotSupportedError(
-            "cannot alter type of a column used by a view or rule",
-            detail=f'rule _RETURN on view {views[0].name} depends on column "{column.name}"',
-        )
-    policies = policies_of(alteration.editor.catalog, alteration.table, column.column_id)
-    if policies:
-        raise FeatureNotSupportedError(
-            "cannot alter type of a column used in a policy definition",
-            detail=f'policy {policies[0].name} on table {policies[0].table.name} depends on column "{column.name}"',
-        )
+    for reader in _readers(alteration, column):
+        if isinstance(reader, Table):
+            where, what = "by a view or rule", f"rule _RETURN on {reader.description}"
+        else:
+            where, what = "in a policy definition" if isinstance(reader, Policy) else "by a function or procedure", reader.description
+        raise FeatureNotSupportedError(f"cannot alter type of a column used {where}", detail=f'{what} depends on column "{column.name}"')

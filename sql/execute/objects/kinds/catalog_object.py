@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Generic, NamedTuple, Self, TypeVar
 
 import msgspec
 
+from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
@@ -30,11 +31,12 @@ NORMAL, AUTOMATIC, INTERNAL = "n", "a", "i"
 
 
 class Place(NamedTuple):
-    """A database in a version of the catalogue, with the names that a session has for its objects."""
+    """A database in a version of the catalogue, as a session sees it."""
 
     catalog: Catalog
     database: DatabaseDescriptor
     names: Names
+    session: Session
 
     def schema_name(self, schema_id: int) -> str:
         """Return the name of a schema.  schema_id: 0 for `public`."""
@@ -234,8 +236,7 @@ class DescribedObject(CatalogObject, Generic[_HeldT]):
         editor.remove(self.held)
 
 
-def check_schema_right(schema_id: int, right: Right, place: Place, access: Access) -> None:
+def check_schema_right(name: str, right: Right, place: Place, access: Access) -> None:
     """Check a right of the user on a schema.  Raises InsufficientPrivilegeError."""
-    name = place.schema_name(schema_id)
     if not place.names.rights_on(name, access) & right:
         raise InsufficientPrivilegeError(f"permission denied for schema {name}")

@@ -13,18 +13,20 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.execute.objects.kinds.catalog_object import NORMAL, CatalogObject, Place, check_schema_right
+from dsdb.sql.execute.objects.kinds.composites import Attribute, Composite
 from dsdb.sql.execute.objects.kinds.containers import Database, PublicSchema, Schema
 from dsdb.sql.execute.objects.kinds.members import Routine
-from dsdb.sql.execute.objects.kinds.relations import Sequence, Table
+from dsdb.sql.execute.objects.kinds.relations import Sequence, Table, relation_object
 from dsdb.sql.execute.objects.kinds.table_parts import Check, Column, Default, ForeignKey, Index, ViewQuery
 from dsdb.sql.execute.objects.kinds.table_rules import Policy, Trigger
-from dsdb.sql.execute.objects.kinds.user_types import Enum
+from dsdb.sql.execute.objects.kinds.user_types import Enum, UserType
 from dsdb.sql.parse.objects.object_names import ObjectName
 
 KINDS: tuple[type[CatalogObject], ...] = (
     PublicSchema,
     Schema,
     Enum,
+    Composite,
     Routine,
     Table,
     Sequence,
@@ -34,6 +36,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     ForeignKey,
     Index,
     ViewQuery,
+    Attribute,
     Policy,
     Trigger,
 )
@@ -48,16 +51,30 @@ def place_of(catalog: Catalog, session: Session) -> Place:
 def find_object(name: ObjectName, place: Place) -> CatalogObject:
     """Find the object that a statement names, in a schema that the user may use.  Raises SqlErrors."""
     path = name.table or name.parts
-    place.names.check_database(path)
+    _check_usage(path, place)
     if len(path) > 1 and path[-2] not in VIRTUAL_SCHEMAS:
-        schema = place.names.schema(path[-2])
-        access = Access(place.catalog, place.session.current_user)
-        check_schema_right(0 if schema is None else schema.schema_id, Right.USAGE, place, access)
+        place.names.schema(path[-2])
     kinds = [kind for kind in (Database, *KINDS) if name.kind in kind.WORDS]
     for kind in kinds:
         if (found := kind.find(name, place)) is not None:
             return found
-    raise kinds[0].missing(name, place)
+    raise (kinds or [UserType])[0].missing(name, place)
+
+
+def find_named(name: ObjectName, place: Place) -> CatalogObject:
+    """Do the same for GRANT and COMMENT, which have other errors for relations, and in which TABLE stands for any."""
+    if name.kind not in ("TABLE", "SEQUENCE"):
+        return find_object(name, place)
+    _check_usage(name.parts, place)
+    if name.kind == "SEQUENCE":
+        return Sequence(place, place.names.sequence(name.parts))
+    return relation_object(place, place.names.relation(name.parts) or place.names.table(name.parts))
+
+
+def _check_usage(parts: tuple[str, ...], place: Place) -> None:
+    place.names.check_database(parts)
+    if len(parts) > 1:
+        check_schema_right(parts[-2], Right.USAGE, place, Access(place.catalog, place.session.current_user))
 
 
 class ObjectGraph:

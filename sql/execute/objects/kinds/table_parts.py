@@ -14,7 +14,14 @@ import msgspec
 
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, IndexState, TableDescriptor
+from dsdb.sql.catalog.descriptors import (
+    CheckDescriptor,
+    ColumnDescriptor,
+    ForeignKeyDescriptor,
+    IndexDescriptor,
+    IndexState,
+    TableDescriptor,
+)
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import default_oid, index_oid, object_oid, row_constraint_oids, rule_oid
 from dsdb.sql.catalog.references import ViewReference
@@ -130,8 +137,8 @@ class Column(TablePart[ColumnDescriptor]):
 
     @classmethod
     def parts_of(cls, table: TableDescriptor) -> Iterable[ColumnDescriptor]:
-        """Return the columns of named types."""
-        return [column for column in table.columns if table.query is None and id_of_type(column.type)]
+        """Return the columns of named types, the last one first, as PostgreSQL reports them."""
+        return [column for column in reversed(table.columns) if table.query is None and id_of_type(column.type)]
 
     @property
     def address(self) -> Address | None:

@@ -6,7 +6,7 @@ Invariants:
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Any, Self
+from typing import Any, ClassVar, Self
 
 import msgspec
 
@@ -25,7 +25,7 @@ from dsdb.sql.execute.objects.kinds.members import MemberObject, MemberT
 from dsdb.sql.execute.objects.kinds.relations import Table, tables_of
 from dsdb.sql.execute.objects.kinds.table_parts import TablePart
 from dsdb.sql.execute.objects.type_copies import renew_types
-from dsdb.sql.execute.roles.type_owners import FORMAT_OF_TYPE_OWNERS, check_may_drop_type, check_owns_type
+from dsdb.sql.execute.roles.type_owners import FORMAT_OF_TYPE_OWNERS, TYPE_FIELDS, check_may_drop_type, check_owns_type
 from dsdb.sql.names import quoted_text
 from dsdb.sql.parse.objects.object_names import ObjectName
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -43,7 +43,7 @@ def check_type_is_free(name: str, schema_id: int, place: Place, *, is_moved: boo
 class UserType(CatalogObject):
     """A type of any kind."""
 
-    WORDS: tuple[str, ...] = ("TYPE",)
+    WORDS: ClassVar[tuple[str, ...]] = ("TYPE",)
     LISTED_IN = "pg_type"
     DUMPED_AS = "type"
     FIRST_GRANTS = TYPE_GRANTS
@@ -64,7 +64,9 @@ class UserType(CatalogObject):
         if table is None:
             return UndefinedObjectError(f'type "{name}" does not exist')
         owner = Table(place, table).description
-        return DependentObjectsError(f"cannot change or drop type {name} because {owner} requires it", hint=f"You can drop {owner} instead.")
+        return DependentObjectsError(
+            f"cannot change or drop type {name} because {owner} requires it", hint=f"You can drop {owner} instead."
+        )
 
     @property
     def is_visible(self) -> bool:
@@ -111,7 +113,9 @@ class Enum(UserType):
     def unlisted_dependents(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
         """Yield the parts of tables whose texts have its name, as released versions stored them."""
         for part in objects:
-            if isinstance(part, TablePart) and any(uses_type(each, part.table, self.labels, self.place.names) for each in part.stored_texts()):
+            if isinstance(part, TablePart) and any(
+                uses_type(each, part.table, self.labels, self.place.names) for each in part.stored_texts()
+            ):
                 yield part
 
     def check_owner(self, access: Access) -> None:
@@ -145,7 +149,7 @@ class Enum(UserType):
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove its entries from the database's lists."""
-        self._put(editor, dict.fromkeys(("types", "type_owners", "type_comments", "type_grants")))
+        self._put(editor, dict.fromkeys(TYPE_FIELDS))
 
     def _put(self, editor: CatalogEditor, entries: dict[str, Any]) -> None:
         database = editor.current(self.place.database)

@@ -13,7 +13,7 @@ import msgspec
 from dsdb.sql.bind.definitions.routines import bind_signature, find_routine, named_type
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, RoutineDescriptor, type_key
+from dsdb.sql.catalog.code.routines import DEFAULT_ROWS, LANGUAGE_OIDS, RoutineDescriptor, type_key
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
@@ -32,8 +32,6 @@ from dsdb.sql.execute.session_state import SessionState, changeable_setting
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions
 from dsdb.sql.parse.session.settings import SetStatement
 
-SET_ROWS = 1_000.0
-"""The ROWS of a function that returns a set, unless it has its own."""
 _replace = msgspec.structs.replace
 
 
@@ -76,7 +74,7 @@ class CreateRoutinePlan(DdlPlan):
             is_procedure=statement.is_procedure,
             is_standard_body=statement.standard_body is not None,
             is_return_body=statement.is_return_body,
-            rows=SET_ROWS if statement.returns_set else 0.0,
+            rows=DEFAULT_ROWS if statement.returns_set else 0.0,
         )
         assert isinstance(session, SessionState), "statements run in sessions"
         new = _with_options(new, statement.options, session, binder.access)

@@ -1,0 +1,72 @@
+"""Composite types and their attributes as kinds of objects."""
+
+from collections.abc import Iterable, Iterator
+from typing import Self
+
+import msgspec
+
+from dsdb.sql.bind.definitions.table_text import create_composite_text
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.kinds.named_types import id_of_type
+from dsdb.sql.catalog.object_ids import object_oid
+from dsdb.sql.execute.objects.composites.row_changes import follow_row_change
+from dsdb.sql.execute.objects.kinds.catalog_object import INTERNAL, Address, CatalogObject, Need, Place
+from dsdb.sql.execute.objects.kinds.user_types import MemberType
+from dsdb.sql.names import quoted_name
+
+
+class Composite(MemberType[CompositeDescriptor]):
+    """A composite type."""
+
+    DESCRIPTOR = CompositeDescriptor
+
+    def definition(self) -> str:
+        """Return CREATE TYPE."""
+        return create_composite_text(self.held, self.place.catalog)
+
+    def needs(self) -> Iterator[Need]:
+        """Yield only its schema.  It outlives the types of its attributes."""
+        return CatalogObject.needs(self)
+
+
+class Attribute(CatalogObject):
+    """An attribute of a composite type.  Only those of named types are listed, because others need nothing."""
+
+    def __init__(self, composite: Composite, number: int) -> None:
+        self.composite, self.number = composite, number
+        self.place, self.stored_in, self.name = composite.place, composite.stored_in, composite.held.names[number - 1]
+
+    @classmethod
+    def every(cls, place: Place) -> Iterable[Self]:
+        """List those of all composite types."""
+        return [cls(each, at) for each in Composite.every(place) for at, type_ in enumerate(each.held.types, start=1) if id_of_type(type_)]
+
+    @property
+    def key(self) -> tuple[object, ...]:
+        """Its type and number."""
+        return (Attribute, self.composite.object_id, self.number)
+
+    @property
+    def address(self) -> Address:
+        """PostgreSQL has it as a column of a relation."""
+        return Address("pg_class", object_oid(self.composite.object_id), self.number)
+
+    @property
+    def description(self) -> str:
+        """Its name, and that of its type."""
+        return f"column {quoted_name(self.name)} of composite {self.composite.description}"
+
+    def needs(self) -> Iterator[Need]:
+        """Yield its composite type and its own."""
+        return iter((Need(self.composite.object_id, INTERNAL), Need(id_of_type(self.composite.held.types[self.number - 1]))))
+
+    def remove(self, editor: CatalogEditor) -> None:
+        """Remove it.  Raises FeatureNotSupportedError if a table stores values of the composite type."""
+        old = editor.current(self.composite.held)
+        if old is not None:
+            types = {name: type_ for name, type_ in zip(old.names, old.types) if name != self.name}
+            comments = tuple([each for each in old.comments if each[0] != self.name])
+            new = msgspec.structs.replace(old, names=tuple(types), types=tuple(types.values()), comments=comments)
+            editor.put(new)
+            follow_row_change(old.defined_type, new.defined_type, "type", editor, self.place.session, keeps_values=False)
