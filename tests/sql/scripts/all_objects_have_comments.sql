@@ -128,7 +128,7 @@ COMMENT ON SCHEMA app IS 'a schema';
 
 COMMENT ON SCHEMA public IS 'x';
 ---
-42501 must be owner of database defaultdb
+42501 must be owner of schema public
 
 COMMENT ON SEQUENCE app.numbers IS 'x';
 ---
