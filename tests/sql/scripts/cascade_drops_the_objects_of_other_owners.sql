@@ -15,8 +15,8 @@ CREATE VIEW
 CREATE POLICY
 ALTER TABLE
 SET
-notice: 00000 drop cascades to view v
 notice: 00000 drop cascades to policy p on table child
+notice: 00000 drop cascades to view v
 ALTER TABLE
 
 ALTER TABLE t DROP id CASCADE;

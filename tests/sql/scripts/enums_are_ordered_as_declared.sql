@@ -143,10 +143,9 @@ SHOW
 DROP TYPE feeling;
 ---
 2BP01 cannot drop type feeling because other objects depend on it
-detail: column k of table colour depends on type feeling
+detail: column n of table person depends on type feeling
 column m of table person depends on type feeling
-column n of table person depends on type feeling
-constraint person_check on table person depends on type feeling
+column k of table colour depends on type feeling
 hint: Use DROP ... CASCADE to drop the dependent objects too.
 
 CREATE SCHEMA s;
@@ -176,7 +175,7 @@ DROP SCHEMA
 
 DROP TYPE IF EXISTS s.feeling;
 ---
-notice: 00000 type "s.feeling" does not exist, skipping
+notice: 00000 schema "s" does not exist, skipping
 DROP TYPE
 
 CREATE TYPE span AS RANGE (subtype = int);

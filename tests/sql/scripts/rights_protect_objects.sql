@@ -292,9 +292,9 @@ DROP ROLE ann;
 ---
 2BP01 role "ann" cannot be dropped because some objects depend on it
 detail: privileges for schema app in database defaultdb
-owner of table hers in database defaultdb
-privileges for view names in database defaultdb
-owner of sequence hers_a_seq in database defaultdb
+owner of table app.hers in database defaultdb
+privileges for view app.names in database defaultdb
+owner of sequence app.hers_a_seq in database defaultdb
 hint: REASSIGN OWNED BY and DROP OWNED BY "ann" remove the dependencies, in each database.
 
 ALTER TABLE app.hers OWNER TO bob;
@@ -452,12 +452,12 @@ ALTER DEFAULT PRIVILEGES
 
 REVOKE ALL ON FUNCTION lower(text) FROM PUBLIC;
 ---
-0A000 rights on functions cannot be revoked from PUBLIC
-hint: Every role may use all functions.
+0A000 rights on built-in functions cannot be revoked from PUBLIC
+hint: Every role may use all of them.
 
 GRANT EXECUTE ON FUNCTION missing(int) TO cy;
 ---
-42883 function missing does not exist
+42883 function missing(integer) does not exist
 
 GRANT EXECUTE ON FUNCTION lower TO nobody;
 ---
@@ -540,8 +540,8 @@ RESET
 
 REVOKE ALL ON TYPE int FROM PUBLIC;
 ---
-0A000 rights on types cannot be revoked from PUBLIC
-hint: Every role may use all types.
+0A000 rights on built-in types cannot be revoked from PUBLIC
+hint: Every role may use all of them.
 
 GRANT USAGE ON TYPE int TO cy;
 ---

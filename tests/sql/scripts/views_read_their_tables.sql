@@ -200,9 +200,9 @@ ALTER VIEW large RENAME TO u;
 DROP TABLE u;
 ---
 2BP01 cannot drop table u because other objects depend on it
-detail: view everything depends on table u
-view large depends on table u
+detail: view large depends on table u
 view other."Named" depends on view large
+view everything depends on table u
 hint: Use DROP ... CASCADE to drop the dependent objects too.
 
 DROP VIEW large;
@@ -322,9 +322,9 @@ DROP TABLE u CASCADE; SHOW TABLES;
 ---
 notice: 00000 drop cascades to 4 other objects
 DETAIL:  drop cascades to view large
-drop cascades to materialized view later
-drop cascades to materialized view sums
 drop cascades to view other."Named"
+drop cascades to materialized view sums
+drop cascades to materialized view later
 DROP TABLE
 schema_name | table_name
 other | t
