@@ -25,6 +25,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, Sc
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
+from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.stage_reports import NO_REPORTS, StageReport
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 from dsdb.storage.keys import Span
@@ -84,6 +85,8 @@ class LeafStage(msgspec.Struct, frozen=True, kw_only=True):
     """Whether batches come in key order."""
     beside: tuple[SideTable, ...] = ()
     """Small tables that the query also reads."""
+    functions: tuple[VectorFunction, ...] = ()
+    """The functions of plpyarrow that it calls."""
 
 
 class PartitionOrder(msgspec.Struct, frozen=True, array_like=True):

@@ -34,7 +34,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.store", "dsdb.rpc", "dsdb.protocol"), "replicas on a disk; calls between nodes; the clients' protocol"),
     (("dsdb.kv",), "requests, errors and descriptors of ranges; names Raft's replica ids"),
     (("dsdb.raft", "dsdb.config"), "the consensus core, which knows nothing; the limits of each layer"),
-    (("dsdb.env",), "ports to the world"),
+    (("dsdb.env", "dsdb.worker"), "ports to the world; the program of the processes that run users' Python"),
     (("dsdb.driver.errors",), "the errors of the driver, and of files"),
     (("dsdb.tls",), "certificates and encryption without a socket, for nodes and for the driver"),
     (("dsdb.sql.execute",), "runs statements; sql knows no node, range or socket"),

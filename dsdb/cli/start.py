@@ -39,7 +39,7 @@ from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
 from dsdb.node.http.access import checked_origin
 from dsdb.node.node import Node
-from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, StartError
+from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
 from dsdb.rpc.peer import REFUSALS
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
@@ -162,6 +162,31 @@ def _check_loopback(address: Address) -> None:
     metavar="SECONDS",
     help="End the node if its event loop stands still for so long; 0: never.",
 )
+@click.option("--python", is_flag=True, help="Run superusers' functions in Python, with the rights of this process's user.")
+@click.option(
+    "--python-workers",
+    type=click.IntRange(min=1),
+    default=PythonConfig().workers,
+    show_default=True,
+    metavar="N",
+    help="Most processes for plpython3u, and as many for plpyarrow.",
+)
+@click.option(
+    "--python-timeout",
+    type=click.FloatRange(min=0.1, max=86_400),
+    default=PythonConfig().timeout_s,
+    show_default=True,
+    metavar="SECONDS",
+    help="Longest call of a function in Python, and longest wait for a process.",
+)
+@click.option(
+    "--python-memory",
+    type=click.IntRange(min=256, max=1 << 30),
+    default=PythonConfig().memory_bytes >> 20,
+    show_default=True,
+    metavar="MIB",
+    help="Memory of each of these processes.",
+)
 @click.option("--insecure", is_flag=True, help="No TLS, also at addresses that other machines can reach.")
 def start_command(
     store: Path,
@@ -179,6 +204,10 @@ def start_command(
     cache: int | None,
     query_memory: int,
     stall_limit: float,
+    python: bool,
+    python_workers: int,
+    python_timeout: float,
+    python_memory: int,
     insecure: bool,
 ) -> None:
     """Start a node: found a cluster, restart the store's own, or (--join) join one."""
@@ -195,6 +224,7 @@ def start_command(
             dead_after_s=dead_after,
             cache_bytes=memory_bytes() // CACHE_PART if cache is None else cache << 20,
             query_bytes=query_memory << 20,
+            python=PythonConfig(workers=python_workers, timeout_s=python_timeout, memory_bytes=python_memory << 20) if python else None,
         )
         if certs_dir is not None and insecure:
             raise ValueError("--certs-dir turns TLS on and --insecure turns it off: say one of them")

@@ -53,6 +53,7 @@ from dsdb.protocol.messages import Cancel, Complete, Credit, ErrorMessage, Execu
 from dsdb.sql.transaction_status import Begin, TransactionStatus
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
 
 IDLE_IN_TRANSACTION = "25P03"
 """SQLSTATE of a session that the node ended because its transaction was idle for too long."""
@@ -182,6 +183,16 @@ class Connection(ConnectionExtensions, Notifications):
     def execute(self, sql: str, parameters: Parameters = ()) -> Cursor:
         """Run a statement on a new cursor, and return the cursor."""
         return self.cursor().execute(sql, parameters)
+
+    def create_function(self, function: F, name: str | None = None, *, replace: bool = False, side_effects: bool = False) -> F:
+        """Create a function in the database from the source and the type hints of a Python function, and return the latter.
+
+        It is vectorised if the hints are arrays.  side_effects: call it exactly for each row, with plpy.  Raises ProgrammingError.
+        """
+        from dsdb.driver.functions.definition import create_function_text
+
+        self.execute(create_function_text(function, name, replace=replace, side_effects=side_effects))
+        return function
 
     def clone(self, database: str | None = None) -> "Connection":
         """Open another connection to the same cluster or embedded node.  database: another database, if given."""

@@ -39,6 +39,7 @@ from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.ports import PartitionOrder, SideTable
+from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.stage_reports import FragmentCounts
 
 BUFFERED_S = 60.0
@@ -86,6 +87,7 @@ class PartJoinRequest(msgspec.Struct, frozen=True, array_like=True):
     inputs: tuple[JoinInput, ...]
     part: int
     beside: tuple[SideTable, ...] = ()
+    functions: tuple[VectorFunction, ...] = ()
 
 
 class JoinedHeader(msgspec.Struct, frozen=True, array_like=True):
@@ -242,7 +244,7 @@ class PartJoiner:
                 inputs[wanted.name] = part.table()
         inputs |= {side.name: pa.ipc.open_stream(side.data).read_all() for side in request.beside}
         fetched = time.perf_counter()
-        table = await self._engine.run(request.sql, inputs, is_bounded=True)
+        table = await self._engine.run(request.sql, inputs, is_bounded=True, functions=request.functions)
         return table, FragmentCounts(seconds=time.perf_counter() - begun, engine_s=time.perf_counter() - fetched)
 
     async def _batches(self, node_id: NodeId, request: PartRequest, schema: pa.Schema) -> AsyncGenerator[pa.RecordBatch, None]:

@@ -4,6 +4,7 @@ import msgspec
 
 from dsdb.kv.errors import KvError, KvErrorDetail
 from dsdb.sql.errors import InternalError, SqlError
+from dsdb.sql.errors.python import ExternalRoutineError
 
 
 class SqlFailure(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -13,6 +14,7 @@ class SqlFailure(msgspec.Struct, frozen=True, array_like=True, tag=True):
     message: str
     explanation: str | None
     hint: str | None
+    context: str | None = None
 
 
 FailureDetail = KvErrorDetail | SqlFailure
@@ -23,17 +25,20 @@ class FragmentError(Exception):
 
     def __init__(self, error: SqlError) -> None:
         super().__init__(error.message)
-        self.detail = SqlFailure(error.sqlstate, error.message, error.detail, error.hint)
+        self.detail = SqlFailure(error.sqlstate, error.message, error.detail, error.hint, error.context)
 
 
 def failure(detail: FailureDetail) -> Exception:
     """Return the exception that the other node raised: a SqlError or a KvError."""
     if isinstance(detail, SqlFailure):
-        return _sql_error_of(detail.sqlstate, detail.message, detail=detail.explanation, hint=detail.hint)
+        return _sql_error_of(detail)
     return KvError(detail)
 
 
-def _sql_error_of(sqlstate: str, message: str, *, detail: str | None, hint: str | None) -> SqlError:
-    """Return the error of an SQLSTATE that another node has sent; InternalError for an unknown one."""
-    kind = next((kind for kind in SqlError.__subclasses__() if kind.sqlstate == sqlstate), InternalError)
-    return kind(message, detail=detail, hint=hint)
+def _sql_error_of(sent: SqlFailure) -> SqlError:
+    """Return the error that another node has sent.  A user's function can raise one of any SQLSTATE, and then gives it a context."""
+    kind = next((kind for kind in SqlError.__subclasses__() if kind.sqlstate == sent.sqlstate), InternalError)
+    error = (kind if sent.context is None else ExternalRoutineError)(sent.message, detail=sent.explanation, hint=sent.hint)
+    if sent.context is not None:
+        error.sqlstate, error.context = sent.sqlstate, sent.context
+    return error

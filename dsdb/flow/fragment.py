@@ -237,7 +237,7 @@ class FragmentRunner:
         inputs = {ENGINE_INPUT: input_table(batches, request.stage.scan)}
         inputs |= {side.name: pa.ipc.open_stream(side.data).read_all() for side in request.stage.beside}
         # The slices of a row-wise query are bounded, and so are the tables that it joins.
-        table = await self._engine.run(sql, inputs, is_bounded=request.stage.is_rowwise)
+        table = await self._engine.run(sql, inputs, is_bounded=request.stage.is_rowwise, functions=request.stage.functions)
         meter.engine_s += time.perf_counter() - begun
         found: list[pa.RecordBatch] = table.to_batches()
         return found or [pa.RecordBatch.from_pylist([], schema=table.schema)]

@@ -37,6 +37,7 @@ from dsdb.rpc import CallFailed, NotSent, Peers, ReplyLost, RpcError
 from dsdb.sql.errors import InternalError
 from dsdb.sql.execute.engine.python_functions import calls_functions
 from dsdb.sql.ports import ExchangeBrokenError, ExchangeStage, LeafStage, PartitionedLeaf, RangeUnavailableError, TableScan, Transaction
+from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.stage_reports import NO_REPORTS, FragmentCounts, StageReport
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
@@ -170,7 +171,7 @@ class Gatherer:
         keepings = [LeafExchange(f"{name}.{leaf.name}", leaf, len(nodes), []) for leaf in stage.leaves]
         await _run_all([partial(self._keep, keeping, txn, reports.get(keeping.leaf.name)) for keeping in keepings])
         inputs = tuple(JoinInput(each.leaf.name, each.leaf.schema.serialize().to_pybytes(), tuple(each.kept)) for each in keepings)
-        asked = [PartJoinRequest(stage.sql, inputs, part, stage.beside) for part in range(len(nodes))]
+        asked = [PartJoinRequest(stage.sql, inputs, part, stage.beside, functions_in(stage.sql)) for part in range(len(nodes))]
         done = [trio.Event() for _ in nodes]
 
         async def join(part: int) -> None:

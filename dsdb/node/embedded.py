@@ -23,7 +23,7 @@ from dsdb.env import Address
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import Watchdog
 from dsdb.node.node import Node
-from dsdb.node.node_config import NodeConfig, StartError
+from dsdb.node.node_config import NodeConfig, PythonConfig, StartError
 
 START_S = 120.0
 """Time limit for starting a node.  Recovering the log of a large store takes longest."""
@@ -124,7 +124,7 @@ class EmbeddedNode:
 
     async def _main(self) -> None:
         install_poller()
-        config = NodeConfig(store=self._directory, listen=Address("127.0.0.1", 0), http=None)
+        config = NodeConfig(store=self._directory, listen=Address("127.0.0.1", 0), http=None, python=PythonConfig())
         self._token = trio.lowlevel.current_trio_token()
         self._node = node = Node(config)
         if self._is_stopping:

@@ -196,6 +196,7 @@ class Node:
                     await hand_over_leases(parts.store, parts.identity.store_id)
                 nursery.cancel_scope.cancel()
         finally:
+            parts.services.python.close()
             parts.engine.close()
             parts.audit.close()
         log.info("stopped")

@@ -23,6 +23,17 @@ JOIN_TIMEOUT_S = 30.0
 """How long a node tries the addresses of --join before it gives up."""
 
 
+class PythonConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """Limits of the processes that run functions in Python."""
+
+    workers: int = 8
+    """Processes for each of the two languages."""
+    timeout_s: float = 60.0
+    """Time of a call without its statements, and of the wait for a process."""
+    memory_bytes: int = 1 << 30
+    """Memory of a process."""
+
+
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The options of `dsdb start`."""
 
@@ -49,6 +60,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     query_bytes: int = QUERY_BYTES
     """Memory of the query engine, and of the rows that one query collects."""
     transactions: TxnLimits = TxnLimits()
+    python: PythonConfig | None = None
+    """None: the node runs no functions in Python."""
 
 
 class StartError(Exception):

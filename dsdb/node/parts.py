@@ -62,6 +62,7 @@ from dsdb.node.layouts import CatalogLayouts
 from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.node.node_locks import NodeLocks
 from dsdb.node.opening import OpenStore, new_spill_directory
+from dsdb.node.python_workers import python_workers
 from dsdb.node.roles import NodeRoles
 from dsdb.node.sequences import NodeSequences
 from dsdb.node.statistics_service import NodeStatistics
@@ -79,6 +80,7 @@ from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.execute.executor import StatementExecutor
+from dsdb.sql.execute.python.pool import WorkerPool
 from dsdb.sql.execute.services import Services
 from dsdb.sql.ports import PortError
 from dsdb.storage import formats
@@ -263,7 +265,8 @@ class NodeParts:
     def _wire_flow(self, worker: Offload) -> None:
         """Create the query engine, distributed stages, catalogue leases and table statistics."""
         limits = EngineLimits(memory_bytes_max=self._config.query_bytes, exchange_bytes_max=self._config.query_bytes)
-        self.engine = QueryEngine(limits, spill_directory=new_spill_directory(self._config.store))
+        python = WorkerPool(python_workers(self._config.python), self.identity.node_id)
+        self.engine = QueryEngine(limits, spill_directory=new_spill_directory(self._config.store), python=python)
         self.exchange_buffers = ExchangeBuffers(self.engine, self._clock)
         self.joiner = PartJoiner(
             self.identity.node_id, self.exchange_buffers, self.engine, lambda node_id, request: self.peers.download(node_id, PART, request)

@@ -24,6 +24,7 @@ from typing import Any
 from sqlglot import exp
 
 from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum
@@ -82,6 +83,12 @@ def call_of(node: exp.Expr) -> str | None:
 def routine_of(node: exp.Expr) -> RoutineCall | None:
     """Return the user's function that a node calls, or None."""
     found: RoutineCall | None = node._meta.get("routine") if node._meta else None
+    return found
+
+
+def vector_function_of(node: exp.Expr) -> VectorFunction | None:
+    """Return the function of plpyarrow that a node calls, or None."""
+    found: VectorFunction | None = node._meta.get("vector") if node._meta else None
     return found
 
 

@@ -18,7 +18,7 @@ from typing import Any
 from sqlglot import exp
 from sqlglot.dialects.dialect import Dialect
 
-from dsdb.sql.bind.bound import call_of, constant, constant_of, decimal_type, is_constant, mark, type_of
+from dsdb.sql.bind.bound import call_of, constant, constant_of, decimal_type, is_constant, mark, type_of, vector_function_of
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
@@ -214,6 +214,8 @@ def _render_call(node: exp.Expr, clause: str) -> str:
     if key in _LISTS and (listed := _render_in_array(nodes[0], nodes[1], is_negated=key.startswith("<>"))) is not None:
         return listed
     types = [type_of(argument) for argument in nodes]
+    if (vector := vector_function_of(node)) is not None:
+        return f'"{vector.engine_name}"({", ".join(map(engine_cast, map(render, nodes), types, vector.arguments))})'
     if overload.plain_function is not None and (overload.engine is None or NUMERIC in (*types, type_of(node))):
         if all(map(is_constant, nodes)):
             return _render_folded(node, nodes)

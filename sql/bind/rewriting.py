@@ -9,7 +9,7 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, has_value
+from dsdb.sql.bind.bound import call_of, has_value, vector_function_of
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import Volatility
 
@@ -63,6 +63,11 @@ def is_effect(node: exp.Expr) -> bool:
     """Tell whether a node locks or writes rows, or calls a function that must be awaited, such as nextval()."""
     key = call_of(node)
     return isinstance(node, exp.Lock | exp.Merge) if key is None else OVERLOADS[key].has_effect
+
+
+def is_awaited(node: exp.Expr) -> bool:
+    """Tell whether the row executor must wait for a node: it has an effect, or calls a function of plpyarrow."""
+    return is_effect(node) or vector_function_of(node) is not None
 
 
 def written_at(call: exp.Expr) -> object:

@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterable
 from functools import cached_property
 from typing import TypeAlias
 
+from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, Grant, Right, RoleDescriptor
@@ -160,6 +161,11 @@ class Access:
         """Check that the user owns an object, or the schema that it is in.  Raises InsufficientPrivilegeError."""
         if not self.owns(held.owner_id):
             raise InsufficientPrivilegeError(f"must be owner of {kind_of_owned(held)} {held.name}")
+
+    def check_language(self, language: str) -> None:
+        """Check that the user may give the database code in a language.  Raises InsufficientPrivilegeError."""
+        if language in UNTRUSTED_LANGUAGES and not self.role.is_superuser:
+            raise InsufficientPrivilegeError(f"permission denied for language {language}")
 
     def check_database(self, database: DatabaseDescriptor) -> None:
         """Check that the user may connect to a database.  Raises InsufficientPrivilegeError."""

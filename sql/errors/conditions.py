@@ -97,7 +97,7 @@ _CONDITIONS = """
 """
 """Those of PostgreSQL 15, a class after the other.  Some names stand for two codes."""
 
-_NAMES = {entry[:5]: entry[6:] for entry in _CONDITIONS.split()}
+CONDITION_NAMES = {entry[:5]: entry[6:] for entry in _CONDITIONS.split()}
 _SQLSTATE = re.compile(r"[0-9A-Z]{5}")
 
 
@@ -108,7 +108,7 @@ def is_sqlstate(text: str) -> bool:
 
 def codes_of(name: str) -> tuple[str, ...]:
     """Return the SQLSTATEs of a condition.  Raises UndefinedObjectError."""
-    codes = tuple([code for code, known in _NAMES.items() if known == name])
+    codes = tuple([code for code, known in CONDITION_NAMES.items() if known == name])
     if not codes:
         raise UndefinedObjectError(f'unrecognized exception condition "{name}"')
     return codes

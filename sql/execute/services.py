@@ -10,7 +10,7 @@ Each retry of a statement gets a new Execution.
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence, Set
 from contextlib import suppress
 from copy import copy
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Protocol, TypeVar
 
 import msgspec
@@ -31,6 +31,7 @@ from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.locks.keeper import LockKeeper
 from dsdb.sql.execute.locks.watches import Watches
 from dsdb.sql.execute.notifications.listeners import Listeners
+from dsdb.sql.execute.python.pool import WorkerPool
 from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.sequences.client import IssuerRoute, Sequences
@@ -207,7 +208,6 @@ class Services:
         """Wall clock in microseconds since the epoch, for now() only."""
         self.started_us = now()
         """Wall clock at the start of the node."""
-        self.transaction_ids = TransactionIds(catalogs.node_id, latest_issued)
         self.clock = clock
         """Monotonic clock in seconds."""
         self.latest_issued = latest_issued
@@ -242,6 +242,16 @@ class Services:
         """Whether the node is about to end, so that others should continue its schema changes."""
         self.temporary_schemas: set[int] = set()
         """Ids of the schemas for temporary objects of this node's sessions."""
+
+    @cached_property
+    def python(self) -> WorkerPool:
+        """The workers for plpython3u, which the owner closes.  They wait for queries, so those for plpyarrow are others."""
+        return WorkerPool(self.engine.python.port, self.catalogs.node_id)
+
+    @cached_property
+    def transaction_ids(self) -> TransactionIds:
+        """The values of txid_current()."""
+        return TransactionIds(self.catalogs.node_id, self.latest_issued)
 
     def waiting(self, batches: AsyncIterator[pa.RecordBatch], columns: Sequence[ResultColumn]) -> WaitingBatches:
         """Return the batches of a result, which can wait while its transaction runs other statements."""

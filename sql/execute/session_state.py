@@ -4,7 +4,7 @@ Invariants:
 - Only the session's own statements change it, one at a time.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE
@@ -94,6 +94,8 @@ class SessionState:
         """The next values of random(); None before setseed()."""
         self.transaction_id: int | None = None
         """Value of txid_current() in the running statement outside a block; None until it asks."""
+        self.at_end: dict[str, Callable[[], None]] = {}
+        """Frees what others keep for the session, by their name."""
         self.prepared: dict[str, PreparedStatement] = {}
         """Statements of PREPARE, by name.  `take_prepared` adds them."""
         self._prepared_memory = Holding(self.memory)
@@ -156,6 +158,8 @@ class SessionState:
         self._prepared_memory.close()
         self.cursors = OpenCursors()
         self.listener.close()
+        while self.at_end:
+            self.at_end.popitem()[1]()
 
     def fail_transaction(self) -> None:
         """Mark the open transaction, if there is one, as failed."""

@@ -49,6 +49,7 @@ from dsdb.sql.parse.object_statements import OBJECT_VERBS, ObjectStatement, pars
 from dsdb.sql.parse.objects.common_statements import parse_common
 from dsdb.sql.parse.objects.composite_statements import parse_composite
 from dsdb.sql.parse.objects.definition import Definition
+from dsdb.sql.parse.objects.extension_statements import parse_extension
 from dsdb.sql.parse.objects.routine_statements import parse_routine
 from dsdb.sql.parse.operators.names import join_operators, mark_operators, name_operators
 from dsdb.sql.parse.operators.normal_forms import call_normal_tests, with_normal_forms
@@ -480,7 +481,8 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return None
     if verb in TRANSACTION_VERBS:
         return parse_transaction(words, verb)
-    if (definition := parse_common(words, verb, sql) or parse_routine(words, verb, sql) or parse_composite(words, verb, sql)) is not None:
+    definition = parse_extension(words, verb) or parse_common(words, verb, sql) or parse_routine(words, verb, sql)
+    if (definition := definition or parse_composite(words, verb, sql)) is not None:
         return definition
     if (feed := parse_feed(words, verb)) is not None:
         return feed

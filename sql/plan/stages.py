@@ -26,6 +26,7 @@ from dsdb.sql.functions import decimals
 from dsdb.sql.plan.partial import LeafTail, PartialQuery
 from dsdb.sql.plan.select import LeafPlan, SelectPlan
 from dsdb.sql.ports import ExchangeStage, LeafStage, PartitionedLeaf, SideTable, TableScan
+from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.datum import Datum
@@ -75,7 +76,7 @@ def leaf_stage(
     tables = {_keys_name(column_name): pa.table({"k": values}) for column_name, values in keys.items()} | dict(beside) | large_values
     sides = tuple(SideTable(name, streamed(table)) for name, table in tables.items())
     sql = None if query is None else query.sql(dialect="duckdb")
-    return LeafStage(scan=scan, sql=sql, is_partial=is_partial, beside=sides, ordered=ordered)
+    return LeafStage(scan=scan, sql=sql, is_partial=is_partial, beside=sides, ordered=ordered, functions=functions_in(sql))
 
 
 def leaf_scan(leaf: LeafPlan, parameters: Sequence[Datum], *, spans: tuple[Span, ...] = (), limit: int | None = None) -> TableScan:

@@ -433,6 +433,7 @@ NUMERIC = SqlType(TypeName.DECIMAL)
 COMPUTED_NUMERIC = SqlType(TypeName.DECIMAL, None, 16)
 """NUMERIC of a computed result column.  The driver's Arrow results contain it as decimal128, but a stored NUMERIC as its digits in text."""
 TEXT = SqlType(TypeName.TEXT)
+VARCHAR = SqlType(TypeName.VARCHAR)
 BYTEA = SqlType(TypeName.BYTEA)
 DATE = SqlType(TypeName.DATE)
 TIME = SqlType(TypeName.TIME)

@@ -15,10 +15,13 @@ from typing import Any
 
 import trio
 
+from dsdb.node.node_config import PythonConfig
+from dsdb.node.python_workers import python_workers
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.executor import StatementExecutor
+from dsdb.sql.execute.python.pool import WorkerPool
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.sequences.issuer import SequenceIssuer
 from dsdb.sql.execute.services import Services
@@ -51,8 +54,8 @@ class LocalDatabase:
 
     def __init__(self) -> None:
         self.store = LocalStore()
-        self.runner = LocalRunner()
-        self.engine = QueryEngine()
+        self.engine = QueryEngine(python=WorkerPool(python_workers(PythonConfig()), 1))
+        self.runner = LocalRunner(self.engine)
         self.catalogs = CatalogLeases(
             node_id=1,
             transactions=self.store.begin,
@@ -77,6 +80,7 @@ class LocalDatabase:
         await self.catalogs.found()
 
     def close(self) -> None:
+        self.services.python.close()
         self.engine.close()
 
     async def run(self, session: SessionState, text: str, parameters: Sequence[Parameter] = ()) -> list[tuple[Result, list[Row]]]:

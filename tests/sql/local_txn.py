@@ -31,6 +31,7 @@ from dsdb.sql.cluster_ports import (
 )
 from dsdb.sql.execute.engine.engine_errors import sql_error
 from dsdb.sql.execute.engine.python_functions import EngineFunctions
+from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports import (
     ConcurrentUpdateError,
@@ -386,7 +387,8 @@ class LocalRunner:
 
     node_id = 1
 
-    def __init__(self) -> None:
+    def __init__(self, engine: QueryEngine | None = None) -> None:
+        self.engine = engine
         self.stages: list[LeafStage] = []
         self.connection, self.functions = _leaf_engine()
 
@@ -402,6 +404,13 @@ class LocalRunner:
             batches.append(decoded.rename_columns(list(scan.names)) if scan.names else decoded)
         if stage.sql is None:
             for batch in batches:
+                yield batch
+            return
+        if stage.functions:
+            inputs = {side.name: pa.ipc.open_stream(side.data).read_all() for side in stage.beside}
+            assert self.engine is not None, "functions in Python need its workers"
+            found = await self.engine.run(stage.sql, {"input": pa.Table.from_batches(batches), **inputs}, functions=stage.functions)
+            for batch in found.to_batches():
                 yield batch
             return
         self.functions.prepare(stage.sql)

@@ -6,6 +6,7 @@ from dsdb.sql.execute.operators.effects import EFFECTS
 from dsdb.sql.functions import BY_NAME, OVERLOADS, POSTGRES_FUNCTIONS, FunctionKind, choose
 from dsdb.sql.functions.casts import cast_context, cast_function
 from dsdb.sql.functions.describe import page
+from dsdb.sql.functions.sessions.routines import VECTOR_KEY
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
@@ -38,6 +39,8 @@ def test_no_function_is_listed_as_present_and_missing() -> None:
 
 def test_every_overload_has_an_implementation() -> None:
     for overload in OVERLOADS.values():
+        if overload.key == VECTOR_KEY:
+            continue  # the user gives it
         if overload.has_effect:
             assert overload.name in EFFECTS or overload.name.endswith(("_ROUTINE", "_ROWS"))
             continue

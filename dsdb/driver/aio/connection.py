@@ -34,6 +34,7 @@ from dsdb.driver.target import Target, target_of
 from dsdb.sql.transaction_status import TransactionStatus
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
 
 END_S = 5.0
 """Time for a rollback or a farewell after the task was cancelled."""
@@ -88,6 +89,10 @@ class AsyncConnection:
     def notifies(self, *, timeout: float | None = None, stop_after: int | None = None) -> AsyncNotifies:
         """Return an asynchronous iterator over the notifications on the channels of LISTEN.  `Connection.notifies` describes it."""
         return AsyncNotifies(self._blocking, self.call, NotifyLimit(timeout, stop_after))
+
+    async def create_function(self, function: F, name: str | None = None, *, replace: bool = False, side_effects: bool = False) -> F:
+        """Create a function in the database.  `Connection.create_function` describes it."""
+        return await self.call(lambda: self._blocking.create_function(function, name, replace=replace, side_effects=side_effects))
 
     async def commit(self) -> None:
         """Commit the open transaction."""

@@ -16,10 +16,13 @@ from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.types.sql_type import SqlType
 
-LANGUAGE_OIDS = {"sql": 14, "plpgsql": 13_563, "plpython3u": 13_600}
+LANGUAGE_OIDS = {"sql": 14, "plpgsql": 13_563, "plpython3u": 13_600, "plpyarrow": 13_610}
 """The languages in which routines can be written."""
 DEFAULT_COST, DEFAULT_ROWS = 100.0, 1_000.0
 """The COST of a routine, and the ROWS of a function that returns a set, unless it has its own."""
+
+UNTRUSTED_LANGUAGES = ("plpython3u", "plpyarrow")
+"""Their code can do all that the node's user of the operating system can, so only superusers may write it."""
 
 
 class ArgumentMode(enum.StrEnum):

@@ -29,7 +29,7 @@ from dsdb.storage.errors import ValueRangeError
 BATCH_LENGTH_MAX = 128 * 1024 * 1024
 """Total characters or bytes that a function may return for the rows of one call."""
 
-
+_ENGINE_BOOL = pa.bool8()
 _MACRO_CALLS = re.compile(rf"\b({'|'.join(macro.partition('(')[0] for macro in ENGINE_MACROS)})\(")
 
 
@@ -106,17 +106,22 @@ def _strict(evaluate: Callable[..., Any], count: int) -> Callable[..., Any]:
 
 
 def _datums(column: pa.ChunkedArray, type_: SqlType) -> list[Any]:
-    array: Any = column.combine_chunks()
-    if type_.name is TypeName.BOOL:
-        return [None if value is None else bool(value) for value in array.to_pylist()]
-    if array.type == pa.list_(pa.bool8()):
+    return array_to_datums(layout_column(0, type_), plain_array(column, type_))
+
+
+def plain_array(column: pa.ChunkedArray, type_: SqlType) -> pa.Array:
+    """Give an argument that the engine passes the Arrow type of its SQL type."""
+    array: Any = column.chunk(0) if column.num_chunks == 1 else column.combine_chunks()
+    if array.type == _ENGINE_BOOL:
+        return array.storage.cast(pa.bool_())
+    if array.type == pa.list_(_ENGINE_BOOL):
         array = with_items(array, array.flatten().storage.cast(pa.bool_()))
     array = without_uuids(array)
     if (type_.element or type_).name is TypeName.TIMESTAMPTZ:
         # The engine names the time zone of the machine here, although the values are in UTC.
         moment = pa.timestamp("us", tz="UTC")
         array = array.cast(pa.list_(moment) if type_.is_array else moment)
-    return array_to_datums(layout_column(0, type_), array)
+    return array
 
 
 def _bounded(values: Iterator[Any]) -> Iterator[Any]:

@@ -4,8 +4,8 @@
                         └ cancelled: interrupt the query until the thread returns, or for ABANDON_SECONDS
 
 Invariants:
-- The engine can use its inputs and dsdb's own functions (`python_functions`), and nothing else: no file, network, extension, Python
-  variable or change of settings.  Any statement but a single SELECT is refused, so the engine stores nothing.
+- The engine can use its inputs, dsdb's own functions (`python_functions`) and those that come with the query (`vector_calls`), and
+  nothing else: no file, network, extension, Python variable or change of settings.  Any statement but a single SELECT is refused.
 - All connections have the same semantics: integer division, an error for division by zero, PostgreSQL's order of NULLs, and UTC.
 - A connection runs one query at a time.
 - Some functions ignore an interrupt, at worst for hours.  After ABANDON_SECONDS the caller returns, and a new connection replaces the
@@ -21,9 +21,9 @@ Not here: the functions of the dialect (`dsdb.sql.functions`), the meaning of th
 import contextlib
 import math
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
 import duckdb
 import msgspec
@@ -35,7 +35,11 @@ from dsdb.sql.errors import OutOfMemoryError
 from dsdb.sql.execute.engine.engine_errors import EngineFaultError, sql_error, streamed_error
 from dsdb.sql.execute.engine.python_functions import EngineFunctions, with_uuids, without_uuids
 from dsdb.sql.execute.engine.spool import Spool
+from dsdb.sql.execute.engine.vector_calls import with_functions
+from dsdb.sql.execute.python.pool import WorkerPool
+from dsdb.sql.execute.python.vectors import EngineWorkers, engine_workers
 from dsdb.sql.memory_budget import MORE_MEMORY, tied
+from dsdb.sql.python.vector_functions import VectorFunction, functions_in
 
 T = TypeVar("T")
 
@@ -55,6 +59,9 @@ _CLOSED = "already closed"
 """Part of the engine's message for a connection whose database was closed."""
 
 RESULT_BATCH_ROWS = 65_536
+PARALLEL_ROWS_MIN = 100_000
+"""A query with fewer rows takes one worker for its functions in Python."""
+_Calls: TypeAlias = tuple[Sequence[VectorFunction], EngineWorkers] | None
 
 _SETTINGS: tuple[tuple[str, bool | str], ...] = (
     # PostgreSQL's semantics.
@@ -93,10 +100,12 @@ class EngineLimits(msgspec.Struct, frozen=True, kw_only=True):
 class QueryEngine:
     """Runs SELECTs in the engine's dialect over Arrow tables.  Each node has one; its owner closes it."""
 
-    def __init__(self, limits: EngineLimits | None = None, *, spill_directory: str | None = None) -> None:
+    def __init__(self, limits: EngineLimits | None = None, *, spill_directory: str | None = None, python: WorkerPool | None = None) -> None:
         # The first conversion makes pyarrow import pandas, if installed.  That takes half a second, so do it before the first query.
         pa.array([None])
         self._limits = limits or EngineLimits()
+        self.python = python or WorkerPool(None, 1)
+        """The workers for functions of plpyarrow."""
         self._own_directory = tempfile.TemporaryDirectory(prefix="dsdb-spill-") if spill_directory is None else None
         self._spill_directory = spill_directory or (self._own_directory.name if self._own_directory else "")
         self.spill_directory = Path(self._spill_directory)
@@ -117,6 +126,7 @@ class QueryEngine:
 
     def close(self) -> None:
         """Close all connections and delete the spilled files.  No query may be running."""
+        self.python.close()
         if self._database is not None:
             self._database.close()
         if self._own_directory is not None:
@@ -126,21 +136,32 @@ class QueryEngine:
         """Return a spool for the inputs or the result of a query.  share: the spool gets one part of so many of the memory."""
         return Spool(self.spill_directory, self._limits.exchange_bytes_max // share, self._limits.spill_bytes_max)
 
-    async def run(self, sql: str, inputs: Mapping[str, pa.Table], *, is_bounded: bool = False) -> pa.Table:
+    async def run(
+        self, sql: str, inputs: Mapping[str, pa.Table], *, is_bounded: bool = False, functions: Sequence[VectorFunction] | None = None
+    ) -> pa.Table:
         """Run one SELECT over `inputs`: tables of at least one column, by their names in the SELECT.
 
-        is_bounded: the caller has already limited the size of the inputs, as a `Spool` does.
+        is_bounded: the caller has already limited the size of the inputs, as a `Spool` does.  functions: those of plpyarrow that the
+        text calls; None if this node has printed it.
 
         Columns of type fixed_size_binary(16) are UUIDs, in the inputs and in the result.
         Raises SqlErrors; EngineFaultError for a bug of dsdb.  *Cancellation* interrupts the query.
         """
         if not is_bounded and sum(table.nbytes for table in inputs.values()) > self._limits.exchange_bytes_max:
             raise OutOfMemoryError("the query gathers more rows at its gateway than fit the memory allowed for them", hint=MORE_MEMORY)
+        functions = functions_in(sql) if functions is None else functions
+        if not functions:
+            return await self._run(sql, inputs, None)
+        is_large = sum(table.num_rows for table in inputs.values()) >= PARALLEL_ROWS_MIN
+        async with engine_workers(self.python, self._limits.threads if is_large else 1) as workers:
+            return await self._run(sql, inputs, (functions, workers))
+
+    async def _run(self, sql: str, inputs: Mapping[str, pa.Table], calls: _Calls) -> pa.Table:
         async with self._slots:
             for left in reversed(range(TRIES)):
                 database = self._database or await self._open_database()
                 try:
-                    return await self._run_on(database, sql, inputs)
+                    return await self._run_on(database, sql, inputs, calls)
                 except (duckdb.FatalException, duckdb.InternalException) as error:
                     if self._database is database:
                         self._database = None
@@ -159,19 +180,27 @@ class QueryEngine:
                 self._database = await self._on_thread(None, lambda: _Database(self._limits, self._spill_directory))
             return self._database
 
-    async def _run_on(self, database: "_Database", sql: str, inputs: Mapping[str, pa.Table]) -> pa.Table:
+    async def _run_on(self, database: "_Database", sql: str, inputs: Mapping[str, pa.Table], calls: _Calls) -> pa.Table:
         """Run a query on an idle connection of a database.  Raises duckdb.Error."""
         connection = database.idle.pop()
+
+        def select() -> pa.Table:
+            with contextlib.nullcontext(sql) if calls is None else with_functions(connection, sql, *calls) as text:
+                return _select(connection, text, inputs, self.spool())
+
         try:
             database.functions.prepare(sql)
-            return await self._on_thread(connection, lambda: _select(connection, sql, inputs, self.spool()))
+            return await self._on_thread(connection, select, None if calls is None else calls[1].stop)
         finally:
             database.give_back(connection, is_busy=connection in self._abandoned)
 
-    async def _on_thread(self, connection: duckdb.DuckDBPyConnection | None, work: Callable[[], T]) -> T:
+    async def _on_thread(
+        self, connection: duckdb.DuckDBPyConnection | None, work: Callable[[], T], stop: Callable[[], None] | None = None
+    ) -> T:
         """Call `work` in a worker thread.
 
         After a cancellation, interrupt the connection until the thread returns, or for ABANDON_SECONDS.  Without a connection, wait.
+        stop: ends the calls that an interrupt does not.
         """
         if connection is None:
             return await trio.to_thread.run_sync(work, limiter=self._threads)
@@ -192,6 +221,8 @@ class QueryEngine:
                 await trio.sleep_forever()
             finally:
                 is_cancelled = True
+                if stop is not None and not is_done:
+                    stop()
                 with trio.CancelScope(shield=True):
                     patience_ends = trio.current_time() + ABANDON_SECONDS
                     while not is_done and not waiting.cancel_called:

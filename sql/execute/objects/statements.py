@@ -9,6 +9,7 @@ from dsdb.sql.execute.objects.composites.statements import CompositePlan
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type
 from dsdb.sql.execute.objects.routines.create import CreateRoutinePlan, plan_alter_routine
+from dsdb.sql.execute.objects.routines.extensions import ExtensionPlan
 from dsdb.sql.execute.objects.schemas import (
     plan_create_database,
     plan_create_schema,
@@ -28,6 +29,7 @@ from dsdb.sql.parse.object_statements import (
 from dsdb.sql.parse.objects.common_statements import AlterObject, CommentOnObject, DropObjects
 from dsdb.sql.parse.objects.composite_statements import CompositeStatement
 from dsdb.sql.parse.objects.definition import Definition
+from dsdb.sql.parse.objects.extension_statements import ExtensionStatement
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
 
 PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
@@ -36,6 +38,7 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     CommentOnObject: plan_comment,
     CompositeStatement: CompositePlan,
     CreateRoutineStatement: CreateRoutinePlan,
+    ExtensionStatement: ExtensionPlan,
     AlterRoutineStatement: plan_alter_routine,
 }
 """The function that plans each kind of `Definition`."""

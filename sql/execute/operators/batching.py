@@ -5,7 +5,7 @@
     run for row 3 ─ get(c) ─┘                 └─ done
 
 Each run is a coroutine that stops at its next read.  When all have stopped, one request for each range answers them.  This turns any
-nested loop or correlated sub-query into a batched lookup, whatever its plan is.
+nested loop or correlated sub-query into a batched lookup, whatever its plan is.  Calls of a function of plpyarrow are shared alike.
 
 Invariants:
 - Runs take turns only at their reads.  So whatever else they await, such as the engine, sees an ordinary task.
@@ -13,24 +13,31 @@ Invariants:
 """
 
 import types
-from collections.abc import Callable, Coroutine, Generator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Sequence
+from functools import partial
 from itertools import islice
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, cast
 
 from dsdb.sql.execute.operators.run import Run
+from dsdb.sql.execute.python.vectors import call_for_rows
 from dsdb.sql.ports import SpanScan
+from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.table.table_rows import Row
 
 RUNS_MAX = 64
 """Runs that are in step."""
+CALLS_MAX = 512
+"""The same for runs that only call functions."""
+
+_GET, _SCAN = "get", "scan"
 
 T = TypeVar("T")
 
 
 class _Read(NamedTuple):
-    """items: keys to get, or spans to scan."""
+    """kind: _GET for keys, _SCAN for spans, or the function for rows of arguments."""
 
-    is_scan: bool
+    kind: str | VectorFunction
     items: Sequence[Any]
 
 
@@ -44,17 +51,24 @@ class _BatchedReader:
     """Implements `Reader` for runs that are in step."""
 
     def get(self, keys: Sequence[bytes]) -> Any:
-        return _suspend(_Read(False, keys))
+        return _suspend(_Read(_GET, keys))
 
     def scan_many(self, scans: Sequence[SpanScan]) -> Any:
-        return _suspend(_Read(True, scans))
+        return _suspend(_Read(_SCAN, scans))
 
 
 BATCHED = _BatchedReader()
 
 
+def call_in_step(function: VectorFunction, run: Run, rows: Sequence[Row]) -> Awaitable[list[Any]]:
+    """Call a function for rows of arguments, together with those of the other runs if this one is in step."""
+    if run.reader is BATCHED:
+        return _suspend(_Read(function, rows))
+    return call_for_rows(run.execution.services.engine.python, function, rows)
+
+
 async def for_each(rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Coroutine[Any, Any, T]]) -> list[T]:
-    """Do some work without effects for each of at most RUNS_MAX rows, and return the results in their order."""
+    """Do some work without effects for each of a few rows, and return the results in their order."""
     if len(rows) == 1:
         return [await work(rows[0], run)]
     batched = run.fork()
@@ -64,8 +78,7 @@ async def for_each(rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Cor
     answers: list[tuple[int, Any]] = [(at, None) for at in range(len(rows))]
     try:
         while answers:
-            gets: list[tuple[int, Sequence[Any]]] = []
-            scans: list[tuple[int, Sequence[Any]]] = []
+            asked: dict[str | VectorFunction, list[tuple[int, Sequence[Any]]]] = {_GET: [], _SCAN: []}
             for at, answer in answers:
                 try:
                     message = coroutines[at].send(answer)
@@ -74,8 +87,10 @@ async def for_each(rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Cor
                 except StopIteration as end:
                     results[at] = end.value
                 else:
-                    (scans if message.is_scan else gets).append((at, message.items))
-            answers = [*await _answers(gets, run.reader.get), *await _answers(scans, run.reader.scan_many)]
+                    asked.setdefault(message.kind, []).append((at, message.items))
+            answers = [*await _answers(asked.pop(_GET), run.reader.get), *await _answers(asked.pop(_SCAN), run.reader.scan_many)]
+            for function, calls in asked.items():
+                answers += await _answers(calls, partial(call_in_step, cast(VectorFunction, function), run))
     except BaseException:
         for coroutine in coroutines:
             coroutine.close()

@@ -12,19 +12,21 @@ from typing import Any, TypeAlias, assert_never, cast
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, routine_of, type_of
+from dsdb.sql.bind.bound import call_of, column, routine_of, type_of, vector_function_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import CardinalityViolationError
+from dsdb.sql.execute.operators.batching import call_in_step
 from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.plan.operators import Operator, Subplan, SubplanKind, subplan_of, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
+from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.table.table_rows import Row, picker
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
@@ -77,6 +79,8 @@ def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -
 
     if (subplan := subplan_of(node)) is not None:
         return _subplan(subplan, list(map(part, node.expressions)), positions_of(columns), compile_)
+    if (vector := vector_function_of(node)) is not None:
+        return _vector_call(vector, list(map(part, node.expressions)))
     if is_effect(node):
         return _call(node, list(map(part, node.expressions)), positions_of(columns).get(_RESULTS))
     if isinstance(node, exp.And | exp.Or):
@@ -121,6 +125,13 @@ def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -
             elif effect is not None:
                 results[origin] = None if overload.strict and None in values else await effect(run.execution, *values)
         return results[origin]
+
+    return evaluate
+
+
+def _vector_call(function: VectorFunction, operands: Sequence[Awaited]) -> Awaited:
+    async def evaluate(row: Row, run: Run) -> Any:
+        return (await call_in_step(function, run, [tuple([await operand(row, run) for operand in operands])]))[0]
 
     return evaluate
 

@@ -9,10 +9,10 @@ from typing import Any, TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.bound import type_of, vector_function_of
 from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
-from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
+from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
 from dsdb.sql.execute.operators.expressions import Awaited, Compile, compile_awaited, has_effects, positions_of
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.functions.casts import comparison_key
@@ -36,9 +36,10 @@ def _immediate(work: Callable[[Sequence[Row], Sequence[Datum]], Sequence[Row]]) 
 
 
 def _for_rows(evaluate: Awaited, scalars: Sequence[exp.Expr]) -> Callable[[Sequence[Row], Run], Awaitable[list[Any]]]:
-    """Return a function that evaluates scalars for each row of a batch, with shared requests if they have correlated sub-queries."""
+    """Return a function that evaluates scalars for each row of a batch, with shared requests of sub-queries and functions."""
     subplans = [subplan for node in scalars for subplan in subplans_in(node)]
-    width = RUNS_MAX if any(subplan.arguments.columns for subplan in subplans) and not has_effects(scalars) else 1
+    width = CALLS_MAX if any(vector_function_of(part) for node in scalars for part in node.walk()) else 1
+    width = 1 if has_effects(scalars) else RUNS_MAX if any(subplan.arguments.columns for subplan in subplans) else width
     # The first row runs the uncorrelated sub-queries alone, or each row of its batch would.
     first = width if all(subplan.arguments.columns for subplan in subplans) else 1
 

@@ -60,7 +60,8 @@ class DoPlan:
         )
 
     async def run(self, execution: Execution) -> Result:
-        """Run the block.  The check also refuses a language that the user may not use."""
+        """Run the block."""
+        execution.access.check_language(self._routine.language)
         await check_body(self._routine, execution)
         await call_routine(execution, RoutineCall(self._routine, (), VOID), ())
         return Result("DO")

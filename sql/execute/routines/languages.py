@@ -6,6 +6,7 @@ from typing import Any, NamedTuple, Protocol
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.execute.plpgsql import body as plpgsql
+from dsdb.sql.execute.python import language as python
 from dsdb.sql.execute.routines.frame import Frame
 from dsdb.sql.execute.routines.sql_bodies import SqlBody, check_sql
 from dsdb.sql.execute.services import Execution
@@ -29,6 +30,8 @@ class Language(NamedTuple):
 LANGUAGES: dict[str, Language] = {
     "plpgsql": Language(plpgsql.check, plpgsql.PlpgsqlBody),
     "sql": Language(check_sql, SqlBody),
+    "plpython3u": Language(python.check_function, python.PythonBody),
+    "plpyarrow": Language(python.check_vector_function, python.VectorBody),
 }
 
 

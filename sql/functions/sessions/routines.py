@@ -22,3 +22,7 @@ for _letter, _volatility in VOLATILITIES.items():
     for _kind in (FunctionKind.SCALAR, FunctionKind.SET):
         _signature = f"{_name(_letter, _kind is FunctionKind.SET)}(each...) -> each"
         define(_signature, has_effect=True, strict=False, volatility=_volatility, kind=_kind)
+
+define("VECTOR_ROUTINE(each...) -> each", strict=False)
+VECTOR_KEY = "VECTOR_ROUTINE(each...)"
+"""For functions of plpyarrow, which the engine can call too (`dsdb.sql.bind.bound.vector_function_of`)."""

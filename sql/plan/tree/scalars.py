@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, column, is_constant, mark, type_of
-from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
+from dsdb.sql.bind.rewriting import is_awaited, is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.plan.operators import Estimate, Filter, NextValues, Operator, Project, Subplan, SubplanKind, subplan_of, subplans_in
@@ -74,8 +74,8 @@ def _side(name: str, value: exp.Expr) -> exp.Expr:
 
 
 def is_immediate(node: exp.Expr) -> bool:
-    """Tell whether a scalar has its value without waiting: it has no sub-query, planned or not, and no call with an effect."""
-    return not any(isinstance(part, exp.Query) or subplan_of(part) is not None or is_effect(part) for part in node.walk())
+    """Tell whether a scalar has its value without waiting: it has no sub-query, planned or not, and no call that must be awaited."""
+    return not any(isinstance(part, exp.Query) or subplan_of(part) is not None or is_awaited(part) for part in node.walk())
 
 
 def with_scalars(source: Estimate, scalars: Sequence[exp.Expr], share: float = 1.0) -> Estimate:

@@ -10,6 +10,7 @@ from dsdb.sql.plan.tree.effects import locking_scan
 from dsdb.sql.plan.tree.scalars import plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scope import Scope
 from dsdb.sql.ports import LockStrength, RowWait
+from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import BOOL
 
 
@@ -54,7 +55,7 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
         return reads(query.tree, table_id) == reads(before, table_id)
 
     effects = query.effects
-    volatilities = {call.routine.volatility for call in effects.routines}
+    volatilities = {call.routine.volatility for call in effects.routines if call.routine.language != VECTOR_LANGUAGE}
     has_reads = "s" in volatilities or "i" in volatilities
     meets_routines = (has_reads and effects.writes) or ("v" in volatilities and (has_reads or bool(effects.reads)))
     if not meets_routines and all(map(is_safe, query.tree.find_all(exp.Merge))):

@@ -60,6 +60,7 @@ class CreateRoutinePlan(DdlPlan):
         names = await names_for_new(statement.name, editor, session)
         schema, binder = names.new_place(statement.name), self._binder.for_catalog(editor.catalog)
         language, body = _language_and_body(statement)
+        binder.access.check_language(language)
         arguments, result = bind_signature(statement, binder)
         new = RoutineDescriptor(
             routine_id=0,
@@ -116,7 +117,7 @@ def check_language(language: str) -> None:
     if language in ("c", "internal"):
         raise FeatureNotSupportedError(f'language "{language}" is not supported', hint="Write the routine in SQL, PL/pgSQL or Python.")
     if language not in LANGUAGE_OIDS:
-        raise UndefinedObjectError(f'language "{language}" does not exist', hint="There are sql, plpgsql and plpython3u.")
+        raise UndefinedObjectError(f'language "{language}" does not exist', hint="There are sql, plpgsql, plpython3u and plpyarrow.")
 
 
 def _with_options(routine: RoutineDescriptor, options: RoutineOptions, session: SessionState, access: Access) -> RoutineDescriptor:

@@ -1,0 +1,95 @@
+"""Writes CREATE FUNCTION for a Python function.
+
+hints of arrays              LANGUAGE plpyarrow IMMUTABLE      the function gets the arrays
+hints of values              LANGUAGE plpyarrow IMMUTABLE      a loop calls it for each row, where the rows are
+with side_effects=True       LANGUAGE plpython3u VOLATILE      once for each row, on the connected node, with plpy
+"""
+
+import inspect
+import typing
+from collections.abc import Callable, Sequence
+from types import FunctionType, NoneType
+from typing import Any
+
+from dsdb.driver.errors import ProgrammingError
+from dsdb.driver.functions.hints import Hint, read_hint
+from dsdb.driver.functions.shipping import source_with_uses
+from dsdb.sql.errors import SqlError
+from dsdb.sql.names import name_parts, quoted_name
+
+_POSITIONAL = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
+
+
+def create_function_text(function: Callable[..., Any], name: str | None, *, replace: bool, side_effects: bool) -> str:
+    """Return the statement.  `Connection.create_function` describes the arguments.  Raises ProgrammingError."""
+    if not isinstance(function, FunctionType) or function.__code__.co_name == "<lambda>" or inspect.isgeneratorfunction(function):
+        raise ProgrammingError(f"create_function takes a function that is defined with def and returns a value, not {function!r}")
+    parameters = list(inspect.signature(function).parameters.values())
+    hints, result = _hints(function, parameters)
+    side_effects = side_effects or not hints or result.sql == "void"
+    if len({hint.is_array for hint in (*hints, result)}) > 1 or (result.is_array and side_effects):
+        raise ProgrammingError(f"{function.__name__} cannot be vectorised: it must take and return only arrays, without side effects")
+    inner = "_function" if function.__name__ in ("args", "zip", "str") or not function.__name__.isidentifier() else function.__name__
+    imports = sorted({f"import {hint.imports} as _{hint.imports}" for hint in (*hints, result) if hint.imports})
+    body = "\n".join(["", *imports, source_with_uses(function, inner), *_call(inner, hints, result, side_effects), ""])
+    quote = "$python$"
+    while quote in body:
+        quote = f"{quote[:-1]}_$"
+    arguments = ", ".join([f"{quoted_name(each.name)} {hint.sql}{_default(each)}" for each, hint in zip(parameters, hints)])
+    language = "plpython3u VOLATILE" if side_effects else "plpyarrow IMMUTABLE"
+    strict = " STRICT" * (bool(hints) and not any(hint.takes_null for hint in hints))
+    head = f"CREATE {'OR REPLACE ' * replace}FUNCTION {_sql_name(function, name)}({arguments}) RETURNS {result.sql}"
+    return f"{head} LANGUAGE {language}{strict} AS {quote}{body}{quote}"
+
+
+def _sql_name(function: FunctionType, name: str | None) -> str:
+    try:
+        return ".".join(map(quoted_name, name_parts(function.__name__ if name is None else name)))
+    except SqlError as error:
+        raise ProgrammingError(f"{name!r} is not the name of a function: {error}") from None
+
+
+def _hints(function: FunctionType, parameters: Sequence[inspect.Parameter]) -> tuple[list[Hint], Hint]:
+    name = function.__name__
+    try:
+        given = typing.get_type_hints(function, include_extras=True)
+    except (NameError, AttributeError, TypeError, SyntaxError) as error:
+        raise ProgrammingError(f"the type hints of {name} cannot be evaluated: {error}") from None
+    for parameter in parameters:
+        if parameter.kind not in _POSITIONAL:
+            raise ProgrammingError(f"{name} has the parameter {parameter}, but SQL passes one value for each position")
+    if missing := [each for each in (*[parameter.name for parameter in parameters], "return") if each not in given]:
+        raise ProgrammingError(f"{name} needs a type hint for {missing[0].replace('return', 'its result')}")
+    result = Hint("void") if given["return"] is NoneType else read_hint(given["return"], f"the result of {name}")
+    return [read_hint(given[each.name], f"the parameter {each.name} of {name}") for each in parameters], result
+
+
+def _default(parameter: inspect.Parameter) -> str:
+    value = parameter.default
+    if value is inspect.Parameter.empty:
+        return ""
+    if value is not None and not isinstance(value, bool | int | float | str):
+        raise ProgrammingError(f"the default of {parameter.name} must be None, a bool, a number or a str")
+    return " DEFAULT NULL" if value is None else " DEFAULT '" + str(value).replace("'", "''") + "'"
+
+
+def _call(name: str, hints: Sequence[Hint], result: Hint, side_effects: bool) -> list[str]:
+    """Return the statements that call the function and return its result."""
+    if result.is_array:
+        return [f"return {name}({', '.join([hint.from_arrow.format(f'args[{at}]') for at, hint in enumerate(hints)])})"]
+    values = [f"_{at}" for at in range(len(hints))]
+    converted = [_unless_null(hint.from_text if side_effects else hint.from_arrow, value) for hint, value in zip(hints, values)]
+    call = _unless_null(result.to_text if side_effects else result.to_arrow, "_result", f"{name}({', '.join(converted)})")
+    required = [f"{value} is None" for hint, value in zip(hints, values) if not hint.takes_null]
+    if 0 < len(required) < len(hints):
+        call = f"None if {' or '.join(required)} else {call}"
+    if side_effects:
+        return [*([f"{', '.join(values)}, = args"] if values else []), f"return {call}"]
+    return [f"return [{call} for {', '.join(values)}, in zip(*[column.to_pylist() for column in args])]"]
+
+
+def _unless_null(conversion: str, name: str, expression: str | None = None) -> str:
+    """Convert a variable, or the value of an expression, which gets that name."""
+    if conversion == "{}":
+        return expression or name
+    return f"(None if {name if expression is None else f'({name} := {expression})'} is None else {conversion.format(name)})"

@@ -1,0 +1,151 @@
+"""Starts and ends the processes that run functions in Python (`dsdb.worker`), and carries their messages.
+
+    node ── socket: messages ────────────────────────────── worker, leading a process group of its own
+         └─ lifeline: a pipe that closes with the node ──▶ SIGKILL for that group
+
+Invariants:
+- A worker inherits these two descriptors, and no variable of the environment but those of INHERITED.
+- Its group is killed before the worker is reaped, while nothing else can have its id.
+"""
+
+import contextlib
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Generator
+from functools import partial
+
+import trio
+
+from dsdb.node.node_config import PythonConfig
+from dsdb.sql.python.messages import LENGTH_BYTES, MESSAGE_BYTES_MAX
+from dsdb.sql.python.port import WorkerLostError, Workers
+
+INHERITED = ("PATH", "HOME", "TMPDIR", "TZ", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "PYTHONHOME")
+_SETTINGS = {
+    "PYTHONUTF8": "1",
+    # Pools of threads and of memory reserve far more than they use, which would count against the limit.
+    "ARROW_DEFAULT_MEMORY_POOL": "system",
+    "MALLOC_ARENA_MAX": "2",
+    **dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "POLARS_MAX_THREADS"), "1"),
+}
+_FIRST_READ_BYTES = 64 << 10
+
+
+def python_workers(config: PythonConfig | None) -> Workers | None:
+    """Return the port for a node's settings; None if it runs no functions in Python."""
+    if config is None or sys.platform == "win32":
+        return None
+    return Workers(partial(Process, config.memory_bytes), config.workers, config.timeout_s, config.memory_bytes)
+
+
+class Process:
+    """Implements `WorkerProcess`."""
+
+    def __init__(self, memory_bytes: int) -> None:
+        environment = {name: os.environ[name] for name in INHERITED if name in os.environ} | _SETTINGS
+        environment["PYTHONPATH"] = os.pathsep.join([os.path.abspath(path) for path in sys.path])
+        with contextlib.ExitStack() as theirs, contextlib.ExitStack() as ours:
+            self._socket, other = socket.socketpair()
+            ours.enter_context(self._socket)
+            theirs.enter_context(other)
+            watched, lifeline = os.pipe()
+            ours.callback(os.close, lifeline)
+            theirs.callback(os.close, watched)
+            self._process = subprocess.Popen(
+                [sys.executable, "-P", "-m", "dsdb.worker", str(other.fileno()), str(watched), str(memory_bytes)],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                pass_fds=(other.fileno(), watched),
+                cwd="/",
+                env=environment,
+                start_new_session=True,
+            )
+            self._descriptors = ours.pop_all()
+        self._socket.setblocking(False)
+        self._using = threading.Lock()
+        """Held while a thread uses the socket."""
+        self._killing = threading.Lock()
+        """Taken by the first `kill`, for good."""
+        self._reaped = threading.Event()
+
+    async def exchange(self, message: bytes) -> bytearray:
+        """Send a message, and return the answer."""
+        steps = self._steps(message)
+        try:
+            while True:
+                await (trio.lowlevel.wait_readable if next(steps) == select.POLLIN else trio.lowlevel.wait_writable)(self._socket)
+        except StopIteration as end:
+            answer: bytearray = end.value
+            return answer
+        except OSError:
+            raise await trio.to_thread.run_sync(self._loss, abandon_on_cancel=True) from None
+
+    def exchange_sync(self, message: bytes, timeout_s: float) -> bytearray:
+        """Do the same in a thread."""
+        steps, deadline, poller = self._steps(message), time.monotonic() + timeout_s, select.poll()
+        try:
+            with self._using:
+                while True:
+                    event = next(steps)
+                    poller.register(self._socket, event)
+                    if not poller.poll(max(deadline - time.monotonic(), 0) * 1000):
+                        break
+        except StopIteration as end:
+            answer: bytearray = end.value
+            return answer
+        except OSError:
+            raise self._loss() from None
+        raise TimeoutError
+
+    def _steps(self, message: bytes) -> Generator[int, None, bytearray]:
+        """Send and receive without blocking.  Yield the event to wait for.  Raises OSError, WorkerLostError."""
+        unsent = memoryview(len(message).to_bytes(LENGTH_BYTES) + message)
+        while unsent := unsent[self._socket.send(unsent) :]:
+            yield select.POLLOUT
+        received = bytearray()
+        while len(received) < LENGTH_BYTES or len(received) < LENGTH_BYTES + int.from_bytes(received[:LENGTH_BYTES]):
+            yield select.POLLIN
+            if not (part := self._socket.recv(max(_FIRST_READ_BYTES, len(received)))):
+                raise ConnectionResetError
+            received += part
+            if len(received) >= LENGTH_BYTES and int.from_bytes(received[:LENGTH_BYTES]) > MESSAGE_BYTES_MAX:
+                raise WorkerLostError("has sent too long a message")
+        del received[:LENGTH_BYTES]
+        return received
+
+    def has_ended(self) -> bool:
+        """Tell whether an idle worker has closed its socket, or has written to it."""
+        try:
+            self._socket.recv(1, socket.MSG_PEEK)
+        except OSError as error:
+            return not isinstance(error, BlockingIOError)
+        return True
+
+    def kill(self) -> None:
+        """End the worker's group.  A thread waits for its end, which takes long if it has much memory."""
+        if self._killing.acquire(blocking=False):
+            with contextlib.suppress(OSError):
+                os.killpg(self._process.pid, signal.SIGKILL)
+            with contextlib.suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RDWR)
+            threading.Thread(target=self._reap, name="end of a worker", daemon=True).start()
+
+    def _reap(self) -> None:
+        self._process.wait()
+        with self._using:
+            self._descriptors.close()
+        self._reaped.set()
+
+    def _loss(self) -> WorkerLostError:
+        """Wait for the end of a worker whose socket has closed, and describe it."""
+        self.kill()
+        self._reaped.wait()
+        code = self._process.returncode
+        return WorkerLostError(f"has ended with code {code}" if code >= 0 else f"was ended by signal {-code} ({signal.strsignal(-code)})")

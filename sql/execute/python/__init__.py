@@ -1,0 +1,6 @@
+"""Functions in Python, on the node's side.  Their code runs in worker processes, never in the node.
+
+plpython3u   language ─▶ conversation ─ values ─┐
+                                                ├─▶ pool ─▶ the port `Workers` ─▶ `dsdb.worker`
+plpyarrow    the engine, or a batch ─▶ vectors ─┘
+"""

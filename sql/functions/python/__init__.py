@@ -1,0 +1,1 @@
+"""Users' functions in Python, as workers and the engine get them."""
