@@ -266,3 +266,20 @@ def test_read_committed_repeats_only_the_reads_that_may_rely_on_a_lock() -> None
         assert await two.run(read) == [(13,)]
 
     scenario(test)()
+
+
+def test_functions_are_replayed_with_their_statement() -> None:
+    async def test(one: Client, two: Client) -> None:
+        await one.run("""
+            CREATE TABLE copies (id serial, n int);
+            CREATE FUNCTION keep(is_told bool) RETURNS void LANGUAGE plpgsql AS $$ DECLARE seen int := (SELECT n FROM t WHERE id = 1); BEGIN
+              BEGIN INSERT INTO copies (n) VALUES (0); RAISE 'undo'; EXCEPTION WHEN raise_exception THEN NULL; END;
+              INSERT INTO copies (n) VALUES (seen);
+              IF is_told THEN RAISE NOTICE '%', seen; END IF;
+            END $$""")
+        assert await conflicts(one, two, "SELECT keep(false)") is None
+        assert await one.run("SELECT * FROM copies") == [(2, 11)]
+        assert "A replay gave another result" in str(await conflicts(one, two, "SELECT keep(true)"))
+        assert await conflicts(one, two, "DO $$ BEGIN PERFORM keep(false); SET application_name = a; END $$") is not None
+
+    scenario(test)()
