@@ -1,7 +1,6 @@
 """Functions and procedures on three real nodes, beside other sessions."""
 
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
@@ -58,10 +57,8 @@ def test_an_endless_routine_delays_no_schema_change_and_can_be_cancelled(url, te
         running = pool.submit(busy.execute, text)
         while not other.execute("SELECT 1 FROM pg_stat_activity WHERE query = %s AND state = 'active'", [text]).fetchall():
             assert not running.done(), running.result()
-        began = time.time()
         other.execute("CREATE TABLE beside (a int)")
         other.execute("DROP TABLE beside")
-        print("TIME", time.time() - began)
         assert not running.done()
         busy.cancel()
         assert isinstance(running.exception(), psycopg.errors.QueryCanceled)
