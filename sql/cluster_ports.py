@@ -252,6 +252,8 @@ class OpenTransactionInfo(msgspec.Struct, frozen=True, kw_only=True):
     writes: int
     bytes: int
     user: str = ""
+    snapshots: tuple[Timestamp, ...] = ()
+    """Timestamps of the snapshots that others may import from it."""
 
 
 class AuditEvent(msgspec.Struct, frozen=True, array_like=True):

@@ -303,7 +303,7 @@ class Activity:
     async def oldest_read(self) -> Timestamp:
         """Return the lowest read timestamp of all open transactions, MAX_TIMESTAMP without one.  Skips nodes that do not answer."""
         rows, _ = await self.transactions()
-        return min([row.read_timestamp for row in rows if row.read_timestamp is not None], default=MAX_TIMESTAMP)
+        return min([ts for row in rows for ts in (row.read_timestamp, *row.snapshots) if ts is not None], default=MAX_TIMESTAMP)
 
     async def locks(self) -> tuple[list[LockInfo], list[str]]:
         """Return the row locks of all ranges, by key, and a sentence for each gap."""

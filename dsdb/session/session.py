@@ -252,6 +252,7 @@ class Session:
             writes=0 if done is None else done.writes,
             bytes=0 if done is None else done.bytes,
             user=self.state.login_user,
+            snapshots=() if transaction is None else transaction.snapshots,
         )
 
     # Called by the connection.

@@ -428,7 +428,7 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Settings of its new sessions, by ALTER DATABASE … SET."""
     comment: str | None = None
     public_comment: str | None = None
-    """The comment on schema `public`."""
+    """The comment on schema `public`: None for PostgreSQL's, empty for none."""
     type_comments: tuple[TypeComment, ...] = ()
     type_grants: tuple[TypeGrants, ...] = ()
 

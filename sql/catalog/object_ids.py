@@ -18,7 +18,7 @@ from zlib import crc32
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
-from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID
+from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, RoleDescriptor
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of
 
@@ -26,10 +26,14 @@ FIRST_OID = 16_384
 """The least oid of an object that a user has created."""
 PUBLIC_OID = 2_200
 ROOT_OID = 10
+DATABASE_OWNER = RoleDescriptor(role_id=6_171 - FIRST_OID, name="pg_database_owner")
+"""The role that pg_catalog shows as the owner of schema `public`.  It stands for the owner of the database, and is not stored."""
 _KIND_OIDS = 1 << 28
 """Size of the range of each of the following kinds."""
 _RULES_FROM, _POLICIES_FROM, _ENUM_ARRAYS_FROM, _LABELS_FROM, _DEFAULTS_FROM = (number * _KIND_OIDS for number in range(2, 7))
 _ROW_TYPES_FROM = 7 * _KIND_OIDS
+_TOASTS_FROM = _RULES_FROM + _KIND_OIDS // 2
+"""Shares the range of rules, which another table lists."""
 _POLICIES_OF_TABLE = 64
 _LABELS_OF_TYPE = 4_096
 _COLUMNS_OF_TABLE = 1_600
@@ -77,6 +81,16 @@ def schema_oid(schema_id: int) -> int:
 def rule_oid(view: TableDescriptor) -> int:
     """Return the oid of the rule that stands for a view's query."""
     return _RULES_FROM + view.table_id % _KIND_OIDS
+
+
+def toast_oid(table: TableDescriptor) -> int:
+    """Return the oid of the TOAST table that stands for a table's `toast.` parameters."""
+    return _TOASTS_FROM + table.table_id
+
+
+def table_oid_of_toast(oid: int) -> int:
+    """Return the oid of the table that a TOAST table with an oid would belong to."""
+    return object_oid(oid - _TOASTS_FROM) if oid >= _TOASTS_FROM else 0
 
 
 def policy_oid(table: TableDescriptor, policy: PolicyDescriptor) -> int:

@@ -5,14 +5,16 @@ from typing import Literal, TypeAlias
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.parse.objects.database_options import take_database_options
 from dsdb.sql.parse.word_reader import TableName, Words
 
 
 class CreateDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """CREATE DATABASE [IF NOT EXISTS] name."""
+    """CREATE DATABASE [IF NOT EXISTS] name [options].  owner: None for the present user."""
 
     name: str
     if_not_exists: bool = False
+    owner: str | None = None
 
 
 class DropDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -108,9 +110,7 @@ def take_cascade(words: Words) -> bool:
 def _parse_create_database(words: Words) -> CreateDatabaseStatement:
     words.expect("DATABASE")
     if_not_exists = words.take("IF", "NOT", "EXISTS")
-    create = CreateDatabaseStatement(name=words.word(), if_not_exists=if_not_exists)
-    words.end()
-    return create
+    return CreateDatabaseStatement(name=words.word(), if_not_exists=if_not_exists, owner=take_database_options(words))
 
 
 def _parse_drop_database(words: Words) -> DropDatabaseStatement:

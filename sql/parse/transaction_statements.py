@@ -38,6 +38,7 @@ class TransactionStatement(msgspec.Struct, frozen=True, kw_only=True):
 
     tag: the command tag that the client gets.  name: the savepoint's.  read_only: True for READ ONLY, False for READ WRITE, else None.
     as_of: the text after AS OF SYSTEM TIME.  level: one of LEVELS, if it names one.  deferrable: None if it is not named.
+    snapshot: the name after SET TRANSACTION SNAPSHOT.
     """
 
     verb: Verb
@@ -47,6 +48,7 @@ class TransactionStatement(msgspec.Struct, frozen=True, kw_only=True):
     as_of: str | None = None
     level: str | None = None
     deferrable: bool | None = None
+    snapshot: str | None = None
 
 
 def parse_transaction(words: Words, verb: str) -> TransactionStatement:
@@ -81,7 +83,9 @@ def parse_set_transaction(words: Words) -> TransactionStatement | None:
     """Parse the words after SET if they are TRANSACTION … or SESSION CHARACTERISTICS ….  Return None for another SET."""
     if words.take("TRANSACTION"):
         if words.take("SNAPSHOT"):
-            raise FeatureNotSupportedError("SET TRANSACTION SNAPSHOT is not supported")
+            snapshot = words.string()
+            words.end()
+            return TransactionStatement(verb=Verb.SET_TRANSACTION, tag="SET", snapshot=snapshot)
         verb = Verb.SET_TRANSACTION
     elif words.take("SESSION", "CHARACTERISTICS"):
         words.expect("AS", "TRANSACTION")

@@ -38,7 +38,6 @@ COLUMNS = {
     r"pg_stat_activity\.(pid|\w+_start|state_change)": "of another process and moment",
     r"pg_(cursors|prepared_statements)\.statement": "the query, without DECLARE or PREPARE",
     r"pg_authid\.rolpassword|pg_shadow\.passwd": "nobody sees a password, not even as a verifier",
-    r"pg_namespace\.nsp(owner|acl)|schemata\.schema_owner": "`public` belongs to the database's owner, not to pg_database_owner",
     r"pg_(mat)?views\.definition|views\.view_definition": _TEXT,
 }
 """Patterns of `table.column`."""

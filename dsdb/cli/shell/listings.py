@@ -37,6 +37,7 @@ FROM pg_catalog.pg_roles r
 LEFT JOIN (SELECT m.member, string_agg(b.rolname, ', ' ORDER BY b.rolname) AS groups
     FROM pg_catalog.pg_auth_members m JOIN pg_catalog.pg_roles b ON b.oid = m.roleid GROUP BY m.member) g ON g.member = r.oid
 LEFT JOIN (SELECT user_name, count(*) AS sessions FROM system.sessions GROUP BY user_name) s ON s.user_name = r.rolname
+WHERE r.rolname !~ '^pg_'
 ORDER BY r.rolname"""
 
 _RIGHTS = f"""

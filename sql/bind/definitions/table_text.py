@@ -211,14 +211,11 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
     if table.query is None and not any(table.column_by_id(part.column_id).hidden for part in primary.columns):
         # Buckets belong to the definition, because they have an effect.
         hashed, storage = (f" USING HASH{_with_text(primary)}", "") if primary.buckets else ("", _with_text(primary))
-        yield Constraint(
-            name=primary.name, kind="PRIMARY KEY", definition=f"PRIMARY KEY ({keys_text(table, primary, display)}){hashed}", storage=storage
-        )
+        definition = key_constraint_text(table, primary, display, is_primary=True) + hashed
+        yield Constraint(name=primary.name, kind="PRIMARY KEY", definition=definition, storage=storage)
     for index in shown_indexes(table):
         if index.is_constraint:
-            nulls = "" if index.nulls_distinct else " NULLS NOT DISTINCT"
-            included = f" INCLUDE ({_names(table, index.stored)})" if index.stored else ""
-            definition = f"UNIQUE{nulls} ({keys_text(table, index, display)}){included}"
+            definition = key_constraint_text(table, index, display, is_primary=False)
             yield Constraint(name=index.name, kind="UNIQUE", definition=definition, storage=with_clause(index.parameters))
     for check in table.checks:
         if check.not_null is None:
@@ -233,6 +230,13 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
                 definition=foreign_key_text(table, key, parent, relation_name(parent, catalog)),
                 is_valid=key.is_valid,
             )
+
+
+def key_constraint_text(table: TableDescriptor, index: IndexDescriptor, display: Display, *, is_primary: bool) -> str:
+    """Return the text that follows the name of a PRIMARY KEY or UNIQUE constraint, without its storage."""
+    kind = "PRIMARY KEY" if is_primary else "UNIQUE" if index.nulls_distinct else "UNIQUE NULLS NOT DISTINCT"
+    included = f" INCLUDE ({_names(table, index.stored)})" if index.stored else ""
+    return f"{kind} ({keys_text(table, index, display)}){included}"
 
 
 def foreign_key_text(table: TableDescriptor, key: ForeignKeyDescriptor, parent: TableDescriptor, parent_name: str) -> str:

@@ -18,6 +18,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, column, constant_of, has_value, is_constant, is_literal, nullable_of, type_of
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate
 from dsdb.sql.bind.queries.scope import BaseSource, QueryScope
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import GroupingError, StatementTooComplexError
 
 SETS_MAX = 4_096
@@ -136,15 +137,16 @@ class Grouper:
         self._dependent = self._dependent_columns(sources)
         """Columns that functionally depend on the grouped ones: those of tables whose whole primary key is in all grouping sets."""
 
-    def _dependent_columns(self, sources: Sequence[BaseSource]) -> set[str]:
-        dependent: set[str] = set()
+    def _dependent_columns(self, sources: Sequence[BaseSource]) -> dict[str, int]:
+        """Return the id of the table of each."""
+        dependent: dict[str, int] = {}
         always = set[str]().union(*map(_always_grouped, self._grouping.elements))
         always |= {key.bound.name for key in self._grouping.keys if isinstance(key.bound, exp.Column) and key.column.name in always}
         for source in sources:
             key = {source.table.column_by_id(part.column_id).name for part in source.table.primary.columns}
             grouped = {source.table.columns[position].name for name, position in source.positions.items() if name in always}
             if key <= grouped:
-                dependent |= source.positions.keys()
+                dependent |= dict.fromkeys(source.positions, source.table.table_id)
         return dependent
 
     def rewrite(self, node: exp.Expr) -> exp.Expr:
@@ -188,6 +190,8 @@ class Grouper:
         if node.name in self._dependent:
             self._grouped.add(node.name)
             self._grouping.elements.append(node.copy())
+            if (notes := current_notes()) is not None:
+                notes.grouped_tables.add(self._dependent[node.name])
             return
         start = node.meta.get("start")
         raise GroupingError(

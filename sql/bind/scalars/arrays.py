@@ -11,13 +11,13 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import constant, constant_of, is_constant, is_literal, mark, type_of
 from dsdb.sql.bind.literal_parameters import Slot
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
+from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, WrongObjectTypeError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.array_format import several_dimensions
-from dsdb.sql.types.sql_type import INT, TEXT, VECTORS, array_of
+from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, array_of
 from dsdb.storage.datum import INT32_MAX
 
 
@@ -60,6 +60,10 @@ def _bind_bracket(node: exp.Expr, binder: Binder) -> exp.Expr:
     position, operand = position_of(node), binder.bind(node.this)
     if type_of(operand).is_json:
         return make_call("JSON_SUBSCRIPT", [operand, binder.bind(node.expressions[0])], position)
+    if type_of(operand) == NAME and len(node.expressions) == 1 and not isinstance(node.expressions[0], exp.Slice):
+        # A name is an array of "char" whose first subscript is 0.
+        at = make_call("+", [_subscript(node.expressions[0], binder), constant(1, INT)], position)
+        return cast(make_call("substr", [operand, at, constant(1, INT)], position), INTERNAL_CHAR, explicit=True)
     if (
         isinstance(node.this, exp.Bracket)
         and isinstance(node.this.expressions[0], exp.Slice | exp.Literal)

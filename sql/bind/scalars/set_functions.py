@@ -242,6 +242,15 @@ def _rights(name: str, arguments: list[exp.Expr], position: int | None) -> Colum
     return [(field, part if type_ == TEXT else cast(part, type_, explicit=True)) for (field, type_), part in zip(fields.items(), parts)]
 
 
+def _options(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    """Bind the names and values of options such as `fillfactor=70`.  One without `=` has no value."""
+    if len(arguments) != 1:
+        raise _no_such_function(name, arguments, position)
+    option = _items(coerce(arguments[0], array_of(TEXT)))
+    parts = {"option_name": "^([^=]*)", "option_value": "=(.*)"}
+    return [(field, make_call("substring", [option.copy(), constant(pattern, TEXT)], position)) for field, pattern in parts.items()]
+
+
 # ---- Texts and JSON ----
 
 
@@ -285,6 +294,7 @@ SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] =
     "generate_subscripts": _subscripts,
     PAIRS: _pairs,
     _RIGHTS: _rights,
+    "pg_options_to_table": _options,
     "regexp_split_to_table": partial(_of_text, "regexp_split_to_array"),
     "string_to_table": partial(_of_text, "string_to_array"),
     "regexp_matches": partial(_of_text, "ALL_MATCHES"),

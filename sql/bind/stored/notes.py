@@ -22,6 +22,8 @@ class Notes:
         """Engine names of all these columns."""
         self.fields: dict[int, tuple[str, ...]] = {}
         """The fields that `(row).*` stands for."""
+        self.grouped_tables: set[int] = set()
+        """Ids of the tables whose columns are used ungrouped, because their primary key is grouped."""
 
 
 _notes: ContextVar[Notes | None] = ContextVar("notes of the binder", default=None)

@@ -109,6 +109,14 @@ def method_of(index: IndexDescriptor) -> str:
     return "hash" if index.buckets else "btree"
 
 
+def shown_method(table: TableDescriptor, index: IndexDescriptor) -> str:
+    """Return the method of PostgreSQL's nearest index.  Its hash indexes have one ascending key, and no other features."""
+    if not index.buckets or index is table.primary or index.unique or index.stored or index.other_nulls or len(index.columns) > 1:
+        return "btree"
+    can_hash = ("hash", _default_name(key_types(table, index)[0])) in OPERATOR_CLASSES
+    return "hash" if can_hash and not index.columns[0].descending else "btree"
+
+
 def key_types(table: TableDescriptor, index: IndexDescriptor) -> list[SqlType]:
     """Return the types in the key of an index."""
     types = {column.column_id: column.type for column in table.columns} | {each.column_id: each.type for each in index.expressions}
@@ -126,5 +134,6 @@ def check_classes(table: TableDescriptor) -> None:
 def class_oids(table: TableDescriptor, index: IndexDescriptor) -> tuple[int, ...]:
     """Return pg_index.indclass; 0 for a type that PostgreSQL could not index so."""
     names = index.operator_classes or [""] * len(index.columns)
-    found = [OPERATOR_CLASSES.get((method_of(index), name or _default_name(type_))) for name, type_ in zip(names, key_types(table, index))]
+    method = shown_method(table, index)
+    found = [OPERATOR_CLASSES.get((method, name or _default_name(type_))) for name, type_ in zip(names, key_types(table, index))]
     return tuple([0 if each is None else each.oid for each in found])

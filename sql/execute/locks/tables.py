@@ -1,6 +1,7 @@
 """LOCK TABLE, and the implicit locks by which other statements wait for it.  `watches` says when they take them."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 
 import trio
 
@@ -36,6 +37,8 @@ NOWAIT_S = 5.0
 """How long NOWAIT waits for a new watch, which running statements delay as they delay a schema change."""
 ATTEMPTS_MAX = 20
 """Times that a watch may change before the claim of a LOCK TABLE is stored."""
+AHEAD_FACTOR, AHEAD_MAX = 16, 400
+"""Watches that a new one brings along: for each lock that the transaction has, and in all.  Each publication costs a schema change."""
 _CHANGING = Right.UPDATE | Right.DELETE | Right.TRUNCATE
 _RIGHTS = {LockMode.ACCESS_SHARE: Right.SELECT, LockMode.ROW_EXCLUSIVE: Right.INSERT | _CHANGING}
 """A mode needs one of these rights on the whole table; other modes need one of `_CHANGING`."""
@@ -101,7 +104,7 @@ class LockPlan:
             return
         for _ in range(ATTEMPTS_MAX):
             with trio.move_on_after(lock_timeout_s(session) if may_wait else NOWAIT_S) as scope:
-                watch = await _watch(lock, services)
+                watch = await _watch(lock, services, partial(_likely_next, lock, execution))
             if scope.cancelled_caught:
                 raise timed_out() if may_wait else _not_available(table)
             claim = await ask_for(lock, session, services, may_wait=may_wait)
@@ -123,8 +126,20 @@ def _is_created(table: TableDescriptor, execution: Execution) -> bool:
     return execution.draft is not None and execution.draft.changes.get(("table", table.table_id), (table,))[0] is None
 
 
-async def _watch(lock: Lock, services: Services) -> TableWatch:
-    """Return a watch for the modes that conflict with a lock, once all nodes use it."""
+def _likely_next(lock: Lock, execution: Execution) -> list[int]:
+    """Return ids of tables that a transaction may lock next: one that shares many tables, as pg_dump does, often goes on in their order.
+
+    Such a watch delays only schema changes of its table, by two commits.
+    """
+    held = sum(each.mode is LockMode.ACCESS_SHARE and not each.is_implicit for each in execution.session.locks.of_transaction)
+    if lock.mode is not LockMode.ACCESS_SHARE or not held:
+        return []
+    later = [table.table_id for table in execution.catalog.tables(lock.target.database_id) if table.table_id > lock.target.number]
+    return sorted(later)[: min(AHEAD_FACTOR * held, AHEAD_MAX)]
+
+
+async def _watch(lock: Lock, services: Services, likely_next: Callable[[], Iterable[int]]) -> TableWatch:
+    """Return a watch for the modes that conflict with a lock, once all nodes use it.  A new one is published with those of likely_next."""
     table_id, modes = lock.target.number, lock.mode.conflicts
 
     async def edit(editor: CatalogEditor) -> TableWatch:
@@ -132,6 +147,9 @@ async def _watch(lock: Lock, services: Services) -> TableWatch:
         if found is None or modes & ~found.modes:
             found = TableWatch(lock.target.database_id, table_id, modes | (0 if found is None else found.modes), editor.catalog.version + 1)
             editor.watches[table_id] = found
+            for other in likely_next():
+                if other not in editor.catalog.watches and editor.catalog.table_by_id(other) is not None:
+                    editor.watches[other] = TableWatch(found.database_id, other, modes, found.version)
         return found
 
     watch = services.watches.by_table.get(table_id)

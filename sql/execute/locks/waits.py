@@ -14,6 +14,7 @@ from dsdb.sql.execute.locks.own_claims import OwnClaim
 from dsdb.sql.execute.port_failures import DeadlockDetectedError
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.lock_modes import LockMode
 
 
 async def ask_for(lock: Lock, session: SessionState, services: Services, *, may_wait: bool = True) -> OwnClaim:
@@ -28,7 +29,8 @@ async def ask_for(lock: Lock, session: SessionState, services: Services, *, may_
         await services.catalogs.check_versions("advisory locks and LOCK TABLE are")
     claim = locks.claim(lock, keeper, may_wait=may_wait)
     if not claim.is_granted:
-        locks.is_newer_than_reads |= not lock.is_implicit
+        # ACCESS SHARE is what a read takes anyway, so it keeps the snapshot.  pg_dump relies on that.
+        locks.is_newer_than_reads |= not lock.is_implicit and lock.mode is not LockMode.ACCESS_SHARE
         try:
             await keeper.store()
         except BaseException:

@@ -1,8 +1,11 @@
 """CREATE DATABASE, DROP DATABASE and CREATE SCHEMA."""
 
+from functools import partial
+
 from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
     DuplicateDatabaseError,
     DuplicateSchemaError,
@@ -14,6 +17,7 @@ from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.grants import PRESENT_USER
 from dsdb.sql.execute.roles.owners import new_owner_id
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.object_statements import (
     CreateDatabaseStatement,
     CreateSchemaStatement,
@@ -25,15 +29,20 @@ def plan_create_database(statement: CreateDatabaseStatement) -> DdlPlan:
     """Plan CREATE DATABASE."""
     name = statement.name
 
-    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def edit(session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
         if _is_stored(name, editor):
             if statement.if_not_exists:
                 return (Notice(f'database "{name}" already exists, skipping', DuplicateDatabaseError.sqlstate),)
             raise DuplicateDatabaseError(f'database "{name}" already exists')
-        editor.add_database(DatabaseDescriptor(database_id=await editor.new_id(), name=name))
+        owner_id = new_owner_id(statement.owner, editor, session)
+        database = DatabaseDescriptor(database_id=await editor.new_id(), name=name, owner_id=owner_id)
+        editor.add_database(database)
+        if statement.owner is not None and Access(editor.catalog, session.current_user).role.is_superuser:
+            # Otherwise root would be taken for no owner, and replaced by the user.
+            editor.excused.add(("database", database.database_id))
         return ()
 
-    return DdlPlan("CREATE DATABASE", lambda execution: edit)
+    return DdlPlan("CREATE DATABASE", lambda execution: partial(edit, execution.session))
 
 
 def _is_stored(name: str, editor: CatalogEditor) -> bool:

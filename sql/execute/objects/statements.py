@@ -8,8 +8,8 @@ from dsdb.sql.execute.objects.common_plans import plan_alter, plan_comment, plan
 from dsdb.sql.execute.objects.composites.statements import CompositePlan
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type
+from dsdb.sql.execute.objects.extensions import plan_extension
 from dsdb.sql.execute.objects.routines.create import CreateRoutinePlan, plan_alter_routine
-from dsdb.sql.execute.objects.routines.extensions import ExtensionPlan
 from dsdb.sql.execute.objects.schemas import (
     plan_create_database,
     plan_create_schema,
@@ -38,7 +38,7 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     CommentOnObject: plan_comment,
     CompositeStatement: CompositePlan,
     CreateRoutineStatement: CreateRoutinePlan,
-    ExtensionStatement: ExtensionPlan,
+    ExtensionStatement: plan_extension,
     AlterRoutineStatement: plan_alter_routine,
 }
 """The function that plans each kind of `Definition`."""

@@ -14,6 +14,7 @@ from dsdb.sql.execute.roles.administration import cancel_session
 from dsdb.sql.execute.sequences.functions import next_value, set_value
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.setting_changes import change_setting
+from dsdb.sql.execute.transactions.exported_snapshots import export_snapshot
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
 
 
@@ -49,12 +50,13 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "SEEDED_RANDOM": _seeded_random,
     "pg_sleep": _sleep,
     "pg_notify": notify,
+    "pg_export_snapshot": export_snapshot,
     "pg_cancel_backend": partial(cancel_session, is_ended=False),
     "pg_terminate_backend": partial(cancel_session, is_ended=True),
     **ADVISORY_FUNCTIONS,
 }
 """By name.  Each takes the execution and the values of its arguments."""
-REPEATED = frozenset({"nextval", "setval", "set_config", "pg_notify"})
+REPEATED = frozenset({"nextval", "setval", "set_config", "pg_notify", "pg_export_snapshot"})
 """Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""
 
 

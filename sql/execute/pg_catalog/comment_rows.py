@@ -6,15 +6,18 @@ from typing import TypeAlias
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, policy_oid, role_oid, row_constraint_oids, schema_oid
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
+from dsdb.sql.execute.pg_catalog.extension_rows import extensions
 from dsdb.sql.execute.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted, relation_oid
 
 _Comments: TypeAlias = Mapping[str, Callable[[Shown], Iterable[tuple[int, str | None]]]]
 """Oids and comments of objects, by the table that lists them."""
 
+_PUBLIC_COMMENT = "standard public schema"
 _OF_OBJECTS: _Comments = {
+    "pg_extension": lambda shown: [(each.oid, each.comment) for each in extensions(shown)],
     "pg_namespace": lambda shown: [
-        (schema_oid(0), shown.database.public_comment),
+        (schema_oid(0), _PUBLIC_COMMENT if shown.database.public_comment is None else shown.database.public_comment or None),
         *((schema_oid(each.schema_id), each.comment) for each in shown.catalog.schemas(shown.database.database_id)),
     ],
     "pg_type": lambda shown: [(object_oid(each.type_id), each.text) for each in shown.database.type_comments],

@@ -3,13 +3,19 @@
     CREATE UNIQUE INDEX t_a ON public.t USING btree (a)
     FOREIGN KEY (a) REFERENCES p(id) ON DELETE CASCADE
 
+Invariants:
+- PostgreSQL accepts them.  So they lack the buckets of hash indexes, and DESC in the keys of constraints.
+
 Not here: the statements that SHOW prints and dumps contain (`execute.show.definitions`).
 """
 
-from dsdb.sql.bind.definitions.table_text import constraints_of, foreign_key_text, index_text, key_text
+from msgspec.structs import replace
+
+from dsdb.sql.bind.definitions.table_text import foreign_key_text, index_text, key_constraint_text, key_text
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.printer import expression_text, parse_query
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.operator_classes import shown_method
 from dsdb.sql.execute.pg_catalog.shown import Index, Relation, Shown
 from dsdb.sql.names import quoted_name
 
@@ -32,7 +38,7 @@ def index_definition(shown: Shown, found: Index, part: int, is_pretty: bool) -> 
         expressions = {each.column_id: display.key(each.text, table) for each in index.expressions}
         return key_text(table, keys[0], expressions).removesuffix(" DESC") if keys else ""
     name = (short_name if is_pretty else full_name)(shown, table)
-    return index_text(table, index, f"{name} USING {'hash' if index.buckets else 'btree'}", display)
+    return index_text(table, replace(index, buckets=0), f"{name} USING {shown_method(table, index)}", display)
 
 
 def pretty_expressions(text: str) -> str:
@@ -42,7 +48,8 @@ def pretty_expressions(text: str) -> str:
 
 def key_constraint(shown: Shown, found: Index) -> str:
     """Return the definition of a PRIMARY KEY or UNIQUE constraint."""
-    return next(each.definition for each in constraints_of(found.table, shown.catalog) if each.name == found.index.name)
+    index = replace(found.index, columns=tuple([replace(part, descending=False) for part in found.index.columns]), other_nulls=())
+    return key_constraint_text(found.table, index, shown.display(), is_primary=found.is_primary)
 
 
 def row_constraint(shown: Shown, table: TableDescriptor, found: CheckDescriptor | ForeignKeyDescriptor, is_pretty: bool) -> str:

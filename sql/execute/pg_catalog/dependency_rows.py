@@ -2,19 +2,22 @@
 
     view ◀─ i ── its rule ── n ─▶ each column that the view reads        index ── a ─▶ its columns, or ── i ─▶ its constraint
 
-`n`: the object keeps the other one from being dropped; `a`: it is dropped with the other one; `i`: it is a part of the other one.
+`n`: the object keeps the other one from being dropped; `a`: it is dropped with the other one; `i`: it is a part of the other one;
+`e`: it is a member of an extension.
 
 Invariants:
-- Nothing is listed as depending on a built-in object, as in PostgreSQL.
+- No object of a user is listed as depending on a built-in object, as in PostgreSQL.
 """
 
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from dsdb.sql.bind.definitions.used_columns import columns_in
+from dsdb.sql.bind.stored.needed_keys import tables_of_needed_keys
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import (
     default_oid,
+    index_oid,
     object_oid,
     policy_oid,
     role_oid,
@@ -28,6 +31,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant
 from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.execute.pg_catalog.extension_rows import extensions, members_of
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows, parent_index
 from dsdb.sql.execute.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
 from dsdb.sql.execute.sequences.show_sequences import owner_of
@@ -52,7 +56,8 @@ Dependency = tuple[Address, Address, str]
 
 def dependency_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_depend."""
-    for dependent, needed, kind in dict.fromkeys(_dependencies(shown)):
+    members = [(Address(*member), Address("pg_extension", each.oid), "e") for each in extensions(shown) for member in members_of(each)]
+    for dependent, needed, kind in dict.fromkeys((*members, *_dependencies(shown))):
         yield dependent.fields() | needed.fields("ref") | {"deptype": kind}
 
 
@@ -157,6 +162,8 @@ def _of_queries(shown: Shown, table: TableDescriptor) -> Iterator[Dependency]:
         rule = Address("pg_rewrite", rule_oid(table))
         yield from ((rule, _whole(table), kind) for kind in "in")
         yield from ((rule, used, "n") for used in (*_read(shown, table.references), *_named_in(shown, table.query)))
+        for keyed in tables_of_needed_keys(table, shown.catalog, shown.execution.session):
+            yield rule, Address("pg_constraint", index_oid(keyed, keyed.primary)), "n"
     for policy in table.policies:
         own = Address("pg_policy", policy_oid(table, policy))
         yield own, _whole(table), "a"

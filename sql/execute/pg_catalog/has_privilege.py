@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
-from dsdb.sql.catalog.object_ids import PUBLIC_OID, descriptor_id
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, descriptor_id
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access, role_ids
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
@@ -79,8 +79,9 @@ def has_role(shown: Shown, *arguments: int | str) -> bool:
     if found in _PREDEFINED_ROLES:
         return user.is_superuser
     role = _role(shown, found)
+    role_id = shown.database.owner_id if role is DATABASE_OWNER else role.role_id
     is_inherited = str(wanted).upper().startswith("USAGE")
-    return user.is_superuser or role.role_id in role_ids(shown.catalog, user, is_inherited=is_inherited)
+    return user.is_superuser or role_id in role_ids(shown.catalog, user, is_inherited=is_inherited)
 
 
 def _role(shown: Shown, found: int | str) -> RoleDescriptor:
@@ -88,7 +89,7 @@ def _role(shown: Shown, found: int | str) -> RoleDescriptor:
         return RoleDescriptor(role_id=PUBLIC_ID, name="public")
     if isinstance(found, int):
         return shown.role(found) or RoleDescriptor(role_id=PUBLIC_ID, name="public")
-    role = shown.catalog.role(found) or (shown.role(USER_OID) if found == shown.user else None)
+    role = shown.named_role(found) or (shown.role(USER_OID) if found == shown.user else None)
     if role is None:
         raise UndefinedObjectError(f'role "{found}" does not exist')
     return role

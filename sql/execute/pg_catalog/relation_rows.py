@@ -13,8 +13,17 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.object_ids import default_oid, object_oid, role_oid, row_constraint_oids, row_type_oid, type_oid
-from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, class_oids, method_of
+from dsdb.sql.catalog.object_ids import (
+    default_oid,
+    object_oid,
+    role_oid,
+    row_constraint_oids,
+    row_type_oid,
+    table_oid_of_toast,
+    toast_oid,
+    type_oid,
+)
+from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, class_oids, shown_method
 from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.system_tables import is_virtual
@@ -31,7 +40,7 @@ Fields: TypeAlias = dict[str, Datum]
 Rows: TypeAlias = Iterator[Fields]
 
 PG_CLASS, PG_CONSTRAINT = CATALOG_TABLES["pg_class"].table_id, CATALOG_TABLES["pg_constraint"].table_id
-_HEAP = 2
+_HEAP, _TOAST_SCHEMA = 2, 99
 _STORAGES = {"plain": "p", "main": "m", "external": "e", "extended": "x"}
 _ACTIONS = {
     ForeignKeyAction.NO_ACTION: "a",
@@ -63,13 +72,15 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
         else:
             yield common | {"relkind": "S", "relnatts": len(sequence_table(relation).columns), "reltuples": 1.0}
     yield from map(composite_class, composites(shown, wanted, "oid") if "c" in wanted.get("relkind", "c") else ())
+    if "t" in wanted.get("relkind", "t") and "relname" not in wanted:
+        yield from _toast_rows(shown, wanted)
     for found in shown.indexes(wanted) if "i" in wanted.get("relkind", "i") else ():
         yield {
             "oid": found.oid,
             "relname": found.index.name,
             "relnamespace": shown.schema_oid(found.table),
             "relowner": role_oid(found.table.owner_id),
-            "relam": METHOD_OIDS[method_of(found.index)],
+            "relam": METHOD_OIDS[shown_method(found.table, found.index)],
             "reloptions": found.index.parameters or None,
             "relpersistence": persistence(shown, found.table),
             "relkind": "i",
@@ -81,10 +92,18 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
         }
 
 
+def _toast_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield a TOAST table for each table with `toast.` parameters, because clients look for these there."""
+    ids: Wanted = {"oid": [table_oid_of_toast(oid) for oid in wanted["oid"] if isinstance(oid, int)]} if "oid" in wanted else {}
+    for table in shown.tables(ids):
+        if options := tuple([each.removeprefix(TOAST_PREFIX) for each in table.parameters if each.startswith(TOAST_PREFIX)]):
+            names: Fields = {"oid": toast_oid(table), "relname": f"pg_toast_{relation_oid(table)}", "relnamespace": _TOAST_SCHEMA}
+            yield names | {"relkind": "t", "relowner": role_oid(table.owner_id), "relpersistence": "p", "reloptions": options}
+
+
 def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
     is_view = table.is_view or is_virtual(table)
     parameters = [each for each in table.parameters if not each.startswith(TOAST_PREFIX)]
-    audit = [f"audit={', '.join(table.audited)}"] if table.audited else []
     return {
         "relkind": "m" if table.is_materialized else "v" if is_view else "r",
         "reltype": 0 if is_virtual(table) else row_type_oid(table.table_id),
@@ -99,7 +118,8 @@ def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
         "relispopulated": table.is_populated,
         "relrowsecurity": table.has_row_security,
         "relforcerowsecurity": table.forces_row_security,
-        "reloptions": (*parameters, *audit) or None,
+        "reloptions": tuple(parameters) or None,
+        "reltoastrelid": toast_oid(table) if len(parameters) < len(table.parameters) else 0,
     }
 
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import msgspec
 
-from dsdb.sql.catalog.object_ids import role_oid
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER, role_oid
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
 from dsdb.sql.execute.pg_catalog.relation_rows import Rows
 from dsdb.sql.execute.pg_catalog.setting_rows import setting_texts
@@ -15,14 +15,14 @@ _HIDDEN_PASSWORD = "********"
 
 def _roles(shown: Shown) -> Iterator[tuple[int, RoleDescriptor]]:
     """Yield all roles with their oids, and the session's user, who acts as `root` if it is the only role."""
-    for role in shown.catalog.roles():
+    for role in (DATABASE_OWNER, *shown.catalog.roles()):
         yield role_oid(role.role_id), role
     if shown.catalog.role(shown.user) is None:
         yield USER_OID, msgspec.structs.replace(ROOT, name=shown.user)
 
 
 def role_rows(shown: Shown, _: Wanted) -> Rows:
-    """Yield pg_roles and pg_authid.  Nobody sees a password, not even as a verifier."""
+    """Yield pg_roles.  Nobody sees a password, not even as a verifier."""
     for oid, role in _roles(shown):
         yield {
             "oid": oid,
@@ -39,6 +39,12 @@ def role_rows(shown: Shown, _: Wanted) -> Rows:
             "rolvaliduntil": role.valid_until,
             "rolconfig": setting_texts(role.settings),
         }
+
+
+def identity_rows(shown: Shown, wanted: Wanted) -> Rows:
+    """Yield pg_authid.  Its passwords are NULL, because pg_dumpall would make the asterisks the password of each role."""
+    for row in role_rows(shown, wanted):
+        yield row | {"rolpassword": None}
 
 
 def user_rows(shown: Shown, _: Wanted) -> Rows:

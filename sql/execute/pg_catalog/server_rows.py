@@ -5,8 +5,10 @@ import functools
 import zoneinfo
 
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
-from dsdb.sql.catalog.object_ids import PUBLIC_OID, ROOT_OID, object_oid, role_oid
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, ROOT_OID, object_oid, role_oid
+from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
+from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, KINDS, OPERATOR_ENTRIES
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
@@ -18,6 +20,7 @@ from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.type_ids import TYPE_ENTRIES, TYPE_IDS
 
 _DATABASE_GRANTS = DatabaseDescriptor(database_id=0, name="").grants
+_USAGE = (Grant(PUBLIC_ID, Right.USAGE),)
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _UTF8 = 6
 TABLESPACE = "pg_default"
@@ -32,10 +35,17 @@ _VOLATILITIES = {Volatility.IMMUTABLE: "i", Volatility.STABLE: "s", Volatility.V
 def namespace_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_namespace."""
     owned = {object_oid(schema.schema_id): (schema.owner_id, schema.grants) for schema in shown.catalog.schemas(shown.database.database_id)}
-    owned[PUBLIC_OID] = (shown.database.owner_id, shown.database.public_grants)
+    owned[PUBLIC_OID] = (DATABASE_OWNER.role_id, shown.database.public_grants)
     for oid, name in shown.schemas():
-        owner_id, grants = owned.get(oid, (ROOT_ID, (Grant(PUBLIC_ID, Right.USAGE),)))
+        owner_id, grants = owned.get(oid, (ROOT_ID, _USAGE))
         yield {"oid": oid, "nspname": name, "nspowner": role_oid(owner_id), "nspacl": shown_list(shown, "n", owner_id, grants)}
+
+
+def initial_privilege_rows(shown: Shown, _: Wanted) -> Rows:
+    """Yield pg_init_privs: the rights on the schemas of a new database.  pg_dump writes only those that differ."""
+    for oid, owner_id in (dict.fromkeys(SCHEMA_OIDS.values(), ROOT_ID) | {PUBLIC_OID: DATABASE_OWNER.role_id}).items():
+        place: Fields = {"objoid": oid, "classoid": CATALOG_TABLES["pg_namespace"].table_id}
+        yield place | {"privtype": "e" if oid == SCHEMA_OIDS[SYSTEM_SCHEMA] else "i", "initprivs": shown_list(shown, "n", owner_id, _USAGE)}
 
 
 def database_rows(shown: Shown, _: Wanted) -> Rows:
@@ -66,7 +76,8 @@ def default_acl_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_default_acl: rights on objects that will be created."""
     places: dict[tuple[int, str, int | None], list[Grant]] = {}
     for found in shown.database.default_grants:
-        places.setdefault((found.creator_id, found.kind, found.schema_id), []).append(found.grant)
+        if not found.schema_id or shown.catalog.schema_by_id(found.schema_id) is not None:
+            places.setdefault((found.creator_id, found.kind, found.schema_id), []).append(found.grant)
     for number, ((creator_id, kind, schema_id), grants) in enumerate(places.items(), start=1):
         place = 0 if schema_id is None else object_oid(schema_id) if schema_id else PUBLIC_OID
         letter = _KINDS.get(kind, "r")

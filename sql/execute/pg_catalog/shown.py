@@ -24,6 +24,7 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.object_ids import (
+    DATABASE_OWNER,
     FIRST_OID,
     PUBLIC_OID,
     ROOT_OID,
@@ -112,7 +113,13 @@ class Shown:
         """Find a role by oid.  A user without a role acts as `root`."""
         if oid == USER_OID:
             return msgspec.structs.replace(ROOT, name=self.user)
+        if oid == role_oid(DATABASE_OWNER.role_id):
+            return DATABASE_OWNER
         return self.catalog.role_by_id(ROOT_ID if oid == ROOT_OID else descriptor_id(oid))
+
+    def named_role(self, name: str) -> RoleDescriptor | None:
+        """Find a stored role, or pg_database_owner, by name."""
+        return self.catalog.role(name) or (DATABASE_OWNER if name == DATABASE_OWNER.name else None)
 
     def role_name(self, oid: int) -> str | None:
         """Return the name of the role with an oid."""
@@ -121,7 +128,7 @@ class Shown:
 
     def role_text(self, role_id: int) -> str:
         """Return the name of a role for a list of rights; nothing for PUBLIC."""
-        role = self.catalog.role_by_id(role_id)
+        role = self.role(role_oid(role_id))
         return "" if role_id == PUBLIC_ID else str(role_oid(role_id)) if role is None else quoted_name(role.name)
 
     def owner(self, held: Owned) -> str:

@@ -26,7 +26,7 @@ from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, 
 from dsdb.sql.execute.query.select import batches_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.functions.sessions.effects import SLEEP
+from dsdb.sql.functions.sessions.effects import EXPORT_SNAPSHOT, SLEEP
 from dsdb.sql.memory_budget import FREE_BYTES, HeldRows
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
@@ -67,7 +67,7 @@ class QueryPlan:
         self.has_effects = not query.effects.is_repeatable
         self.is_locking = query.effects.locks
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
-        self.is_reading |= query.effects.has_routines
+        self.is_reading |= query.effects.has_routines or EXPORT_SNAPSHOT in calls
         self._trees: dict[tuple[str, bool, bool], CompiledTree] = {}
         """By the setting `executor`, and by whether they use indexes and read the past."""
 

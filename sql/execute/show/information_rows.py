@@ -24,6 +24,7 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.kinds.named_types import named_type
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.rights import EVERY_RIGHT, role_ids
@@ -100,7 +101,8 @@ def _yes(value: bool) -> str:
 
 def _schemata(shown: ShownDatabase) -> Iterator[Row]:
     for name in sorted({*shown.schemas, SYSTEM_SCHEMA, INFORMATION_SCHEMA, PG_CATALOG}):
-        yield (shown.name, name, shown.role_name(shown.schemas.get(name, ROOT_ID)), None, None, None, None)
+        owner = DATABASE_OWNER.name if name == PUBLIC_SCHEMA else shown.role_name(shown.schemas.get(name, ROOT_ID))
+        yield (shown.name, name, owner, None, None, None, None)
 
 
 def _tables(shown: ShownDatabase) -> Iterator[Row]:

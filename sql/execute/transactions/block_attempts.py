@@ -136,7 +136,7 @@ class BlockAttempts:
     async def _read_after_locks(self, session: SessionState, transaction: OpenTransaction) -> Catalog:
         """Move the reads above the commits of the last holders of the session's locks.  Return the catalogue to use from now on."""
         assert transaction.catalog is not None, "it has read"
-        if transaction.txn.isolation is Isolation.SERIALIZABLE and not transaction.is_historical:
+        if transaction.txn.isolation is Isolation.SERIALIZABLE and not transaction.is_historical and not transaction.snapshots:
             await transaction.txn.advance()
             await self._check_catalog_after_locks(session, transaction, transaction.catalog)
         session.locks.is_newer_than_reads = False

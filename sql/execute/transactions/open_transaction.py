@@ -34,6 +34,7 @@ from dsdb.sql.parse.transaction_statements import Verb
 from dsdb.sql.ports import Isolation, Transaction
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.transaction_status import TransactionStatus
+from dsdb.storage.timestamp import Timestamp
 
 STATEMENTS_KEPT_MAX = 32
 
@@ -88,7 +89,9 @@ class OpenTransaction(msgspec.Struct, eq=False):
     is_postgres_mode: bool | None = None
     """The session's isolation_mode at its first query; None before."""
     is_historical: bool = False
-    """Whether it reads AS OF SYSTEM TIME."""
+    """Whether it reads AS OF SYSTEM TIME, or the snapshot of another transaction."""
+    snapshots: tuple[Timestamp, ...] = ()
+    """Timestamps of the snapshots that it has exported or imported, oldest first."""
     status: TransactionStatus = TransactionStatus.ACTIVE
     catalog: Catalog | None = None
     """Version that its statements use, with the rights of `rights_version`; None before the first one that needs it."""
@@ -158,6 +161,12 @@ class OpenTransaction(msgspec.Struct, eq=False):
         self.is_postgres_mode = settings.is_postgres_mode
         if not is_serializable and not self.is_historical:
             self.txn.isolation = settings.isolation_of(self.shown_level(settings))
+
+    def read_past(self, txn: Transaction) -> None:
+        """Read at the fixed timestamp of another attempt, before the first query."""
+        self.txn = txn
+        self.is_historical = self.read_only = True
+        self.journal.close()
 
     def use_catalog(self, catalog: Catalog) -> None:
         """Use a version of the catalogue whose lease covers the read timestamp."""

@@ -56,6 +56,7 @@ from dsdb.sql.execute.transactions.as_of import past_timestamp
 from dsdb.sql.execute.transactions.block_attempts import BlockAttempts
 from dsdb.sql.execute.transactions.closed_tables import closed_tables
 from dsdb.sql.execute.transactions.conflict_errors import error_of_block
+from dsdb.sql.execute.transactions.exported_snapshots import import_snapshot
 from dsdb.sql.execute.transactions.journal import Journal
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction, TransactionJob
 from dsdb.sql.execute.transactions.own_commit import OwnCommit
@@ -336,17 +337,16 @@ class SessionTransactions:
     async def _set_modes(self, session: SessionState, statement: TransactionStatement) -> None:
         transaction = session.transaction
         assert transaction is not None
-        if statement.as_of is not None:
-            if transaction.has_queried:
-                raise ActiveTransactionError("AS OF SYSTEM TIME must be set before any query")
-            try:
-                read_ts = await past_timestamp(statement.as_of, self._services)
-            except PortError as error:
-                catalog = await self._attempter.present_catalog()
-                raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
-            transaction.txn = self._services.begin(read_ts=read_ts)
-            transaction.is_historical = transaction.read_only = True
-            transaction.journal.close()
+        try:
+            if statement.snapshot is not None:
+                await import_snapshot(statement.snapshot, session, transaction, self._services)
+            if statement.as_of is not None:
+                if transaction.has_queried:
+                    raise ActiveTransactionError("AS OF SYSTEM TIME must be set before any query")
+                transaction.read_past(self._services.begin(read_ts=await past_timestamp(statement.as_of, self._services)))
+        except PortError as error:
+            catalog = await self._attempter.present_catalog()
+            raise to_sql_error(error, catalog, Access(catalog, session.current_user)) from error
         if statement.level is not None:
             transaction.set_level(statement.level, session.settings)
         if statement.deferrable is not None:

@@ -9,6 +9,7 @@ from dsdb.sql.functions.registry import Volatility, define
 
 NEXT_VALUE = "nextval"
 SLEEP = "pg_sleep"
+EXPORT_SNAPSHOT = "pg_export_snapshot"
 _SIGNATURES = """
     nextval(regclass) -> int8
     nextval(text) -> int8
@@ -24,6 +25,7 @@ _SIGNATURES = """
     pg_cancel_backend(int8) -> bool
     pg_terminate_backend(int8) -> bool
     pg_advisory_unlock_all() -> void
+    pg_export_snapshot() -> text
 """
 _ADVISORY_LOCKS = [
     f"{name}{shared}({keys}) -> {'bool' if 'try' in name or 'unlock' in name else 'void'}"

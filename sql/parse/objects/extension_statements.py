@@ -1,53 +1,41 @@
-"""Parses the statements about extensions that dumps and migrations have for languages.  dsdb has these languages built in.
+"""Parses the statements about an extension that dumps and migrations contain.
 
-CREATE EXTENSION [IF NOT EXISTS] name [WITH] [SCHEMA pg_catalog] [CASCADE]
-COMMENT ON EXTENSION name IS 'text'
+CREATE EXTENSION [IF NOT EXISTS] name [WITH] [SCHEMA s] [CASCADE]     DROP EXTENSION [IF EXISTS] name     COMMENT ON EXTENSION name IS '…'
 """
 
-from copy import copy
-
-from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.parse.object_statements import take_cascade
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.word_reader import Words
 
-LANGUAGE_EXTENSIONS = {
-    "plpgsql": "PL/pgSQL procedural language",
-    "plpython3u": "PL/Python3U untrusted procedural language",
-    "plpyarrow": "Python over Arrow arrays, an untrusted procedural language",
-}
-"""Their comments, by name."""
-
 
 class ExtensionStatement(Definition, frozen=True, kw_only=True):
-    """CREATE EXTENSION, or COMMENT ON EXTENSION with the comment that it has."""
+    """One of them.  is_optional: IF [NOT] EXISTS; text: the schema or the comment."""
 
+    verb: str
     name: str
-    is_comment: bool = False
+    is_optional: bool = False
+    text: str | None = None
 
     @property
     def tag(self) -> str:
         """Its command tag."""
-        return "COMMENT" if self.is_comment else "CREATE EXTENSION"
+        return "COMMENT" if self.verb == "COMMENT" else f"{self.verb} EXTENSION"
 
 
 def parse_extension(words: Words, verb: str) -> ExtensionStatement | None:
-    """Parse a statement of this module; None if the statement is another one.  Raises SqlSyntaxError, FeatureNotSupportedError."""
-    if (verb, words.peek()) != ("CREATE", "EXTENSION") and (verb, words.peek(), words.after(1)) != ("COMMENT", "ON", "EXTENSION"):
-        return None
-    words = copy(words)  # another parser refuses other extensions
-    words.take("ON")
-    words.expect("EXTENSION")
-    words.take("IF", "NOT", "EXISTS")
-    if (name := words.word()) not in LANGUAGE_EXTENSIONS:
-        return None
-    if verb == "COMMENT":
+    """Parse a statement of this module; None if the statement is another one.  Raises SqlSyntaxError."""
+    if verb == "COMMENT" and words.take("ON", "EXTENSION"):
+        name = words.word()
         words.expect("IS")
-        if words.take("NULL") or words.string() != LANGUAGE_EXTENSIONS[name]:
-            raise FeatureNotSupportedError(f'the comment on extension "{name}" cannot be changed')
-    else:
-        words.take("WITH")
-        if words.take("SCHEMA") and words.word() != "pg_catalog":
-            raise FeatureNotSupportedError(f'extension "{name}" must be installed in schema "pg_catalog"')
-        words.take("CASCADE")
-    words.end()
-    return ExtensionStatement(name=name, is_comment=verb == "COMMENT")
+        text = None if words.take("NULL") else words.string()
+        words.end()
+        return ExtensionStatement(verb=verb, name=name, text=text)
+    if verb not in ("CREATE", "DROP") or not words.take("EXTENSION"):
+        return None
+    is_optional, name = words.take("IF", "EXISTS") if verb == "DROP" else words.take("IF", "NOT", "EXISTS"), words.word()
+    words.take("WITH")
+    schema = words.word() if words.take("SCHEMA") else None
+    if words.take("VERSION"):
+        words.index += bool(words.peek())
+    take_cascade(words)
+    return ExtensionStatement(verb=verb, name=name, is_optional=is_optional, text=schema)

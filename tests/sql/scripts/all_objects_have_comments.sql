@@ -61,12 +61,14 @@ SELECT 1
 SELECT classoid::regclass::text AS listed_in, description FROM pg_description ORDER BY 2;
 ---
 listed_in | description
+pg_extension | PL/pgSQL procedural language
 pg_policy | a policy
 pg_namespace | a schema
 pg_class | a sequence
 pg_type | a type
 pg_namespace | for all
-SELECT 5
+pg_extension | schema system, which describes the cluster
+SELECT 7
 
 COMMENT ON TYPE humour IS NULL;
 ---

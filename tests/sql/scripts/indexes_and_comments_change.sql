@@ -138,7 +138,7 @@ COMMENT ON VIEW t IS 'x';
 
 COMMENT ON EXTENSION plpgsql IS 'x';
 ---
-0A000 COMMENT ON EXTENSION is not supported
+0A000 the comment on extension "plpgsql" cannot be changed
 
 SHOW CREATE TABLE t;
 ---

@@ -357,12 +357,6 @@ ALTER TABLE docs SET (audit = 'write, read');
 ---
 ALTER TABLE
 
-SELECT relname, reloptions FROM pg_class WHERE reloptions IS NOT NULL;
----
-relname | reloptions
-docs | {"audit=read, write"}
-SELECT 1
-
 SHOW CREATE DATABASE;
 ---
 object_type | schema_name | object_name | create_statement

@@ -3,8 +3,9 @@
 SELECT rolname, rolsuper, rolcanlogin FROM pg_roles;
 ---
 rolname | rolsuper | rolcanlogin
+pg_database_owner | f | f
 root | t | t
-SELECT 1
+SELECT 2
 
 CREATE ROLE readers;
 ---
@@ -48,9 +49,10 @@ SELECT rolname, rolsuper, rolcanlogin, rolconnlimit, rolpassword, rolvaliduntil 
 ---
 rolname | rolsuper | rolcanlogin | rolconnlimit | rolpassword | rolvaliduntil
 ann | f | t | 3 | ******** | 2030-01-01 00:00:00+00
+pg_database_owner | f | f | -1 | ******** | NULL
 readers | f | f | -1 | ******** | NULL
 root | t | t | -1 | ******** | NULL
-SELECT 3
+SELECT 4
 
 SELECT usename, usesuper, passwd FROM pg_user ORDER BY 1;
 ---
@@ -124,9 +126,10 @@ SELECT rolname, rolcanlogin, rolcreatedb, rolconnlimit, rolvaliduntil, rolconfig
 rolname | rolcanlogin | rolcreatedb | rolconnlimit | rolvaliduntil | rolconfig
 analysts | f | f | -1 | NULL | NULL
 ann | f | t | -1 | NULL | {statement_timeout=5s}
+pg_database_owner | f | f | -1 | NULL | NULL
 root | t | t | -1 | NULL | NULL
 team | f | f | -1 | NULL | NULL
-SELECT 4
+SELECT 5
 
 ALTER ROLE ann RESET ALL;
 ---
@@ -152,8 +155,9 @@ DROP ROLE
 SELECT rolname FROM pg_roles;
 ---
 rolname
+pg_database_owner
 root
-SELECT 1
+SELECT 2
 
 BEGIN;
 CREATE ROLE soon;

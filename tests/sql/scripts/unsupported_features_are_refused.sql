@@ -34,14 +34,6 @@ ROLLBACK PREPARED 'x';
 ---
 0A000 ROLLBACK PREPARED is not supported
 
-SELECT pg_export_snapshot();
----
-42883 function pg_export_snapshot() does not exist
-
-SET TRANSACTION SNAPSHOT 'x';
----
-0A000 SET TRANSACTION SNAPSHOT is not supported
-
 BEGIN; DELETE FROM t WHERE CURRENT OF c;
 ---
 0A000 WHERE CURRENT OF is not supported

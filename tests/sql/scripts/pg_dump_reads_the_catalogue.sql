@@ -1,0 +1,182 @@
+# What pg_dump asks.  tests/differential/test_pg_dump.py runs the program itself.
+
+SELECT typname[0] AS first, typname[1] AS second, typname[9] AS beyond FROM pg_type WHERE typname = '_int4';
+---
+first | second | beyond
+_ | i | 
+SELECT 1
+
+SELECT * FROM pg_options_to_table(ARRAY['fillfactor=70', 'a=b=c', 'bare']);
+---
+option_name | option_value
+fillfactor | 70
+a | b=c
+bare | NULL
+SELECT 3
+
+SELECT extname, objid::regnamespace::text FROM pg_depend JOIN pg_extension e ON e.oid = refobjid WHERE classid = 'pg_namespace'::regclass;
+---
+extname | objid
+dsdb | system
+SELECT 1
+
+SELECT nspowner::regrole::text, nspacl, initprivs, obj_description(oid) FROM pg_namespace JOIN pg_init_privs ON objoid = oid WHERE nspname = 'public';
+---
+nspowner | nspacl | initprivs | obj_description
+pg_database_owner | {pg_database_owner=UC/pg_database_owner,=U/pg_database_owner} | {pg_database_owner=UC/pg_database_owner,=U/pg_database_owner} | standard public schema
+SELECT 1
+
+# Definitions are those that PostgreSQL takes.
+
+CREATE TABLE t (a int, b int, c text, PRIMARY KEY (a, b DESC) USING HASH) WITH (toast.autovacuum_enabled = off); CREATE INDEX one ON t USING HASH (c) WITH (buckets = 3); CREATE INDEX two ON t USING HASH (c, a); ALTER TABLE t SET (audit = 'read');
+---
+CREATE TABLE
+CREATE INDEX
+CREATE INDEX
+ALTER TABLE
+
+SELECT indexdef FROM pg_indexes WHERE tablename = 't' UNION ALL SELECT pg_get_constraintdef(oid) FROM pg_constraint ORDER BY 1;
+---
+indexdef
+CREATE INDEX one ON public.t USING hash (c)
+CREATE INDEX two ON public.t USING btree (c, a)
+CREATE UNIQUE INDEX t_pkey ON public.t USING btree (a, b DESC)
+PRIMARY KEY (a, b)
+SELECT 4
+
+SELECT c.reloptions, toast.reloptions FROM pg_class c JOIN pg_class toast ON toast.oid = c.reltoastrelid WHERE c.relname = 't';
+---
+reloptions | reloptions
+NULL | {autovacuum_enabled=off}
+SELECT 1
+
+# A view must follow the primary key that its GROUP BY needs.
+
+CREATE VIEW needs AS SELECT c FROM t GROUP BY a, b; CREATE VIEW free AS SELECT max(c) FROM t GROUP BY a, b;
+---
+CREATE VIEW
+CREATE VIEW
+
+SELECT ev_class::regclass::text, conname FROM pg_depend JOIN pg_rewrite r ON r.oid = objid JOIN pg_constraint k ON k.oid = refobjid WHERE refclassid = 'pg_constraint'::regclass;
+---
+ev_class | conname
+needs | t_pkey
+SELECT 1
+
+# Default privileges are gone with their schema.
+
+CREATE SCHEMA s; ALTER DEFAULT PRIVILEGES IN SCHEMA s GRANT SELECT ON TABLES TO PUBLIC; DROP SCHEMA s; SELECT count(*) FROM pg_default_acl;
+---
+CREATE SCHEMA
+ALTER DEFAULT PRIVILEGES
+DROP SCHEMA
+count
+0
+SELECT 1
+
+# Dumps name the options of a database, and the owner of public.
+
+CREATE ROLE ann;
+---
+warning: 00000 this is the first role: from now on, users without a role cannot connect or run statements. Create one for each
+CREATE ROLE
+
+CREATE DATABASE shop WITH TEMPLATE = template0 ENCODING = 'UTF8' LOCALE_PROVIDER = libc LOCALE = 'C.UTF-8' OWNER ann CONNECTION LIMIT -1;
+---
+CREATE DATABASE
+
+SELECT datdba::regrole::text FROM pg_database WHERE datname = 'shop';
+---
+datdba
+ann
+SELECT 1
+
+CREATE DATABASE other LOCALE 'en_US.UTF-8';
+---
+0A000 CREATE DATABASE with LOCALE 'en_US.UTF-8' is not supported
+hint: A new database is empty, has the encoding UTF8, and orders text by code point. Create it without this option.
+
+CREATE DATABASE other TEMPLATE shop;
+---
+0A000 CREATE DATABASE with TEMPLATE 'shop' is not supported
+hint: A new database is empty, has the encoding UTF8, and orders text by code point. Create it without this option.
+
+CREATE DATABASE other COLOUR red;
+---
+42601 option "colour" not recognized
+
+CREATE DATABASE other OWNER nobody;
+---
+42704 role "nobody" does not exist
+
+ALTER SCHEMA public OWNER TO root; ALTER SCHEMA public OWNER TO pg_database_owner;
+---
+ALTER SCHEMA
+ALTER SCHEMA
+
+ALTER SCHEMA public OWNER TO ann;
+---
+0A000 schema public belongs to the owner of the database
+hint: Use ALTER DATABASE … OWNER TO.
+
+# pg_dumpall would make asterisks the password.
+
+SELECT rolpassword FROM pg_authid WHERE rolname = 'ann';
+---
+rolpassword
+NULL
+SELECT 1
+
+# Snapshots.
+
+BEGIN; SET TRANSACTION SNAPSHOT '00000001-00000002-1';
+---
+22023 invalid snapshot identifier: "00000001-00000002-1"
+
+ROLLBACK; BEGIN; SELECT pg_export_snapshot() = pg_export_snapshot() AS same;
+---
+ROLLBACK
+BEGIN
+same
+t
+SELECT 1
+
+SET TRANSACTION SNAPSHOT 'x';
+---
+25001 SET TRANSACTION SNAPSHOT must be called before any query
+
+ROLLBACK; BEGIN; SAVEPOINT s; SELECT pg_export_snapshot();
+---
+25001 cannot export a snapshot from a subtransaction
+
+ROLLBACK; SET isolation_mode = postgres; BEGIN; SET TRANSACTION SNAPSHOT 'x';
+---
+0A000 a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ
+
+ROLLBACK;
+---
+ROLLBACK
+
+# Dumps and migrations name the extensions that dsdb is made of.
+
+CREATE EXTENSION IF NOT EXISTS plpgsql WITH SCHEMA pg_catalog; COMMENT ON EXTENSION plpgsql IS 'PL/pgSQL procedural language'; CREATE EXTENSION plpython3u; DROP EXTENSION IF EXISTS hstore;
+---
+notice: 42710 extension "plpgsql" already exists, skipping
+CREATE EXTENSION
+COMMENT
+CREATE EXTENSION
+notice: 00000 extension "hstore" does not exist, skipping
+DROP EXTENSION
+
+CREATE EXTENSION dsdb;
+---
+42710 extension "dsdb" already exists
+
+DROP EXTENSION plpgsql;
+---
+0A000 extension "plpgsql" cannot be dropped: each database has it
+
+CREATE EXTENSION IF NOT EXISTS hstore;
+---
+0A000 extension "hstore" is not supported
+hint: Leave it out: functions such as gen_random_uuid() are built in.
