@@ -3,14 +3,17 @@
 Schema `system` and its tables are members of the extension `dsdb`.  So pg_dump and tools that compare schemas leave them out.
 
 Invariants:
-- pg_dump writes CREATE EXTENSION only for oids from FIRST_OID on.  Such an extension counts as installed while a routine uses its language.
+- pg_dump writes CREATE EXTENSION only for those that are not built in.  Such a one counts as installed while a routine uses its language.
 """
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
-from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.object_ids import FIRST_OID
+from dsdb.sql.catalog.kinds.member import Member
+
+_OPTIONAL_FROM = 16_384
+"""PostgreSQL's least oid of an object that is not built in."""
 
 
 class Extension(NamedTuple):
@@ -23,11 +26,11 @@ class Extension(NamedTuple):
     @property
     def is_built_in(self) -> bool:
         """Whether each new database has it, in PostgreSQL too if it exists there."""
-        return self.oid < FIRST_OID
+        return self.oid < _OPTIONAL_FROM
 
-    def is_installed(self, catalog: Catalog, database_id: int) -> bool:
-        """Tell whether pg_extension lists it."""
-        routines = (each for each in catalog.members(database_id) if isinstance(each, RoutineDescriptor))
+    def is_installed(self, members: Iterable[Member]) -> bool:
+        """Tell whether pg_extension lists it in a database with these members."""
+        routines = (each for each in members if isinstance(each, RoutineDescriptor))
         return self.is_built_in or any(each.language == self.name for each in routines)
 
 
@@ -37,8 +40,8 @@ EXTENSIONS = {
     for each in (
         SYSTEM_EXTENSION,
         Extension(13_002, "plpgsql", "PL/pgSQL procedural language"),
-        Extension(FIRST_OID, "plpython3u", "PL/Python3U untrusted procedural language"),
-        Extension(FIRST_OID + 1, "plpyarrow", "Python over Arrow arrays, an untrusted procedural language"),
+        Extension(_OPTIONAL_FROM, "plpython3u", "PL/Python3U untrusted procedural language"),
+        Extension(_OPTIONAL_FROM + 1, "plpyarrow", "Python over Arrow arrays, an untrusted procedural language"),
     )
 }
 """By name."""

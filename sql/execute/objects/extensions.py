@@ -15,7 +15,7 @@ def plan_extension(statement: ExtensionStatement, binder: StatementBinder) -> Dd
     name, extension = statement.name, EXTENSIONS.get(statement.name)
 
     async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-        is_installed = extension is not None and extension.is_installed(editor.catalog, binder.database.database_id)
+        is_installed = extension is not None and extension.is_installed(editor.catalog.members(binder.database.database_id))
         if statement.verb == "DROP":
             return _drop(statement, is_installed=is_installed)
         if extension is None:

@@ -15,7 +15,7 @@ _VERSION = "1.0"
 
 def extensions(shown: Shown) -> list[Extension]:
     """Return the extensions of the session's database."""
-    return [each for each in EXTENSIONS.values() if each.is_installed(shown.catalog, shown.database.database_id)]
+    return [each for each in EXTENSIONS.values() if each.is_installed(shown.catalog.members(shown.database.database_id))]
 
 
 def members_of(extension: Extension) -> Iterator[tuple[str, int]]:
