@@ -13,13 +13,15 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, ids_in
-from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.stored_kinds import AnyMember
 from dsdb.sql.catalog.transition import completed, decode_target, has_work
 from dsdb.storage import formats
 from dsdb.storage.timestamp import Timestamp
 
-Part: TypeAlias = SchemaDescriptor | TableDescriptor | SequenceDescriptor
+Part: TypeAlias = SchemaDescriptor | TableDescriptor | SequenceDescriptor | Member
 _replace = msgspec.structs.replace
 
 
@@ -37,26 +39,28 @@ class Definitions(msgspec.Struct, frozen=True, kw_only=True):
     """Names of the roles that the descriptors mention."""
     stored: tuple[int, ...]
     """Ids of the tables and materialized views whose rows the backup has."""
+    members: tuple[AnyMember, ...] = ()
 
     @property
     def parts(self) -> dict[int, Part]:
-        """The schemas, tables and sequences, by id."""
-        parts: Sequence[Part] = (*self.schemas, *self.tables, *self.sequences)
+        """The schemas, tables, sequences and members, by id."""
+        parts: Sequence[Part] = (*self.schemas, *self.tables, *self.sequences, *self.members)
         return {id_of(part): part for part in parts}
 
     def with_parts(self, parts: Collection[Part]) -> "Definitions":
-        """Return definitions with other schemas, tables and sequences, in the order of their ids."""
+        """Return definitions with other parts, in the order of their ids."""
         ordered = sorted(parts, key=id_of)
         return _replace(
             self,
             schemas=tuple([each for each in ordered if isinstance(each, SchemaDescriptor)]),
             tables=tuple([each for each in ordered if isinstance(each, TableDescriptor)]),
             sequences=tuple([each for each in ordered if isinstance(each, SequenceDescriptor)]),
+            members=tuple([each for each in ordered if isinstance(each, Member)]),
         )
 
     def catalog(self) -> Catalog:
         """Return a catalogue of them, to look up names."""
-        return Catalog(-1, [self.database], self.tables, self.sequences, schemas=self.schemas)
+        return Catalog(-1, [self.database], self.tables, self.sequences, schemas=self.schemas, members=self.members)
 
 
 class Undo(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,9 +91,7 @@ def undo_of(timestamp: Timestamp, before: Definitions | None, after: Definitions
 
 def id_of(part: Part) -> int:
     """Return the id of a descriptor."""
-    if isinstance(part, TableDescriptor):
-        return part.table_id
-    return part.sequence_id if isinstance(part, SequenceDescriptor) else part.schema_id
+    return key_of(part)[1]
 
 
 def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collection[int] | None = None) -> Definitions:
@@ -104,7 +106,7 @@ def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collect
     defaults = [each for each in database.default_grants if not each.schema_id or catalog.schema_by_id(each.schema_id) is not None]
     database = _replace(database, types=tuple(types), default_grants=tuple(defaults))
     made = Definitions(database=database, schemas=(), tables=(), sequences=(), roles={}, stored=tuple(sorted(stored))).with_parts(
-        [*catalog.schemas(database_id), *tables.values(), *sequences]
+        [*catalog.schemas(database_id), *tables.values(), *sequences, *catalog.members(database_id)]
     )
     if only is not None:
         needed = needed_by(made, only)
@@ -114,9 +116,12 @@ def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collect
 
 
 def needed_by(definitions: Definitions, table_ids: Collection[int]) -> set[int]:
-    """Return the ids of some tables, of the objects that they name or own, and of the schemas of all these."""
+    """Return the ids of some tables, of the objects that they need or own, and of the schemas of all these."""
     needed = set(table_ids)
     needed.update(ids_in(tuple([each for each in definitions.tables if each.table_id in table_ids]), OBJECT_FIELDS))
+    members = {each.object_id: each for each in definitions.members}
+    while following := [members.pop(number) for number in sorted(needed & members.keys())]:
+        needed.update(ids_in(tuple(following), OBJECT_FIELDS))
     needed.update(each.sequence_id for each in definitions.sequences if each.owner_table_id in table_ids)
     return needed | set(_schemas_of(definitions, needed))
 

@@ -16,8 +16,9 @@ import msgspec
 import trio
 
 from dsdb.backup.definitions import Definitions, Undo, definitions_of, undo_of
-from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, key_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.stored_kinds import MEMBER_KINDS
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
@@ -27,12 +28,13 @@ from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.timestamp import before as just_before
 
-_KINDS = {
+_KINDS: dict[str, type[AnyDescriptor]] = {
     "role": RoleDescriptor,
     "database": DatabaseDescriptor,
     "schema": SchemaDescriptor,
     "table": TableDescriptor,
     "sequence": SequenceDescriptor,
+    **MEMBER_KINDS,
 }
 _replace = msgspec.structs.replace
 
@@ -114,7 +116,7 @@ class History:
                             removals.append((ts, key))
                         else:
                             descriptor = msgspec.msgpack.decode(value, type=struct)
-                            ids[key] = getattr(descriptor, f"{kind}_id")
+                            ids[key] = key_of(descriptor)[1]
                             yield ts, (kind, ids[key]), descriptor
             for ts, key in removals:
                 if key in ids:

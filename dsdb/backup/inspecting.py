@@ -139,7 +139,7 @@ async def _made(definitions: Definitions, *, is_whole: bool) -> Catalog:
     if not is_whole:
         # The tables that they read are in another database, which only a restore names.
         own = [each for each in definitions.tables if each.table_id in definitions.stored]
-        tables = [msgspec.structs.replace(each, policies=(), references=()) for each in own]
-        definitions = definitions.with_parts([*definitions.schemas, *tables, *definitions.sequences])
+        tables = [msgspec.structs.replace(each, policies=(), references=(), triggers=()) for each in own]
+        definitions = definitions.with_parts([*definitions.schemas, *tables, *definitions.sequences, *definitions.members])
     await Placing(definitions, None if is_whole else definitions.stored, catalog, database, Access(catalog, ROOT.name, ROOT)).edit(editor)
     return catalog.changed(editor.changes)

@@ -14,17 +14,19 @@ from typing import Any, TypeVar
 import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.roles import OWNER_ID
 from dsdb.sql.catalog.stored import texts
+from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.errors import DataCorruptedError
 
 T = TypeVar("T")
 
 OBJECT_FIELDS = frozenset(
-    {"database_id", "schema_id", "table_id", "sequence_id", "type_id", "parent_id", "owner_table_id", "referenced_by"}
+    {"database_id", "schema_id", "table_id", "sequence_id", "type_id", "parent_id", "owner_table_id", "referenced_by", "routine_id", "uses"}
 )
-"""Fields with ids of databases, schemas, tables, sequences and types, which come from one counter.  0 stands for schema `public`."""
+"""Fields with ids of databases, schemas, tables, sequences, types and routines, which come from one counter.  0 stands for schema `public`."""
 ROLE_FIELDS = frozenset({"owner_id", "role_id", "role_ids", "grantor_id", "creator_id"})
 """Fields with ids of roles.  Those up to 0 mean the same in every cluster."""
 
@@ -37,6 +39,8 @@ def ids_in(value: object, fields: frozenset[str]) -> Iterator[int]:
     elif isinstance(value, msgspec.Struct):
         if isinstance(value, TableDescriptor) and fields is OBJECT_FIELDS:
             yield from (number for stored in texts.texts_of(value) for number in sorted(texts.ids_in(stored.text)))
+        if isinstance(value, Member) and fields is OBJECT_FIELDS:
+            yield from needed_ids(value)
         for name in value.__struct_fields__:
             held = getattr(value, name)
             if name in fields:
@@ -78,7 +82,7 @@ class NewIds:
         replaced = self._replace(value)
         if replaced is not None:
             return replaced
-        if isinstance(value, TableDescriptor):
+        if isinstance(value, TableDescriptor | Member):
             # The oid of an object that was dropped becomes 0, which names nothing either.
             value = texts.with_new_ids(value, lambda number: self._objects.get(number, descriptor_id(0)))
         return msgspec.structs.replace(value, **{name: self._field(name, getattr(value, name)) for name in value.__struct_fields__})

@@ -1,11 +1,12 @@
 """Gives the definitions of a backup their place in a database: new ids, the roles of this cluster, and free names.
 
     a whole database    everything is created
-    some tables         they and their own sequences are created; schemas, types and other sequences unless the database has their names;
-                        tables that their policies or queries read must be there
+    some tables         they and their own sequences are created; schemas, types, routines and other sequences unless the database has their
+                        names; tables that their policies or queries read must be there
 
 Invariants:
 - Roles are found by name.  A missing one gets nothing, but is an error in a policy: without the policy, others could see more rows.
+  So it is as the owner of a SECURITY DEFINER routine, which would otherwise run as the superuser who restores it.
 - A user who is no superuser owns all that is restored, and needs the rights to create it.
 - Nothing that exists is changed, except that the database gets types.
 """
@@ -19,13 +20,16 @@ from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
 from dsdb.backup.new_ids import ROLE_FIELDS, NewIds, ids_in
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.named_types import with_each_type
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.texts import with_new_labels
-from dsdb.sql.errors import DuplicateTableError, UndefinedColumnError, UndefinedObjectError, UndefinedTableError
+from dsdb.sql.errors import DatatypeMismatchError, DuplicateTableError, UndefinedColumnError, UndefinedObjectError, UndefinedTableError
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.type_owners import FORMAT_OF_TYPE_OWNERS, give_types
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -63,24 +67,34 @@ class Placing:
         """Add all new descriptors to an editor.  Raises SqlErrors."""
         definitions = self._definitions if self._only is None else self._without_outer_keys(self._only)
         needed = None if self._only is None else needed_by(definitions, self._only)
-        parts = await self._numbered([part for number, part in definitions.parts.items() if needed is None or number in needed], editor)
+        wanted = [part for number, part in definitions.parts.items() if needed is None or number in needed]
+        # Routines come last, because the types of their arguments decide whether the target has them.
+        parts = await self._numbered([part for part in wanted if not isinstance(part, RoutineDescriptor)], editor)
         types = await self._new_types([each for each in definitions.database.types if needed is None or each.type_id in needed], editor)
+        parts += await self._numbered([part for part in wanted if isinstance(part, RoutineDescriptor)], editor)
         database = definitions.database if self._only is None else None
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
         made = [self._owned(new_ids.renumbered(self._with_labels(part))) for part in parts]
         for part in self._with_free_names(_with_children(made)):
-            if isinstance(part, SchemaDescriptor):
-                editor.add_schema(part)
-            elif isinstance(part, TableDescriptor):
+            if isinstance(part, TableDescriptor):
                 editor.add_table(part)
             else:
-                editor.add_sequence(part)
+                editor.put(part)
         if database is not None:
             editor.replace_database(self._target, self._database(new_ids.renumbered(database)))
         elif types:
             editor.replace_database(self._target, self._with_types(types))
             if editor.catalog.format >= FORMAT_OF_TYPE_OWNERS:
                 give_types([labels.type_id for labels in types], self._access.role.role_id, self._target, editor)
+        self._check_types(made, editor.catalog.changed(editor.changes))
+
+    def _check_types(self, made: Sequence[Part], draft: Catalog) -> None:
+        """Check that the types of the target which restored tables use are those of their rows.  Raises DatatypeMismatchError."""
+        for table in [part for part in made if isinstance(part, TableDescriptor)]:
+            for column in table.columns:
+                if draft.present_type(column.type) != column.type:
+                    message = f'type {column.type} differs from that of column "{column.name}" of "{table.name}" in the backup'
+                    raise DatatypeMismatchError(message, hint="Rename the type, or restore into another database.")
 
     def _with_types(self, types: Sequence[EnumLabels]) -> DatabaseDescriptor:
         """Return the target with new types and their comments."""
@@ -121,6 +135,10 @@ class Placing:
         if isinstance(part, SchemaDescriptor):
             return self._catalog.schema(self._target.database_id, part.name)
         place = self.ids.get(part.schema_id, self._target.database_id)
+        if isinstance(part, Member):
+            renumbered = NewIds(self.ids, {}, 0, self._replaced).renumbered
+            wanted = with_each_type(part, renumbered) if isinstance(part, RoutineDescriptor) else part
+            return next(filter(wanted.clashes_with, self._catalog.members_named(place, part.name)), None)
         if isinstance(part, SequenceDescriptor):
             sequence = None if part.owner_table_id is not None else self._catalog.sequence(place, part.name)
             if sequence is not None:
@@ -151,7 +169,7 @@ class Placing:
     def _with_labels(self, part: Part) -> Part:
         """Give the labels in a table's expressions the numbers that they have in the target's types.  Raises InvalidTextError."""
         old = {labels.type_id: labels for labels in self._definitions.database.types}
-        if not isinstance(part, TableDescriptor):
+        if not isinstance(part, TableDescriptor | Member):
             return part
         return with_new_labels(part, lambda type_id, number: self._types[type_id].number(old[type_id].label(number)))
 
@@ -184,6 +202,10 @@ class Placing:
                     assert isinstance(table, TableDescriptor), "it has policies"
                     message = f"role {names.get(number, number)} does not exist, which a policy of {self._path(table)} names"
                     raise UndefinedObjectError(message, hint="Create it first.")
+        for routine in [part for part in parts if isinstance(part, RoutineDescriptor) and part.is_security_definer]:
+            if routine.owner_id > 0 and routine.owner_id not in roles and self._access.role.is_superuser:
+                message = f"role {names.get(routine.owner_id)} does not exist, with whose rights {routine.noun} {routine.signature} runs"
+                raise UndefinedObjectError(message, hint="Create it first.")
         missing = sorted({names[number] for number in ids_in((*parts, database), ROLE_FIELDS) if number in names and number not in roles})
         if missing:
             self.notices.append(warning(f"roles that do not exist here were given nothing: {', '.join(missing)}"))
@@ -191,7 +213,9 @@ class Placing:
 
     def _owned(self, part: Part) -> Part:
         role = self._access.role
-        return part if role.is_superuser else _replace(part, owner_id=role.role_id)
+        if role.is_superuser:
+            return part
+        return _replace(part, owner_id=role.role_id, **({"is_leakproof": False} if isinstance(part, RoutineDescriptor) else {}))
 
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
         database, role = _replace(database, name=self._target.name), self._access.role
@@ -207,7 +231,7 @@ class Placing:
         """Give other names to indexes and own sequences whose names are taken, as by a renamed table.  Raises DuplicateTableError."""
         if self._only is None:
             return parts
-        taken = {(part.schema_id, part.name) for part in parts if not isinstance(part, SchemaDescriptor)}
+        taken = {(part.schema_id, part.name) for part in parts if isinstance(part, TableDescriptor | SequenceDescriptor)}
         taken |= {(part.schema_id, each.name) for part in parts if isinstance(part, TableDescriptor) for each in part.indexes}
 
         def is_there(schema_id: int, name: str) -> bool:
@@ -230,7 +254,7 @@ class Placing:
                 primary, *indexes = [_replace(each, name=free(part.schema_id, each.name)) for each in (part.primary, *part.indexes)]
                 named.append(_replace(part, primary=primary, indexes=tuple(indexes)))
             else:
-                named.append(part if isinstance(part, SchemaDescriptor) else _replace(part, name=free(part.schema_id, part.name)))
+                named.append(_replace(part, name=free(part.schema_id, part.name)) if isinstance(part, SequenceDescriptor) else part)
         return named
 
     def _path(self, table: TableDescriptor) -> str:

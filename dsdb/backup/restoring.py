@@ -317,7 +317,8 @@ def _found(path: tuple[str, str], known: Collection[tuple[str, str]]) -> tuple[s
 
 def _is_empty(database: DatabaseDescriptor, catalog: Catalog) -> bool:
     """Tell whether nothing was created in a database."""
-    return not (database.types or catalog.schemas(database.database_id) or catalog.relations(database.database_id))
+    number = database.database_id
+    return not (database.types or catalog.schemas(number) or catalog.relations(number) or catalog.members(number))
 
 
 def _groups(files: Sequence[TableFile]) -> list[list[TableFile]]:

@@ -44,6 +44,8 @@ SCHEMA = "schema.sql"
 _PUBLIC = "public"
 _PLAIN = ("sequence", "position", "table")
 """Kinds of statements that dumps of version 1 have, for objects in schema `public`."""
+_FIRST = ("setting", "schema", "type", "routine", "sequence")
+"""Kinds of statements that can come before all tables."""
 _NEXTVAL = re.compile(r"nextval\('(.*)'\)")
 _SCHEMA = re.compile(r"CREATE SCHEMA (.*)", re.DOTALL)
 _CHECK_VIOLATION = "23514"
@@ -83,6 +85,8 @@ class DumpedTable(msgspec.Struct, frozen=True, kw_only=True):
     schema: str = _PUBLIC
     columns: tuple[str, ...] = ()
     """Columns in the file; empty for all."""
+    before: tuple[str, ...] = ()
+    """Statements between the previous table and this one, for the types, routines and views that it needs."""
 
     @property
     def sql_name(self) -> str:
@@ -99,9 +103,9 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     tables: tuple[DumpedTable, ...]
     counters: tuple[DumpedCounter, ...] = ()
     before: tuple[str, ...] = ()
-    """Statements before the tables: schemas and sequences."""
+    """Statements before the tables: schemas, types, routines and sequences."""
     after: tuple[str, ...] = ()
-    """Statements after all rows: defaults, owners and positions of sequences, constraints, views, comments."""
+    """Statements after all rows: defaults, owners and positions of sequences, views, constraints, triggers, comments."""
     last: tuple[str, ...] = ()
     """Statements after the commit."""
     rights: tuple[str, ...] = ()
@@ -162,21 +166,35 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
         folder.write(SCHEMA, "".join(f"{each.text};\n\n" for each in statements).encode())
         manifest = Manifest(version=1, database=connection.database, format=file_format, tables=tuple(tables), counters=tuple(counters))
         if any(each.kind not in _PLAIN or each.schema != _PUBLIC for each in statements):
-            manifest = msgspec.structs.replace(
-                manifest,
-                version=formats.DUMP,
-                counters=(),
-                before=_texts(statements, "schema", "type", "sequence"),
-                after=_texts(statements, "position", "view", "default", "constraint", "comment"),
-                last=_texts(statements, "validation"),
-                rights=_texts(statements, "policy", "rights"),
-            )
+            manifest = _with_statements(manifest, statements)
         folder.write(MANIFEST, json.dumps(msgspec.to_builtins(manifest), indent=1, ensure_ascii=False).encode())
     except BaseException:
         for file in written:
             with contextlib.suppress(DatabaseError):
                 folder.remove(file)
         raise
+
+
+def _with_statements(manifest: Manifest, statements: Sequence[Statement]) -> Manifest:
+    """Return a manifest with all statements, in their order."""
+    runs: list[list[Statement]] = [[]]
+    for each in statements:
+        if each.kind == "table" or (not manifest.tables and len(runs) == 1 and each.kind not in _FIRST):
+            runs.append([])
+        if each.kind not in ("setting", "table", "policy", "rights", "validation"):
+            runs[-1].append(each)
+    before, *others = [tuple([each.text for each in run]) for run in runs]
+    tables = [msgspec.structs.replace(table, before=texts) for table, texts in zip(manifest.tables, ((), *others))]
+    return msgspec.structs.replace(
+        manifest,
+        version=formats.DUMP,
+        counters=(),
+        before=before,
+        tables=tuple(tables),
+        after=others[-1] if others else (),
+        last=_texts(statements, "validation"),
+        rights=_texts(statements, "policy", "rights"),
+    )
 
 
 def load(
@@ -200,7 +218,8 @@ def load(
             connection.execute(statement)
         for table in manifest.tables:
             paths.enter(table.schema)
-            connection.execute(table.create)
+            for statement in (*table.before, table.create):
+                connection.execute(statement)
             if table.file:
                 _load_rows(connection, table, folder.file(table.file), options)
             elif table.rows:
@@ -273,6 +292,7 @@ def _use_settings(connection: "Connection") -> None:
     # Released versions allowed indexes that depend on the time zone.  Their nodes do not know the setting.
     if connection.execute("SELECT current_setting('check_immutability', true)").fetchall() != [(None,)]:
         connection.execute("SET LOCAL check_immutability = off")
+        connection.execute("SET LOCAL check_function_bodies = off")
 
 
 def _finish(connection: "Connection", statements: Sequence[str], warn: Callable[[str], None]) -> None:

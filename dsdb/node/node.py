@@ -234,11 +234,11 @@ class Node:
     def _stop_misplaced(self, parts: "NodeParts", detail: str) -> None:
         """Stop a node that has founded a cluster at the address of another cluster's node, whose clients would write to the wrong place.
 
-        A node that has tables, sequences or schemas goes on: it is in use, and the other node may be the one that is wrong.
+        A node that has tables or other objects goes on: it is in use, and the other node may be the one that is wrong.
         """
         catalog = parts.leases.newest
         objects = [] if catalog is None else catalog.keys()
-        is_used = any(kind in ("table", "sequence", "schema") for kind, _ in objects)
+        is_used = any(kind not in ("role", "database") for kind, _ in objects)
         if len(parts.directory.entries()) == 1 and not is_used:
             self._misplaced = (
                 f"{detail}, but {self._config.store or 'this node in memory'} was new and has founded another cluster. "

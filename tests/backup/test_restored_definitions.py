@@ -235,6 +235,7 @@ WITHOUT_IDS = {
     "CheckDescriptor": "not_null",
     "ForeignKeyDescriptor": "columns parent_columns delete_columns",
     "PolicyDescriptor": "columns",
+    "TriggerDescriptor": "update_columns condition_columns",
     "ViewReference": "columns",
     "Grant": "rights grantable column_id",
     "SequenceDescriptor": "increment start minimum maximum cache owner_column_id generation",

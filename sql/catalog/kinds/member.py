@@ -19,11 +19,11 @@ from dsdb.sql.catalog.roles import ROOT_ID, Grant
 from dsdb.sql.types.sql_type import SqlType
 
 
-class Member(msgspec.Struct, frozen=True, kw_only=True):
+class Member(msgspec.Struct, frozen=True, kw_only=True, tag_field="KIND", tag=lambda name: name.removesuffix("Descriptor").lower()):
     """An object in a schema.  schema_id: 0 for `public`; grants: rights of roles other than the owner."""
 
     KIND: ClassVar[str]
-    """Its name in the keys of the catalogue, and in changes."""
+    """Its name in the keys of the catalogue, and in changes: that of the class without `Descriptor`, which tags it in backups."""
     ID_FIELD: ClassVar[str]
     """The field that has its id."""
     NAME_SPACE: ClassVar[str]

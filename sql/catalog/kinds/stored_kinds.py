@@ -1,6 +1,9 @@
 """The list of all kinds of members."""
 
+import functools
+import operator
 from collections.abc import Mapping
+from typing import TYPE_CHECKING, TypeAlias
 
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
@@ -11,3 +14,8 @@ _DESCRIPTORS: tuple[type[Member], ...] = (
     RoutineDescriptor,
 )  # fmt: skip
 MEMBER_KINDS: Mapping[str, type[Member]] = {descriptor.KIND: descriptor for descriptor in _DESCRIPTORS}
+if TYPE_CHECKING:
+    AnyMember: TypeAlias = Member
+else:
+    AnyMember = functools.reduce(operator.or_, _DESCRIPTORS)
+    """The union of all kinds, for fields that are decoded."""

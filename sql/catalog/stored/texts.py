@@ -14,12 +14,13 @@ Not here: writing, reading and showing these texts (`dsdb.sql.bind.stored`).
 import enum
 import re
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, object_oid
 from dsdb.sql.catalog.policies import PolicyDescriptor
 
@@ -37,6 +38,7 @@ _ID = re.compile(
 _LABELS = re.compile(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\."(?P<type>\d+)")|'(?:[^']|'')*'|"(?:[^"]|"")*\"""")
 """The number of a label or an array of them, or else a literal or quoted name."""
 _replace = msgspec.structs.replace
+_HolderT = TypeVar("_HolderT", TableDescriptor, Member)
 
 Holder: TypeAlias = ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TriggerDescriptor | TableDescriptor
 
@@ -119,8 +121,8 @@ def type_ids_in(text: str) -> set[int]:
     return {int(match["type"]) for match in _ID.finditer(text) if match["type"]} if "pg_" in text else set()
 
 
-def with_new_ids(table: TableDescriptor, new_id: Callable[[int], int]) -> TableDescriptor:
-    """Return a table whose texts have other ids of types, relations and schemas.  Ids in other fields stay."""
+def with_new_ids(table: _HolderT, new_id: Callable[[int], int]) -> _HolderT:
+    """Return a table or member whose texts have other ids of types, relations and schemas.  Ids in other fields stay."""
 
     def replaced(match: re.Match[str]) -> str:
         old = _id_of(match)
@@ -129,11 +131,11 @@ def with_new_ids(table: TableDescriptor, new_id: Callable[[int], int]) -> TableD
         number = match["type"] or match["oid"]
         return match[0].replace(number, str(new_id(old) if match["type"] else object_oid(new_id(old))), 1)
 
-    return with_texts(table, lambda stored: _ID.sub(replaced, stored.text))
+    return _with_each_text(table, lambda text: _ID.sub(replaced, text))
 
 
-def with_new_labels(table: TableDescriptor, new_number: Callable[[int, int], int]) -> TableDescriptor:
-    """Return a table whose texts have other numbers of labels.  new_number: takes the id of a type, and the number of its label."""
+def with_new_labels(table: _HolderT, new_number: Callable[[int, int], int]) -> _HolderT:
+    """Return a table or member whose texts have other numbers of labels.  new_number: takes the id of a type, and a label's number."""
 
     def replaced(match: re.Match[str]) -> str:
         if not match["cast"]:
@@ -141,7 +143,11 @@ def with_new_labels(table: TableDescriptor, new_number: Callable[[int, int], int
         numbers = re.sub(r"-?\d+", lambda number: str(new_number(int(match["type"]), int(number[0]))), match["numbers"])
         return f"'{numbers}'{match['cast']}"
 
-    return with_texts(table, lambda stored: _LABELS.sub(replaced, stored.text))
+    return _with_each_text(table, lambda text: _LABELS.sub(replaced, text))
+
+
+def _with_each_text(held: _HolderT, changed: Callable[[str], str]) -> _HolderT:
+    return held.with_texts(changed) if isinstance(held, Member) else with_texts(held, lambda stored: changed(stored.text))
 
 
 def _id_of(match: re.Match[str]) -> int | None:

@@ -4,46 +4,30 @@ Not here: roles, which belong to the cluster.
 """
 
 from collections.abc import Iterator, Sequence
-from typing import TypeAlias
 
 from dsdb.sql.bind.definitions.view_text import relation_name
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
-from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
+from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject
+from dsdb.sql.execute.objects.kinds.relations import Table
 from dsdb.sql.names import quoted_name, quoted_text
 
-_DEFAULT = DatabaseDescriptor(database_id=0, name="")
 
-
-RightsText: TypeAlias = tuple[str, TableDescriptor | SequenceDescriptor | None, str | None, str]
-"""Schema, relation (None for the schema itself and its types), the role that is named (None for PUBLIC), and the text of a statement."""
-
-
-def rights_texts(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[RightsText]:
-    """Yield the statements for all objects of a database, but not for the database itself."""
-    if database.public_grants != _DEFAULT.public_grants:
-        yield PUBLIC_SCHEMA, None, None, "REVOKE ALL ON SCHEMA public FROM PUBLIC"
-        yield from ((PUBLIC_SCHEMA, None, role, text) for role, text in grant_texts("SCHEMA public", database.public_grants, catalog))
-    for schema in catalog.schemas(database.database_id):
-        named = f"SCHEMA {quoted_name(schema.name)}"
-        if schema.owner_id != ROOT_ID:
-            yield schema.name, None, _role(schema.owner_id, catalog), owner_text(named, schema.owner_id, catalog)
-        yield from ((schema.name, None, role, text) for role, text in grant_texts(named, schema.grants, catalog))
-    for labels in database.types:
-        if (owner_id := database.owner_of_type(labels.type_id)) is not None and owner_id != ROOT_ID:
-            home = catalog.schema_by_id(labels.schema_id)
-            place = PUBLIC_SCHEMA if home is None else home.name
-            yield place, None, _role(owner_id, catalog), owner_text(f"TYPE {quoted_name(place)}.{labels}", owner_id, catalog)
-    for held in catalog.relations(database.database_id):
-        place, name = schema_name(catalog, held), relation_name(held, catalog)
-        is_own = isinstance(held, SequenceDescriptor) and held.owner_table_id is not None
-        if held.owner_id != ROOT_ID and not is_own:
-            yield place, held, _role(held.owner_id, catalog), owner_text(f"{_kind(held)} {name}", held.owner_id, catalog)
-        columns = {column.column_id: column.name for column in held.columns} if isinstance(held, TableDescriptor) else {}
-        named = f"{'TABLE' if isinstance(held, TableDescriptor) else 'SEQUENCE'} {name}"
-        yield from ((place, held, role, text) for role, text in grant_texts(named, held.grants, catalog, columns))
+def rights_texts(each: CatalogObject) -> Iterator[tuple[str | None, str]]:
+    """Yield the statements that give a new object the owner and grants of one, each with the role that it names, None for PUBLIC."""
+    catalog = each.place.catalog
+    if each.is_owned_alone and each.owner_id != ROOT_ID:
+        owner = _role(each.owner_id or ROOT_ID, catalog)
+        yield owner, f"ALTER {each.written()} OWNER TO {quoted_name(owner or '')}"
+    if each.grants != each.FIRST_GRANTS:
+        named = each.written(for_grant=True)
+        if each.FIRST_GRANTS:
+            yield None, f"REVOKE ALL ON {named} FROM PUBLIC"
+        columns = {column.column_id: column.name for column in each.held.columns} if isinstance(each, Table) else {}
+        yield from grant_texts(named, each.grants, catalog, columns)
 
 
 def default_rights_texts(catalog: Catalog, database: DatabaseDescriptor) -> Iterator[tuple[str, list[str], str]]:
@@ -54,13 +38,10 @@ def default_rights_texts(catalog: Catalog, database: DatabaseDescriptor) -> Iter
             continue  # of a schema that was dropped
         name = PUBLIC_SCHEMA if schema is None else schema.name
         place = "" if each.schema_id is None else f" IN SCHEMA {quoted_name(name)}"
-        for role, text in grant_texts(f"{each.kind.upper()}S", [each.grant], catalog):
+        named = f"{each.kind.upper()}S"
+        revoked = [(None, f"REVOKE ALL ON {named} FROM PUBLIC")] if not each.grant.rights else []
+        for role, text in (*revoked, *grant_texts(named, [each.grant], catalog)):
             yield name, [creator, *filter(None, [role])], f"ALTER DEFAULT PRIVILEGES FOR ROLE {quoted_name(creator)}{place} {text}"
-
-
-def owner_text(named: str, owner_id: int, catalog: Catalog) -> str:
-    """Return the statement that gives an object its owner."""
-    return f"ALTER {named} OWNER TO {quoted_name(_role(owner_id, catalog) or '')}"
 
 
 def policy_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[tuple[str, Sequence[str]]]:
@@ -85,12 +66,6 @@ def policy_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[tuple[str
         yield f"ALTER TABLE {name} ENABLE ROW LEVEL SECURITY", ()
     if table.forces_row_security:
         yield f"ALTER TABLE {name} FORCE ROW LEVEL SECURITY", ()
-
-
-def _kind(held: TableDescriptor | SequenceDescriptor) -> str:
-    if isinstance(held, SequenceDescriptor):
-        return "SEQUENCE"
-    return "TABLE" if held.query is None else "MATERIALIZED VIEW" if held.is_materialized else "VIEW"
 
 
 def _role(role_id: int, catalog: Catalog) -> str | None:

@@ -23,7 +23,7 @@ from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedObjectError
-from dsdb.sql.names import quoted_name
+from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.objects.object_names import ObjectName
 
 NORMAL, AUTOMATIC, INTERNAL = "n", "a", "i"
@@ -137,6 +137,11 @@ class CatalogObject:
     def definition(self) -> str | None:
         """Return the statement that creates it; None if that of another object does."""
         return None
+
+    def comment_statements(self) -> Iterator[str]:
+        """Yield the statements that give it its comments."""
+        if self.comment is not None:
+            yield f"COMMENT ON {self.written()} IS {quoted_text(self.comment)}"
 
     # ---- Dependencies ----
 

@@ -13,7 +13,7 @@ from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.execute.objects.composites.row_changes import follow_row_change
 from dsdb.sql.execute.objects.kinds.catalog_object import INTERNAL, Address, CatalogObject, Need, Place
 from dsdb.sql.execute.objects.kinds.user_types import MemberType
-from dsdb.sql.names import quoted_name
+from dsdb.sql.names import quoted_name, quoted_text
 
 
 class Composite(MemberType[CompositeDescriptor]):
@@ -24,6 +24,12 @@ class Composite(MemberType[CompositeDescriptor]):
     def definition(self) -> str:
         """Return CREATE TYPE."""
         return create_composite_text(self.held, self.place.catalog)
+
+    def comment_statements(self) -> Iterator[str]:
+        """Yield the statements for its comment, and those of its attributes."""
+        yield from super().comment_statements()
+        for name, text in self.held.comments:
+            yield f"COMMENT ON COLUMN {self.named(is_qualified=bool(self.schema_id))}.{quoted_name(name)} IS {quoted_text(text)}"
 
     def needs(self) -> Iterator[Need]:
         """Yield only its schema.  It outlives the types of its attributes."""
