@@ -26,7 +26,7 @@ T = TypeVar("T")
 OBJECT_FIELDS = frozenset(
     {"database_id", "schema_id", "table_id", "sequence_id", "type_id", "parent_id", "owner_table_id", "referenced_by", "routine_id", "uses"}
 )
-"""Fields with ids of databases, schemas, tables, sequences, types and routines, which come from one counter.  0 stands for schema `public`."""
+"""Fields with ids of objects of all kinds, which come from one counter.  0 stands for schema `public`."""
 ROLE_FIELDS = frozenset({"owner_id", "role_id", "role_ids", "grantor_id", "creator_id"})
 """Fields with ids of roles.  Those up to 0 mean the same in every cluster."""
 

@@ -30,7 +30,6 @@ from dsdb.sql.execute.objects.kinds.containers import PublicSchema
 from dsdb.sql.execute.objects.kinds.members import Routine
 from dsdb.sql.execute.objects.kinds.relations import Sequence as SequenceObject
 from dsdb.sql.execute.objects.kinds.relations import Table
-from dsdb.sql.execute.objects.kinds.table_rules import Trigger
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.show.creation_order import CreationOrder
 from dsdb.sql.execute.show.rights_text import default_rights_texts, policy_texts, rights_texts
@@ -121,8 +120,8 @@ class _Writer:
             if (sequence := declared_sequence(table, each, catalog))
         }
         self._order = CreationOrder(place, self._tables.values(), self._declared)
-        hidden = {each.identity.sequence_id for table in stored for each in table.columns if each.hidden and each.identity}
-        self._objects = [each for each in self._order.graph.objects if each.object_id not in hidden]
+        self._hidden = {each.identity.sequence_id for table in stored for each in table.columns if each.hidden and each.identity}
+        self._objects = [each for each in self._order.graph.objects if each.object_id not in self._hidden]
         self.tables = [each for each in self._objects if each.object_id in self._tables]
         self.sequences = [each for each in self._objects if isinstance(each, SequenceObject)]
         self._validations: list[CreateStatement] = []
@@ -142,6 +141,8 @@ class _Writer:
     def created(self, objects: Iterable[CatalogObject]) -> Iterator[CreateStatement]:
         """Yield the statements that create some objects, and those that they need."""
         for each in self._order.with_needs(objects):
+            if each.object_id in self._hidden:
+                continue
             needs = self._needs(each)
             if each.object_id in self._tables:
                 text = create_table_text(self._order.first_forms[each.object_id], self._catalog, is_first=True)
@@ -157,10 +158,8 @@ class _Writer:
         if isinstance(each, SequenceObject):
             needs.append(by_id[each.schema_id or self._place.database.database_id])
         if isinstance(each, Table):
-            later = [
-                *[trigger.routine_id for trigger in each.held.triggers],
-                *[n for text in texts_of(each.held) for n in ids_in(text.text)],
-            ]
+            later = [number for stored in texts_of(each.held) for number in sorted(ids_in(stored.text))]
+            later += [trigger.routine_id for trigger in each.held.triggers]
             needs += [by_id[number] for number in later if isinstance(by_id.get(number), Routine)]
             needs += [by_id[sequence.sequence_id] for sequence, _ in separate_sequences(each.held, self._catalog)]
         return [needed for needed in needs if not isinstance(needed, PublicSchema)]
@@ -187,9 +186,6 @@ class _Writer:
                 needs = [each, self._order.graph.by_id[parent_id]] if parent_id else [each]
                 yield _made("constraint", each, text, needs)
                 checks += [_made("validation", each, validation, needs)] if validation is not None else []
-        for each in self._objects:
-            if isinstance(each, Trigger):
-                yield from (_made("trigger", self.creator(each), text, [self.creator(each)]) for text in each.statements())
         yield from self._comments()
         for each, table, _ in forms:
             yield from (_made("policy", each, text, [each], roles) for text, roles in policy_texts(table, catalog))
@@ -203,7 +199,7 @@ class _Writer:
             held = self._tables.get(table.object_id, table.held)
             yield from (_made("comment", table, text, [table]) for text in comment_texts(held, self._catalog))
         for each in self._objects:
-            for text in each.comment_statements() if each.DUMPED_AS not in ("", "policy") else ():
+            for text in each.comment_statements() if each.DUMPED_AS not in ("", "policy", "trigger") else ():
                 yield _made("comment", each if each.object_id else self.creator(each), text, [self.creator(each)])
 
     def _rights(self) -> Iterator[CreateStatement]:
