@@ -54,7 +54,7 @@ def state(connection: Connection) -> dict[str, object]:
 
 def test_comments_on_all_objects_are_restored_and_dumped(node: Connection, tmp_path: Path) -> None:
     objects = ("SCHEMA app", "SCHEMA public", "TYPE app.mood", "TYPE gone", "SEQUENCE app.numbers", "SEQUENCE t_id_seq", "POLICY p ON t")
-    comments = "SELECT description FROM pg_description ORDER BY 1"
+    comments = "SELECT description FROM pg_description WHERE objoid >= 16384 OR objoid = 2200 ORDER BY 1"
     with entered(node, "commented", is_new=True) as source, entered(node, "commented_dump", is_new=True) as loaded:
         source.execute("CREATE SCHEMA app; CREATE TYPE app.mood AS ENUM ('a'); CREATE TYPE gone AS ENUM (); CREATE SEQUENCE app.numbers")
         source.execute("CREATE TABLE t (id SERIAL PRIMARY KEY, m app.mood); CREATE POLICY p ON t USING (true)")
