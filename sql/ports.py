@@ -313,6 +313,9 @@ class Transaction(Protocol):
     def rollback_to(self, savepoint: int) -> None:
         """Drop the writes and savepoints after a savepoint.  Under SERIALIZABLE the reads stay recorded."""
 
+    def on_rollback(self, undo: Callable[[], None]) -> None:
+        """Call a function if the transaction rolls back to one of the savepoints so far.  Such functions are called latest first."""
+
     def unlock_after(self, savepoint: int) -> None:
         """Release the locks taken after a savepoint that is kept, without waiting.  Under SERIALIZABLE their reads still count."""
 

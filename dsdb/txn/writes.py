@@ -77,6 +77,8 @@ class TxnWrites(msgspec.Struct, eq=False):
     """The savepoint `_undo_to` was not kept, so the writes before it are unknown, and the transaction can only be rolled back."""
     channel_commands: ChannelCommands | None = None
     """LISTEN, UNLISTEN and NOTIFY, from the first one on."""
+    _undos: list[tuple[int, Callable[[], None]]] | None = None
+    """The functions of `on_rollback`, each with its sequence."""
 
     def _own_locks(self) -> TxnLocks:
         if self._locks is None:
@@ -134,9 +136,16 @@ class TxnWrites(msgspec.Struct, eq=False):
         self._buffer.rollback_to(savepoint)
         if self.channel_commands is not None:
             self.channel_commands.rollback_to(savepoint)
+        while self._undos and self._undos[-1][0] > savepoint:
+            self._undos.pop()[1]()
         if self._flushed is not None and self._flushed.sequence > savepoint and (self._undo_to is None or savepoint < self._undo_to):
             self._undo_to, self._is_undo_lossy = savepoint, savepoint not in self._marks
             self._undo_sequence = self._buffer.savepoint()
+
+    def on_rollback(self, undo: Callable[[], None]) -> None:
+        """Call a function at a rollback to one of the savepoints so far."""
+        self._undos = self._undos or []
+        self._undos.append((self._buffer.sequence, undo))
 
     @property
     def _latest_savepoint(self) -> int:

@@ -150,6 +150,17 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """COMMENT ON INDEX, if it belongs to a primary key or a UNIQUE constraint."""
     other_nulls: tuple[int, ...] = ()
     """Positions in the key, from 0, that were declared NULLS FIRST or DESC NULLS LAST.  The order of the entries is not affected."""
+    is_deferrable: bool = False
+    """Whether it belongs to a DEFERRABLE constraint.  It is not `unique` then, and its duplicates are looked for after the writes."""
+    is_deferred: bool = False
+    """As of `ForeignKeyDescriptor`."""
+    is_key: bool = False
+    """Whether that constraint is the PRIMARY KEY.  The rows are then stored by a hidden row id, because their keys may repeat."""
+
+    @property
+    def refuses_duplicates(self) -> bool:
+        """Whether committed rows have distinct keys in it."""
+        return self.unique or self.is_deferrable
 
 
 class CheckDescriptor(msgspec.Struct, frozen=True, kw_only=True):
@@ -282,6 +293,18 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     def is_view(self) -> bool:
         """Whether it has no rows of its own."""
         return self.query is not None and not self.is_materialized
+
+    @property
+    def has_triggers(self) -> bool:
+        """Whether it would have triggers in PostgreSQL, which checks foreign keys and deferrable unique keys by them."""
+        return bool(self.triggers or self.foreign_keys or self.referenced_by) or any(index.is_deferrable for index in self.indexes)
+
+    @property
+    def declared_key(self) -> IndexDescriptor | None:
+        """The index of its PRIMARY KEY, if it has one."""
+        if self.query is None and not self.has_hidden_key(self.primary):
+            return self.primary
+        return next((index for index in self.indexes if index.is_key), None)
 
     @property
     def rows_id(self) -> int:

@@ -15,7 +15,7 @@ Not here: the oids of PostgreSQL's own objects (`pg_catalog`, `types.type_ids`).
 from collections.abc import Iterable, Sequence
 from zlib import crc32
 
-from dsdb.sql.catalog.code.triggers import TriggerDescriptor
+from dsdb.sql.catalog.code.triggers import TRIGGERS_MAX, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, RoleDescriptor
@@ -31,6 +31,7 @@ DATABASE_OWNER = RoleDescriptor(role_id=6_171 - FIRST_OID, name="pg_database_own
 _KIND_OIDS = 1 << 28
 """Size of the range of each of the following kinds."""
 _RULES_FROM, _POLICIES_FROM, _ENUM_ARRAYS_FROM, _LABELS_FROM, _DEFAULTS_FROM = (number * _KIND_OIDS for number in range(2, 7))
+_TRIGGERS_FROM = _KIND_OIDS
 _ROW_TYPES_FROM = 7 * _KIND_OIDS
 _TOASTS_FROM = _RULES_FROM + _KIND_OIDS // 2
 """Shares the range of rules, which another table lists."""
@@ -99,8 +100,14 @@ def policy_oid(table: TableDescriptor, policy: PolicyDescriptor) -> int:
 
 
 def trigger_oid(table: TableDescriptor, trigger: TriggerDescriptor) -> int:
-    """Return the oid of a trigger.  It shares the range of policies, which another table lists, and changes as theirs do."""
-    return _POLICIES_FROM + (table.table_id * _POLICIES_OF_TABLE + _KIND_OIDS // 2 + table.triggers.index(trigger)) % _KIND_OIDS
+    """Return the oid of a trigger, and of its constraint.  It changes if a trigger with an earlier name is added or dropped."""
+    return _TRIGGERS_FROM + (table.table_id * TRIGGERS_MAX + table.triggers.index(trigger)) % _KIND_OIDS
+
+
+def table_ids_of_trigger(oid: int) -> Sequence[int]:
+    """Return the ids of the tables that a trigger with an oid may belong to."""
+    is_trigger = _TRIGGERS_FROM <= oid < _TRIGGERS_FROM + _KIND_OIDS
+    return range((oid - _TRIGGERS_FROM) // TRIGGERS_MAX, _KIND_OIDS, _KIND_OIDS // TRIGGERS_MAX) if is_trigger else ()
 
 
 def label_oid(type_id: int, place: int) -> int:

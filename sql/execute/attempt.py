@@ -6,7 +6,7 @@ from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.audited import note_failure, note_statement
-from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
+from dsdb.sql.execute.dml.statement_end import run_queue
 from dsdb.sql.execute.locks.tables import take_implicit
 from dsdb.sql.execute.next_runs import NextRuns, may_run_together
 from dsdb.sql.execute.pg_catalog.reader import StatementReader
@@ -101,8 +101,8 @@ async def run_attempt(
 
 async def finish_statement(cached: CachedPlan, execution: Execution) -> None:
     """Do the work that follows the plan of a statement, also of a nested one."""
-    if execution.unchecked_keys:
-        await enforce_foreign_keys(execution)
+    if execution.queue is not None:
+        await run_queue(execution)
     if execution.is_in_block and execution.txn.is_full:
         await execution.flush()
     if execution.held.fences or execution.session.locks.claims or execution.services.watches.by_table:

@@ -19,9 +19,9 @@ import trio
 
 from dsdb.sql.bind.statements.effects import only_writes
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
 from dsdb.sql.execute.dml.keyed_writes import KeyedChange
 from dsdb.sql.execute.dml.point_runs import PointRuns
+from dsdb.sql.execute.dml.statement_end import run_queue
 from dsdb.sql.execute.dml.write_plan import WritePlan
 from dsdb.sql.execute.plan_cache import CachedPlan
 from dsdb.sql.execute.result import Result
@@ -109,14 +109,14 @@ class NextRuns:
     async def _run_one(self, plan: Plan, parameters: Sequence[Datum]) -> bool:
         """Run the plan once.  Return False, without an effect, if it fails."""
         execution, txn = self._execution, self._execution.txn
-        execution.parameters, execution.unchecked_keys = parameters, None
+        execution.parameters, execution.queue = parameters, None
         notices = len(execution.notices)
         # The first run needs no savepoint, because its failure is that of the statement.
         mark = txn.savepoint() if self._runs else None
         try:
             result = await plan.run(execution)
-            if execution.unchecked_keys:
-                await enforce_foreign_keys(execution)
+            if execution.queue is not None:
+                await run_queue(execution)
         except SqlError:
             if mark is None:
                 raise

@@ -41,6 +41,7 @@ from dsdb.sql.execute.transactions.conflicts import RecentCommits, ReplayCounter
 from dsdb.sql.execute.transactions.journal import JOURNALS_BYTES_MAX
 from dsdb.sql.execute.transactions.open_transaction import TransactionJob
 from dsdb.sql.execute.transactions.transaction_ids import TransactionIds
+from dsdb.sql.execute.triggers.queue import Constraint, StatementQueue
 from dsdb.sql.memory_budget import MemoryBudget
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
@@ -300,12 +301,14 @@ class Execution(msgspec.Struct, eq=False):
     """Answers the calls that an earlier run of the statement has made."""
     notices: list[Notice] = []
     """Messages for the client."""
-    unchecked_keys: ChangedKeys | None = None
-    """What the statement has changed about foreign keys, and not yet checked; None if no foreign key concerns its tables."""
+    queue: StatementQueue | None = None
+    """What the statement must still do at its end; None if no constraint or trigger has asked for anything."""
     explain_stages: "Callable[[EngineQuery, Execution], Awaitable[Result]] | None" = None
     """Under EXPLAIN ANALYZE: runs the queries of the engine, and notes what they did."""
     written: set[int] = set()
     """Ids of the tables whose rows the statement has changed."""
+    written_by_nested: frozenset[int] = frozenset()
+    """Those that the statements of its functions and triggers have changed."""
     tables: Set[int] = frozenset()
     """Ids of the tables in its plan."""
     plan: "Plan | None" = None
@@ -335,7 +338,7 @@ class Execution(msgspec.Struct, eq=False):
 
     def forget_statement(self) -> None:
         """Make a copy ready for a nested statement."""
-        self.next_parameters, self.unchecked_keys, self.explain_stages = (), None, None
+        self.next_parameters, self.queue, self.explain_stages, self.written_by_nested = (), None, None, frozenset()
         self.locked_ahead, self.unique_keys_locked = (frozenset(), LockStrength.KEY_SHARE), 0
 
     def use_draft(self, draft: CatalogDraft | None, catalog: Catalog) -> None:
@@ -374,12 +377,23 @@ class Execution(msgspec.Struct, eq=False):
         other.parameters, other.outermost, other.caller = parameters, self.root, self
         return other
 
+    def open_queue(self) -> StatementQueue:
+        """Return the statement's queue, and make it if need be."""
+        if self.queue is None:
+            self.queue = StatementQueue()
+        return self.queue
+
     @property
     def changed_keys(self) -> ChangedKeys:
-        """Where the statement notes what it changes about foreign keys."""
-        if self.unchecked_keys is None:
-            self.unchecked_keys = ChangedKeys()
-        return self.unchecked_keys
+        """Where the statement notes what it changes about foreign keys and deferrable unique keys."""
+        return self.open_queue().keys
+
+    def defers(self, constraint: Constraint) -> bool:
+        """Tell whether a constraint waits until COMMIT, and not only until the end of its statement."""
+        transaction = self.session.transaction
+        if transaction is None or not constraint.is_deferrable:
+            return constraint.is_deferrable and constraint.is_deferred
+        return transaction.constraint_modes.get(constraint.name, transaction.constraint_modes.get("", constraint.is_deferred))
 
     @property
     def is_weak(self) -> bool:
@@ -469,7 +483,9 @@ class Execution(msgspec.Struct, eq=False):
     def note_changed(self, table: TableDescriptor, rows: int) -> None:
         """Note that the statement has changed rows of a table, and count them for its statistics."""
         self.written.add(table.table_id)
-        if not self.is_replay:
+        for outer in () if self.caller is None else self.caller.outwards():
+            outer.written_by_nested |= {table.table_id}
+        if not self.is_replay and not table.is_view:
             self.services.statistics.note_changes(table.table_id, rows)
 
     def note_job_rows(self, rows: int) -> None:
@@ -532,6 +548,8 @@ class Execution(msgspec.Struct, eq=False):
         if not editor.is_changed:
             return
         assert self.own_sequences is not None, "only within a transaction"
+        if self.session.transaction is not None:
+            self.session.transaction.deferred.check_changes(editor.changes.values())
         self.draft = (self.draft or empty_draft(self.catalog)).edited(editor)
         self.catalog = self.draft.catalog
         for old, new in editor.changes.values():

@@ -18,7 +18,7 @@ from dsdb.sql.execute.roles.memory_limits import memory_limits
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.setting_kinds import OWN_SETTING, SETTINGS
-from dsdb.sql.execute.setting_values import RoleIds
+from dsdb.sql.execute.setting_values import REPLICATION_ROLE, RoleIds
 from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.ports import CatalogSnapshot, DeadlineExceededError
 
@@ -87,9 +87,16 @@ def change_setting(execution: Execution, name: str, value: str | None, *, is_loc
         if session.transaction is not None:
             session.transaction.set_level(level, session.settings)
     else:
+        check_may_set(key, acting_role(catalog, session.current_user))
         if key == "isolation_mode" and is_local:
             _check_mode_open(session, session.defaults[key] if value is None else SETTINGS[key].checked(key, value))
         session.change_setting(name, value, is_local=is_local)
+
+
+def check_may_set(name: str, role: RoleDescriptor) -> None:
+    """Check that a role may give a setting a value, also for later sessions or for a function.  Raises InsufficientPrivilegeError."""
+    if name.lower() == REPLICATION_ROLE and not role.is_superuser:
+        raise InsufficientPrivilegeError(f'permission denied to set parameter "{REPLICATION_ROLE}"', hint="It takes a superuser.")
 
 
 def _check_mode_open(session: SessionState, mode: str) -> None:
@@ -159,6 +166,7 @@ def begin_settings(
                 _LOG.warning("a stored setting of role %s in database %s is left out: %s", session.user, session.database, error)
     session.memory_limits = memory_limits(role, None if database is None else database.database_id)
     for name, value in of_client.items():
+        check_may_set(name, role)
         _begin_with(session, catalog, name, value, "client")
 
 

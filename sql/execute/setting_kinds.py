@@ -228,6 +228,9 @@ SETTINGS: Mapping[str, Setting] = {
     "role": Setting("none", "The role whose rights the session has, by SET ROLE; none: those of its user."),
     "row_security": _bool("on", "off: raise an error instead of leaving out rows that a policy hides."),
     "search_path": Setting("public", "Schemas in which names without one are looked for.", read=_search_path),
+    "session_replication_role": Setting(
+        "origin", "replica: skip foreign keys and ordinary triggers. For superusers.", "enum", words=("origin", "replica", "local")
+    ),
     "server_encoding": Setting("UTF8", "Encoding of stored text.", is_fixed=True),
     "server_version": Setting("15.0", "The version of PostgreSQL whose dialect this is.", is_fixed=True),
     "server_version_num": _fixed_number(150_000, "The same as a number."),

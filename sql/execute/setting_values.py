@@ -7,6 +7,8 @@ from typing import NamedTuple
 from dsdb.sql.bind.scalars.session_formats import Formats, formats_of
 from dsdb.sql.ports import Isolation
 
+REPLICATION_ROLE = "session_replication_role"
+
 
 class RoleIds(NamedTuple):
     """Ids of the roles that the settings `session_authorization` and `role` name; None if there is no such role, or it is not known yet."""
@@ -46,7 +48,7 @@ class Settings(dict[str, str]):
     @cached_property
     def of_plans(self) -> tuple[str, ...]:
         """The settings on which the plan of a statement depends."""
-        return self["search_path"], self["timezone"], self["bytea_output"], self["row_security"], self["role"]
+        return tuple([self[name] for name in ("search_path", "timezone", "bytea_output", "row_security", "role", REPLICATION_ROLE)])
 
     @cached_property
     def formats(self) -> Formats:

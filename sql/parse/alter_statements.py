@@ -14,7 +14,9 @@ import msgspec
 from sqlglot import exp
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, UndefinedObjectError
+from dsdb.sql.catalog.code.triggers import FIRING_WORDS, Firing
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.parse.constraint_words import parse_timing
 from dsdb.sql.parse.sequence_options import parse_identity_changes, parse_identity_options
 from dsdb.sql.parse.tables.alter_actions import (
     AddElement,
@@ -23,7 +25,6 @@ from dsdb.sql.parse.tables.alter_actions import (
     AlterAction,
     AlterConstraint,
     ClusterOn,
-    DisableTriggers,
     DropColumn,
     DropConstraint,
     DropGenerated,
@@ -31,6 +32,7 @@ from dsdb.sql.parse.tables.alter_actions import (
     Rename,
     SetColumnStorage,
     SetDefault,
+    SetFiring,
     SetIdentity,
     SetLogged,
     SetNotNull,
@@ -118,19 +120,8 @@ def _action(words: Words, kind: str, parse: Parse) -> AlterAction:
 
 
 def _alter_constraint(words: Words) -> AlterConstraint:
-    name, is_deferrable, is_deferred = words.word(), None, False
-    while True:
-        if words.take("DEFERRABLE"):
-            is_deferrable = True
-        elif words.take("NOT", "DEFERRABLE"):
-            is_deferrable = False
-        elif words.take("INITIALLY", "DEFERRED"):
-            is_deferred = True
-        elif not words.take("INITIALLY", "IMMEDIATE"):
-            break
-    if is_deferred and is_deferrable is False:
-        raise SqlSyntaxError("constraint declared INITIALLY DEFERRED must be DEFERRABLE")
-    return AlterConstraint(name=name, is_deferrable=bool(is_deferrable) or is_deferred, is_deferred=is_deferred)
+    name, timing = words.word(), parse_timing(words)
+    return AlterConstraint(name=name, is_deferrable=timing.is_deferrable, is_deferred=timing.is_deferred)
 
 
 def _switch(words: Words) -> AlterAction | None:
@@ -139,12 +130,11 @@ def _switch(words: Words) -> AlterAction | None:
         if words.take(*switch, "ROW"):
             words.expect("LEVEL", "SECURITY")
             return SetRowSecurity(is_on=switch[0] in ("ENABLE", "FORCE"), is_forcing="FORCE" in switch)
-    if words.take("DISABLE", "TRIGGER", "ALL"):
-        return DisableTriggers()
-    if words.take("ENABLE", "TRIGGER") or words.take("DISABLE", "TRIGGER"):
-        if words.take("ALL") or words.take("USER"):
-            return KeepAsItIs()
-        raise UndefinedObjectError(f'trigger "{words.word()}" does not exist')
+    for firing, said in FIRING_WORDS.items():
+        if words.take(*said.split(), "TRIGGER"):
+            group = words.peek() if firing in (Firing.ORIGIN, Firing.DISABLED) and words.peek() in ("ALL", "USER") else None
+            name = words.word()
+            return SetFiring(firing=firing, name=None if group else name, includes_keys=group == "ALL")
     return None
 
 

@@ -4,18 +4,21 @@ UNIQUE NULLS DISTINCT        NOT DEFERRABLE        CHECK (…) NO INHERIT       
 """
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import msgspec
 from sqlglot.tokenizer_core import Token, TokenType
 
+from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.word_reader import TableName, Words, keyword
 
 
 class SetConstraints(msgspec.Struct, frozen=True, kw_only=True):
-    """SET CONSTRAINTS.  names: dotted names of constraints, none for ALL."""
+    """SET CONSTRAINTS.  names: dotted names of constraints, none for ALL.  is_commit: COMMIT runs it, and no client."""
 
     names: tuple[TableName, ...]
     is_deferred: bool
+    is_commit: bool = False
 
 
 def parse_set_constraints(words: Words) -> SetConstraints | None:
@@ -32,6 +35,30 @@ def parse_set_constraints(words: Words) -> SetConstraints | None:
         words.expect("IMMEDIATE")
     words.end()
     return SetConstraints(names=tuple(names), is_deferred=is_deferred)
+
+
+class Timing(NamedTuple):
+    """When a constraint is checked."""
+
+    is_deferrable: bool = False
+    is_deferred: bool = False
+
+
+def parse_timing(words: Words) -> Timing:
+    """Take [NOT] DEFERRABLE and INITIALLY …, as far as they come.  Raises SqlSyntaxError."""
+    is_deferrable, is_deferred = None, False
+    while True:
+        if words.take("DEFERRABLE"):
+            is_deferrable = True
+        elif words.take("NOT", "DEFERRABLE"):
+            is_deferrable = False
+        elif words.take("INITIALLY", "DEFERRED"):
+            is_deferred = True
+        elif not words.take("INITIALLY", "IMMEDIATE"):
+            break
+    if is_deferred and is_deferrable is False:
+        raise SqlSyntaxError("constraint declared INITIALLY DEFERRED must be DEFERRABLE")
+    return Timing(bool(is_deferrable) or is_deferred, is_deferred)
 
 
 _PAIRS = frozenset({("NULLS", "DISTINCT"), ("NOT", "DEFERRABLE"), ("NO", "INHERIT"), ("NOT", "VALID")})
@@ -54,6 +81,3 @@ def without_default_words(tokens: Sequence[Token]) -> list[Token]:
         else:
             kept.append(token)
     return kept
-
-
-__all__ = ["SetConstraints", "parse_set_constraints", "without_default_words"]

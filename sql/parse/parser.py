@@ -51,6 +51,7 @@ from dsdb.sql.parse.objects.composite_statements import parse_composite
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.extension_statements import parse_extension
 from dsdb.sql.parse.objects.routine_statements import parse_routine
+from dsdb.sql.parse.objects.trigger_statements import parse_create_trigger
 from dsdb.sql.parse.operators.names import join_operators, mark_operators, name_operators
 from dsdb.sql.parse.operators.normal_forms import call_normal_tests, with_normal_forms
 from dsdb.sql.parse.operators.precedence import apply_precedence, join_negated_matches
@@ -271,7 +272,8 @@ def parse_expression(sql: str) -> exp.Expr:
 
 def parse_type(name: str) -> exp.DataType:
     """Parse the name of a type, such as `decimal(10, 2)`.  Raises SqlSyntaxError."""
-    cast = parse_expression(f"CAST(NULL AS {name})")
+    # sqlglot reserves the word `trigger`.
+    cast = parse_expression('CAST(NULL AS "trigger")' if name.lower() == "trigger" else f"CAST(NULL AS {name})")
     if not isinstance(cast, exp.Cast) or not isinstance(cast.to, exp.DataType):
         raise SqlSyntaxError(f'"{name}" is not the name of a type')
     return cast.to
@@ -488,7 +490,7 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
     if verb in TRANSACTION_VERBS:
         return parse_transaction(words, verb)
     definition = parse_extension(words, verb) or parse_common(words, verb, sql) or parse_routine(words, verb, sql)
-    if (definition := definition or parse_composite(words, verb, sql)) is not None:
+    if (definition := definition or parse_composite(words, verb, sql) or parse_create_trigger(words, verb, sql)) is not None:
         return definition
     if (feed := parse_feed(words, verb)) is not None:
         return feed

@@ -123,6 +123,20 @@ class Words:
         self.index += 1
         return self.tokens[self.index - 1].text
 
+    def parenthesized(self, sql: str) -> str:
+        """Take parentheses, and return the text between them.  sql: the text that the tokens are of."""
+        self.expect("(")
+        begin, depth = self.index, 1
+        while depth:
+            if not self.peek():
+                raise self.error()
+            depth += {"(": 1, ")": -1}.get(self.peek(), 0)
+            self.index += 1
+        if self.index - begin < 2:
+            self.index = begin
+            raise self.error()
+        return sql[self.tokens[begin].start : self.tokens[self.index - 2].end + 1]
+
     def name(self) -> TableName:
         """Take a dotted name."""
         parts = [self.word()]

@@ -53,6 +53,11 @@ def is_given(table: TableDescriptor) -> bool:
     return table.database_id == _DATABASE_ID
 
 
+def transition_key(name: str) -> str:
+    """Return the key of a transition table among the given tables.  No name has a NUL character."""
+    return f"\0{name}"
+
+
 class GivenTable(msgspec.Struct, frozen=True, kw_only=True):
     """A client's table.  number: of its parameter, or 0; name: used if it is no parameter."""
 
@@ -60,11 +65,13 @@ class GivenTable(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     columns: Columns
     table: pa.Table
+    is_transition: bool = False
+    """Whether it is a trigger's transition table, which hides a stored table of its name."""
 
     @property
     def key(self) -> int | str:
         """Parameter number, or name, by which the statement refers to the table."""
-        return self.number or self.name
+        return self.number or (transition_key(self.name) if self.is_transition else self.name)
 
 
 def by_key(tables: Sequence[GivenTable]) -> GivenTables:

@@ -8,7 +8,7 @@ Invariants:
 - A row with a NULL in its foreign key refers to nothing.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
 from typing import Any, NamedTuple, Protocol
 
@@ -20,6 +20,9 @@ from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span
+
+UNIQUE_VALUES_MAX = 50_000
+"""New values of a deferrable index that a statement keeps for its check: some 15 MB."""
 
 
 class TableLookup(Protocol):
@@ -145,7 +148,7 @@ class RemovedKey(NamedTuple):
 
 
 class ChangedKeys:
-    """What a statement has changed about foreign keys.
+    """What a statement has changed about foreign keys and deferrable unique keys.
 
     added: rows that refer to a key, one for each; removed: keys that rows had, of each foreign key that may refer to them.
     """
@@ -155,10 +158,20 @@ class ChangedKeys:
         self.removed: dict[Reference, dict[bytes, RemovedKey]] = {}
         self.has_unknown_children = False
         """Whether keys were removed that a table may refer to which this version of the catalogue does not have yet."""
+        self.unique: dict[TableRows, dict[Span, None] | None] = {}
+        """For deferrable indexes the spans of the added values; None if these are so many that all of the index is checked."""
 
     def __bool__(self) -> bool:
-        """Whether there is anything to check."""
+        """Whether there are foreign keys to check."""
         return bool(self.added or self.removed)
+
+    def note_unique(self, index: TableRows, spans: Iterable[Span]) -> None:
+        """Note values that were added to a deferrable index."""
+        known = self.unique.setdefault(index, {})
+        if known is not None:
+            known.update(dict.fromkeys(spans))
+            if len(known) > UNIQUE_VALUES_MAX:
+                self.unique[index] = None
 
 
 class TableReferences:
@@ -217,12 +230,12 @@ def _found(table_id: int, table: TableDescriptor, tables: TableLookup) -> TableD
     return found
 
 
-def references_of(table: TableDescriptor, tables: TableLookup) -> TableReferences | None:
-    """Return the foreign keys that concern a table; None if there are none.
+def references_of(table: TableDescriptor, tables: TableLookup, *, is_replica: bool) -> TableReferences | None:
+    """Return the foreign keys that concern a table; None if there are none, or they are switched off for the table or the session.
 
     It looks up all tables that actions like ON DELETE CASCADE may change, so that a plan depends on them.
     """
-    if not table.foreign_keys and not table.referenced_by:
+    if not (table.foreign_keys or table.referenced_by) or not table.key_firing.holds(is_replica=is_replica):
         return None
     seen, rest = {table.table_id}, list(table.referenced_by)
     while rest:

@@ -138,6 +138,18 @@ class TableRows:
             raise self._too_long(len(key))
         return key
 
+    def span_of_equals(self, entry: Sequence[Datum]) -> Span | None:
+        """Return the span of an index's entries that have the same values in its columns as one; None if NULL makes that distinct."""
+        index = self.table.primary
+        values = self._key_values(entry)[: index.hashed]
+        if index.nulls_distinct and None in values:
+            return None
+        unpadded = [v.rstrip(" ") if i in self._char_positions and isinstance(v, str) else v for i, v in enumerate(values)]
+        try:
+            return self.key_codec.span_of_prefix(unpadded, self.prefix)
+        except ValueRangeError as error:
+            raise self._out_of_range(error) from error
+
     def starts(self, values: Sequence[Datum]) -> tuple[bytes, ...]:
         """Return what comes before the columns in all keys that begin with some values: the prefix, or that and a bucket."""
         return (self.prefix,) if self.buckets is None else self.buckets.starts(values)

@@ -10,8 +10,8 @@ Invariants:
 - After every commit, each index that is at least WRITE_ONLY has exactly one entry for each row that was written since it became so, and
   none for a deleted row or an old value.
 - Two rows of one call with the same unique key raise 23505.
-
-- It notes each key that a foreign key adds or misses in the statement's `changed_keys`, for the check at its end.
+- It notes each key that a foreign key adds or misses, and each new value of a deferrable index, in the statement's `changed_keys`, for
+  the checks at its end.
 
 Not here: NOT NULL, CHECK and the check of foreign keys (`dsdb.sql.execute.dml`), and bulk loads (`dsdb.sql.execute.copy.ingest`).
 """
@@ -31,6 +31,7 @@ from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
 from dsdb.sql.table.violations import unique_violation
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
+from dsdb.storage.keys import Span
 
 RowFunction: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 """A compiled expression: (row, parameters) → datum."""
@@ -92,6 +93,8 @@ class IndexEntries:
         """Whether new rows get entries."""
         self.is_unique = index.unique and index.state >= IndexState.ENFORCED
         """Whether duplicates are refused."""
+        self.is_deferrable = index.is_deferrable and index.state >= IndexState.ENFORCED
+        """Whether they are looked for at the end of the statement."""
         self._predicate = predicate
         positions = {column.column_id: position for position, column in enumerate(table.columns)}
         computed = {found.column_id: value for found, value in zip(index.expressions, expressions)}
@@ -119,6 +122,10 @@ class IndexEntries:
         if self._predicate is not None and self._predicate(row, ()) is not True:
             return None
         return tuple([row[source] if isinstance(source, int) else source(row, ()) for source in self._sources])
+
+    def spans_of_equals(self, rows: Sequence[Row]) -> list[Span]:
+        """Return the spans in which a deferrable index has the entries of some rows of the table, with their duplicates."""
+        return [span for row in rows if (entry := self.row(row)) is not None and (span := self.rows.span_of_equals(entry)) is not None]
 
     def row_key(self, entry: Row) -> bytes:
         """Return the primary key of the table's row that an entry belongs to."""
@@ -158,6 +165,7 @@ class TableWriter:
         self._kept = (self.primary, *[index for index in self.secondary if index.is_kept])
         """The indexes that get entries for new rows."""
         self.references = references
+        self.deferrable = tuple([index for index in self.secondary if index.is_deferrable])
         self._width = len(table.columns) * (1 + len(self.secondary))
         unique = [index for index in self.secondary if index.index.unique]
         self._moves_always = any(index.reads(()) for index in unique)
@@ -187,6 +195,8 @@ class TableWriter:
         """
         if self.references is not None:
             self.references.note_inserted(rows, statement.changed_keys)
+        if self.deferrable:
+            await self.note_deferrable(rows, statement)
         txn = statement.txn
         reads_first = reads_first or statement.is_in_block
         if reads_first:
@@ -208,6 +218,13 @@ class TableWriter:
                 if txn.is_full:
                     await statement.flush()
             await pause(part)
+
+    async def note_deferrable(self, rows: Sequence[Row], statement: WritingStatement, indexes: Sequence[IndexEntries] = ()) -> None:
+        """Note the values of new rows for the checks of some deferrable indexes, by default of all."""
+        for index in indexes or self.deferrable:
+            for part in slices(rows, self._width):
+                statement.changed_keys.note_unique(index.rows, index.spans_of_equals(part))
+                await pause(part)
 
     async def _check_absent(
         self, rows: Sequence[Row], statement: WritingStatement, seen: set[bytes], known: Collection[IndexEntries]
@@ -243,6 +260,8 @@ class TableWriter:
                 # ORMs assign all columns, mostly their old values.  Then fewer indexes are written, and no unique key is checked.
                 positions = [at for at in positions if at in self._indexed_positions and not _are_kept(changes, at)]
             moving, moves_keys = self._indexes_of(positions), self.moves_keys(positions)
+            if self.deferrable and (checked := [index for index in moving if index.is_deferrable]):
+                await self.note_deferrable([new for _, new in changes], statement, checked)
         if not moves_keys:
             for part in slices(changes, self._width):
                 for old, new in part:

@@ -108,6 +108,7 @@ class LocalTransaction:
         self._read_spans: list[Span] = []
         self._start_ts = start_ts
         self.channel_commands: ChannelCommands | None = None
+        self._undos: list[tuple[int, Callable[[], None]]] = []
         self._attempt = next(store.attempts).to_bytes(16)
         self.isolation = Isolation.SERIALIZABLE
         self._checks: list[tuple[int, Span, Timestamp]] = []
@@ -295,7 +296,12 @@ class LocalTransaction:
         self._log.append(None)
         return len(self._log) - 1
 
+    def on_rollback(self, undo: Callable[[], None]) -> None:
+        self._undos.append((len(self._log), undo))
+
     def rollback_to(self, savepoint: int) -> None:
+        while self._undos and self._undos[-1][0] > savepoint:
+            self._undos.pop()[1]()
         del self._log[savepoint + 1 :]
         if self.isolation is not Isolation.SERIALIZABLE:
             self._checks = [check for check in self._checks if check[0] <= savepoint]

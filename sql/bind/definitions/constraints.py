@@ -35,6 +35,7 @@ from dsdb.sql.catalog.descriptors import (
 from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -45,12 +46,14 @@ from dsdb.sql.errors import (
     InvalidColumnReferenceError,
     InvalidForeignKeyError,
     InvalidTableDefinitionError,
+    ObjectNotInStateError,
     SqlSyntaxError,
     UndefinedColumnError,
     UndefinedObjectError,
     WrongObjectTypeError,
 )
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.parse.constraint_words import Timing
 from dsdb.sql.parse.parser import position_of, table_parts
 from dsdb.sql.parse.tables.storage_clauses import DELETE_COLUMNS, StorageParameter, parameters_of
 from dsdb.sql.parse.word_reader import TableName
@@ -65,15 +68,16 @@ class ColumnName(NamedTuple):
 
 
 class Unique(msgspec.Struct, frozen=True, kw_only=True):
-    """UNIQUE (columns) [INCLUDE (included)] [WITH (parameters)]."""
+    """UNIQUE (columns) [INCLUDE (included)] [WITH (parameters)].  is_key: it is a PRIMARY KEY that is DEFERRABLE."""
 
     name: str | None
     columns: tuple[ColumnName, ...]
     included: tuple[ColumnName, ...]
     nulls_distinct: bool
-    is_deferrable: bool
+    timing: Timing
     parameters: tuple[StorageParameter, ...]
     position: int | None
+    is_key: bool = False
 
 
 class Check(msgspec.Struct, frozen=True, kw_only=True):
@@ -113,6 +117,14 @@ def column_names(nodes: Sequence[exp.Expr]) -> tuple[ColumnName, ...]:
     return tuple([ColumnName(node.name, position_of(node)) for node in nodes])
 
 
+def timing_of(key: exp.Expr) -> Timing:
+    """Read when a UNIQUE or PRIMARY KEY is checked.  Raises FeatureNotSupportedError for other options."""
+    options = {option.upper() for option in key.args.get("options") or ()} - {"INITIALLY IMMEDIATE"}
+    if others := options - {"DEFERRABLE", "INITIALLY DEFERRED"}:
+        raise FeatureNotSupportedError(f"{min(others)} is not supported for this constraint", position=position_of(key))
+    return Timing(bool(options), "INITIALLY DEFERRED" in options)
+
+
 def read_constraint(name: str | None, node: exp.Expr) -> Constraint:
     """Read the definition of a constraint.  Raises FeatureNotSupportedError."""
     match node:
@@ -125,9 +137,22 @@ def read_constraint(name: str | None, node: exp.Expr) -> Constraint:
                 columns=column_names(node.this.expressions),
                 included=column_names(parameters.args.get("include") or ()),
                 nulls_distinct=not node.args.get("nulls"),
-                is_deferrable=any(option.upper() != "INITIALLY IMMEDIATE" for option in node.args.get("options") or ()),
+                timing=timing_of(node),
                 parameters=parameters_of(node),
                 position=position_of(node),
+            )
+        case exp.PrimaryKey():
+            refuse_clauses(node, "expressions", "include", "options", "this")
+            refuse_clauses(node.args.get("include") or exp.IndexParameters())
+            return Unique(
+                name=name,
+                columns=column_names(node.expressions),
+                included=(),
+                nulls_distinct=True,
+                timing=timing_of(node),
+                parameters=parameters_of(node),
+                position=position_of(node),
+                is_key=True,
             )
         case exp.CheckColumnConstraint():
             refuse_clauses(node, "this")
@@ -186,10 +211,10 @@ def is_relation(table: TableDescriptor, name: str, catalog: Catalog) -> bool:
 
 def repeats_key(table: TableDescriptor, new: Constraint) -> bool:
     """Tell whether a constraint is a UNIQUE without a name that only repeats an index of the table, as in `id INT PRIMARY KEY UNIQUE`."""
-    if not isinstance(new, Unique) or new.name is not None or new.included:
+    if not isinstance(new, Unique) or new.name is not None or new.included or new.timing.is_deferrable:
         return False
     for index in (table.primary, *table.indexes):
-        is_plain = index.is_constraint or index is table.primary
+        is_plain = (index.is_constraint and index.unique) or index is table.primary
         keys = [table.column_by_id(part.column_id).name for part in index.columns] if is_plain else []
         if keys == [column.name for column in new.columns] and not index.stored and index.nulls_distinct == new.nulls_distinct:
             return True
@@ -225,9 +250,11 @@ def _key_columns(table: TableDescriptor, nodes: Sequence[ColumnName], what: str)
 
 
 def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> TableDescriptor:
-    if new.is_deferrable:
-        raise FeatureNotSupportedError("DEFERRABLE is not supported for UNIQUE constraints", position=new.position)
-    name, columns, stored = new.name, _key_columns(table, new.columns, "unique"), _key_columns(table, new.included, "unique")
+    name, stored = new.name, _key_columns(table, new.included, "unique")
+    columns = _key_columns(table, new.columns, "primary key" if new.is_key else "unique")
+    if new.is_key:
+        name = name or primary_key_name(table, catalog)
+        table = _ready_for_key(table, name, columns)
 
     def is_taken(wanted: str) -> bool:
         return wanted in constraint_names(table) or is_relation(table, wanted, catalog)
@@ -242,10 +269,23 @@ def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> Table
         columns=tuple([IndexColumn(column_id) for column_id in columns]),
         stored=tuple(stored),
         nulls_distinct=new.nulls_distinct,
+        unique=not new.timing.is_deferrable,
+        is_deferrable=new.timing.is_deferrable,
+        is_deferred=new.timing.is_deferred,
+        is_key=new.is_key,
         is_constraint=True,
         parameters=with_parameters((), new.parameters, OF_INDEXES["btree"]),
     )
     return msgspec.structs.replace(table, indexes=(*table.indexes, index), next_index_id=table.next_index_id + 1)
+
+
+def _ready_for_key(table: TableDescriptor, name: str, columns: Sequence[int]) -> TableDescriptor:
+    """Return a table that can get a DEFERRABLE primary key: its columns are NOT NULL, and the index of the row ids leaves it its name."""
+    if table.declared_key is not None:
+        raise InvalidTableDefinitionError(f'multiple primary keys for table "{table.name}" are not allowed')
+    required = [msgspec.structs.replace(each, nullable=each.nullable and each.column_id not in columns) for each in table.columns]
+    primary = msgspec.structs.replace(table.primary, name=f"{name}_rows") if table.primary.name == name else table.primary
+    return with_columns(msgspec.structs.replace(table, primary=primary), required)
 
 
 def _with_check(table: TableDescriptor, new: Check, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
@@ -326,12 +366,16 @@ def _referenced_columns(parent: TableDescriptor, named: Sequence[ColumnName], co
                 )
             found.append(column.column_id)
     else:
+        if (key := parent.declared_key) is not None and key.is_deferrable:
+            raise ObjectNotInStateError(f'cannot use a deferrable primary key for referenced table "{parent.name}"')
         found = [part.column_id for part in parent.primary.columns]
         if any(parent.column_by_id(column_id).hidden for column_id in found):
             raise UndefinedObjectError(f'there is no primary key for referenced table "{parent.name}"', position=position)
     if len(found) != count:
         raise InvalidForeignKeyError("number of referencing and referenced columns for foreign key disagree", position=position)
     if len(set(found)) < len(found) or parent.referenced_index(found) is None:
+        if any(index.is_deferrable and sorted(part.column_id for part in index.columns) == sorted(found) for index in parent.indexes):
+            raise ObjectNotInStateError(f'cannot use a deferrable unique constraint for referenced table "{parent.name}"')
         raise InvalidForeignKeyError(
             f'there is no unique constraint matching given keys for referenced table "{parent.name}"', position=position
         )

@@ -40,8 +40,8 @@ _OTHER_ZONE = "Pacific/Kiritimati"
 """A zone far from UTC.  An expression depends on the time zone if it binds differently there."""
 
 
-def text_to_store(tree: exp.Expr, bind: Bind, binder: StatementBinder, *, is_query: bool = False) -> str:
-    """Return the stored text of an expression or query.  Raises SqlErrors."""
+def text_to_store(tree: exp.Expr, bind: Bind, binder: StatementBinder, *, is_query: bool = False, keeps_qualifiers: bool = False) -> str:
+    """Return the stored text of an expression or query.  keeps_qualifiers: as for `resolved`.  Raises SqlErrors."""
     if (parameter := tree.find(exp.Parameter)) is not None:
         raise UndefinedParameterError(f"there is no parameter ${parameter.name}", position=position_of(parameter))
     for call in tree.find_all(exp.Anonymous):
@@ -52,7 +52,7 @@ def text_to_store(tree: exp.Expr, bind: Bind, binder: StatementBinder, *, is_que
     # Released versions computed 'now' at each run, and so do their dumps.
     now = binder.session.now if binder.session.settings["check_immutability"] == "on" else None
     with binder.formats():
-        tree = resolved(tree, bind, binder.names, now, is_query=is_query)
+        tree = resolved(tree, bind, binder.names, now, is_query=is_query, keeps_qualifiers=keeps_qualifiers)
     return stored_text(tree, binder.names, has_ids=binder.catalog.format >= FORMAT_OF_TYPE_IDS, is_query=is_query)
 
 

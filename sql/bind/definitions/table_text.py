@@ -13,6 +13,7 @@ import msgspec
 
 from dsdb.sql.bind.definitions.sequence_text import SERIALS, create_sequence_text, declared_sequence, separate_sequences
 from dsdb.sql.bind.definitions.sequences import options_text
+from dsdb.sql.bind.definitions.trigger_text import timing_text, trigger_texts
 from dsdb.sql.bind.definitions.view_text import create_view_text, relation_name
 from dsdb.sql.bind.stored.showing import Display, display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
@@ -41,11 +42,11 @@ class Constraint(msgspec.Struct, frozen=True, kw_only=True):
     definition: str
     is_valid: bool = True
     storage: str = ""
-    """SQL text that follows the definition of a key: its storage parameters."""
+    """SQL text that follows the definition of a key: its storage parameters, and whether it is deferrable."""
 
 
 def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: bool = False) -> str:
-    """Return the CREATE statement for an equal table or view, and those for its sequences, indexes and comments, separated by semicolons.
+    """Return the CREATE statement for an equal table or view, and those for its sequences, indexes, comments and triggers.
 
     is_first: only what can precede the rows of all tables, for a dump.
     """
@@ -65,7 +66,7 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
     if not is_first:
         separate = separate_sequences(table, catalog)
         texts = [*[create_sequence_text(each, catalog) for each, _ in separate], *texts, *[owned_by for _, owned_by in separate]]
-        texts += comment_texts(table, catalog)
+        texts += [*comment_texts(table, catalog), *trigger_texts(table, catalog)]
     return ";\n".join(texts)
 
 
@@ -165,11 +166,11 @@ def create_index_text(table: TableDescriptor, index: IndexDescriptor, catalog: C
 
 def index_text(table: TableDescriptor, index: IndexDescriptor, place: str, display: Display) -> str:
     """Return the CREATE INDEX statement for an index.  place: the table's name and the method, as SQL."""
-    unique = "UNIQUE " if index.unique else ""
+    unique = "UNIQUE " if index.refuses_duplicates else ""
     text = f"CREATE {unique}INDEX {quoted_name(index.name)} ON {place} ({keys_text(table, index, display)})"
     if index.stored:
         text += f" INCLUDE ({_names(table, index.stored)})"
-    if index.unique and not index.nulls_distinct:
+    if index.refuses_duplicates and not index.nulls_distinct:
         text += " NULLS NOT DISTINCT"
     text += _with_text(index)
     return text if index.predicate is None else f"{text} WHERE {display.expression(index.predicate, table)}"
@@ -215,8 +216,9 @@ def constraints_of(table: TableDescriptor, catalog: Catalog) -> Iterator[Constra
         yield Constraint(name=primary.name, kind="PRIMARY KEY", definition=definition, storage=storage)
     for index in shown_indexes(table):
         if index.is_constraint:
-            definition = key_constraint_text(table, index, display, is_primary=False)
-            yield Constraint(name=index.name, kind="UNIQUE", definition=definition, storage=with_clause(index.parameters))
+            definition = key_constraint_text(table, index, display, is_primary=index.is_key)
+            kind, storage = "PRIMARY KEY" if index.is_key else "UNIQUE", with_clause(index.parameters)
+            yield Constraint(name=index.name, kind=kind, definition=definition, storage=storage + timing_text(index))
     for check in table.checks:
         if check.not_null is None:
             definition = f"CHECK ({display.expression(check.expression, table)})"
@@ -249,6 +251,4 @@ def foreign_key_text(table: TableDescriptor, key: ForeignKeyDescriptor, parent: 
             text += f" ON {event} {action.value}"
     if key.delete_columns:
         text += f" ({_names(table, key.delete_columns)})"
-    if key.is_deferrable:
-        text += " DEFERRABLE INITIALLY DEFERRED" if key.is_deferred else " DEFERRABLE"
-    return text
+    return text + timing_text(key)

@@ -13,7 +13,15 @@ from typing import Any
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.definitions.constraints import Constraint, ForeignKey, add_constraint, primary_key_name, read_constraint, repeats_key
+from dsdb.sql.bind.definitions.constraints import (
+    Constraint,
+    ForeignKey,
+    add_constraint,
+    primary_key_name,
+    read_constraint,
+    repeats_key,
+    timing_of,
+)
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.indexes import read_storage
 from dsdb.sql.bind.definitions.sequences import column_sequence, row_id_sequence
@@ -139,7 +147,7 @@ class _Reader:
         self._name, self._binder, self._base = name, binder, base
         self._columns: list[_Column] = []
         self._table = TableDefinition(name=name)
-        self._has_key = base is not None and not any(base.column_by_id(part.column_id).hidden for part in base.primary.columns)
+        self._has_key = base is not None and base.declared_key is not None
 
     def read(self, elements: Sequence[exp.Expr]) -> TableDefinition:
         """Return the definition."""
@@ -153,14 +161,14 @@ class _Reader:
                 case _:
                     constraints.append((None, element))
         for name, node in constraints:
-            if isinstance(node, exp.PrimaryKey):
+            if _is_row_key(node):
                 self._primary_key(name, node)
         if not self._has_key and self._base is None:
             self._add_row_id()
         if len(self._columns) + (0 if self._base is None else len(self._base.columns)) > COLUMNS_MAX:
             raise ProgramLimitError(f"tables can have at most {COLUMNS_MAX} columns")
         self._store_expressions()
-        others = [read_constraint(name, node) for name, node in constraints if not isinstance(node, exp.PrimaryKey)]
+        others = [read_constraint(name, node) for name, node in constraints if not _is_row_key(node)]
         return _replace(self._with_columns(), constraints=tuple(others))
 
     def _with_columns(self) -> TableDefinition:
@@ -205,8 +213,10 @@ class _Reader:
                 if kind.args.get("options") == ["USING HASH"]:
                     parameters.set("using", exp.var("HASH"))
                     kind.set("options", None)
-                refuse_clauses(kind, "desc", "include")
-                key = exp.PrimaryKey(expressions=[exp.to_identifier(column_name, quoted=True)], include=parameters)
+                refuse_clauses(kind, "desc", "include", "options")
+                key = exp.PrimaryKey(
+                    expressions=[exp.to_identifier(column_name, quoted=True)], include=parameters, options=kind.args.get("options")
+                )
                 key.meta.update(kind.meta)
                 later.append((name, key))
             case exp.DefaultColumnConstraint():
@@ -263,7 +273,7 @@ class _Reader:
         column.sequence = column_sequence(f"{self._name}_{column.descriptor.name}_seq", column.descriptor.type, options)
         column.change(identity=identity)
 
-    def _primary_key(self, name: str | None, node: exp.PrimaryKey) -> None:
+    def _primary_key(self, name: str | None, node: exp.Expr) -> None:
         if self._has_key:
             raise InvalidTableDefinitionError(f'multiple primary keys for table "{self._name}" are not allowed')
         self._has_key = True
@@ -323,9 +333,14 @@ def _check_generated(node: exp.Expr, column: ColumnDescriptor, table: TableDescr
             )
 
 
-def _storage_of(node: exp.PrimaryKey) -> tuple[int, tuple[str, ...]]:
+def _is_row_key(node: exp.Expr) -> bool:
+    """Tell whether a constraint is a PRIMARY KEY by which rows are stored.  A DEFERRABLE one is a secondary index."""
+    return isinstance(node, exp.PrimaryKey) and not timing_of(node).is_deferrable
+
+
+def _storage_of(node: exp.Expr) -> tuple[int, tuple[str, ...]]:
     """Read USING HASH and WITH of a PRIMARY KEY, and refuse other options.  The parser leaves empty nodes for options that are absent."""
-    refuse_clauses(node, "include", "expressions", "this")
+    refuse_clauses(node, "include", "expressions", "this", "options")
     parameters = node.args.get("include") or exp.IndexParameters()
     if any(value and name != "using" for name, value in parameters.args.items()):
         raise FeatureNotSupportedError("PRIMARY KEY takes no other options than USING HASH and WITH", position=position_of(node))

@@ -32,7 +32,7 @@ from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.ports import CatalogSnapshot
-from dsdb.sql.rows.client_tables import given_descriptor
+from dsdb.sql.rows.client_tables import given_descriptor, transition_key
 from dsdb.sql.types.sql_type import BOOL, SqlType
 
 
@@ -180,6 +180,8 @@ class QueryState:
         if schema in VIRTUAL_SCHEMAS:
             self.names.check_database(parts)
             return virtual_table(schema, node.name, position=position_of(node))
+        if not schema and given and (transition := given.get(transition_key(node.name))) is not None:
+            return given_descriptor(transition[0], node.name, transition[1])
         if not schema and node.name in given and self.names.find_table(parts) is None:
             return given_descriptor(given[node.name][0], node.name, given[node.name][1])
         found = self.names.relation(parts)

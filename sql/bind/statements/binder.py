@@ -86,6 +86,11 @@ class StatementBinder:
             "version": f"PostgreSQL {session.settings['server_version']} dialect, {session.product}",
         }
 
+    @property
+    def is_replica(self) -> bool:
+        """Whether the session's writes skip foreign keys and ordinary triggers."""
+        return self.session.settings["session_replication_role"] == "replica"
+
     def for_catalog(self, catalog: Catalog) -> "StatementBinder":
         """Return a binder of the same statement for another version of the catalogue."""
         binder = copy(self)

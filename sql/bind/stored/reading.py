@@ -16,6 +16,7 @@ from dsdb.sql.bind.scalars.coerce import IN_UTC
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
 from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
@@ -65,6 +66,17 @@ def policy_condition(table: TableDescriptor, policy: PolicyDescriptor, names: Na
     present = {name: table.column_by_id(column_id).name for column_id, name in policy.columns}
     for column in own_columns(tree):
         if present[column.name] != column.name:
+            column.set("this", exp.Identifier(this=present[column.name], quoted=False))
+    return tree
+
+
+def trigger_condition(table: TableDescriptor, trigger: TriggerDescriptor, names: Names) -> exp.Expr:
+    """Return WHEN of a trigger, with the present names of the table's columns."""
+    assert trigger.condition is not None, trigger.name
+    tree = stored_tree(trigger.condition, Use.TRIGGER, table, names)
+    present = {name: table.column_by_id(column_id).name for column_id, name in trigger.condition_columns}
+    for column in own_columns(tree):
+        if column.table and present.get(column.name, column.name) != column.name:
             column.set("this", exp.Identifier(this=present[column.name], quoted=False))
     return tree
 

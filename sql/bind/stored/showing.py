@@ -22,9 +22,10 @@ from dsdb.sql.bind.stored.expression_printer import Level, Style
 from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, resolve_types, stored_types, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, query_text
-from dsdb.sql.bind.stored.reading import marked_tree, own_columns, policy_condition, stored_tree, view_query
+from dsdb.sql.bind.stored.reading import marked_tree, own_columns, policy_condition, stored_tree, trigger_condition, view_query
 from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.triggers import NEW, OLD, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
@@ -98,6 +99,10 @@ class Display(NamedTuple):
             return None
         return expression_text(self._named(policy_condition(table, policy, self.names, of_new_rows=of_new_rows), table), self.style)
 
+    def trigger_condition(self, table: TableDescriptor, trigger: TriggerDescriptor) -> str:
+        """Show WHEN of a trigger."""
+        return expression_text(self._named(trigger_condition(table, trigger, self.names), table), self.style)
+
     def query(self, view: TableDescriptor) -> str:
         """Show the query of a view."""
         tree = self._named(view_query(view, self.names), None)
@@ -128,6 +133,7 @@ def _column_types(tree: exp.Expr, table: TableDescriptor | None, names: Names) -
     inner = {column.name for query in tree.find_all(exp.Query) for column in query.find_all(exp.Column) if not column.table}
     own = [] if table is None else [column for column in table.columns if column.name not in inner]
     types: dict[tuple[str, ...], SqlType] = {(column.name,): column.type for column in own}
+    types |= {(row, column.name): column.type for row in (OLD, NEW) for column in own if not tables}
     uses = Counter([*(alias.name for alias in tree.find_all(exp.TableAlias)), *(node.name for node in tables if not node.alias)])
     for node in tables:
         reference = reference_of(node)

@@ -50,10 +50,20 @@ _UNNAMED_TYPES = frozenset({TypeName.CHAR, TypeName.BIT, TypeName.RECORD, TypeNa
 """Types that no cast can name without a length, or at all.  Their literals mean the same everywhere."""
 
 
-def resolved(tree: exp.Expr, bind: Bind, names: Names, now: int | None, *, is_query: bool = False, only_enums: bool = False) -> exp.Expr:
+def resolved(
+    tree: exp.Expr,
+    bind: Bind,
+    names: Names,
+    now: int | None,
+    *,
+    is_query: bool = False,
+    only_enums: bool = False,
+    keeps_qualifiers: bool = False,
+) -> exp.Expr:
     """Return a copy of a tree in which literals have types and final values, and names are resolved.  Raises the errors of `bind`.
 
     now: the time for 'now' and 'today'; None leaves these words to each run.  only_enums: leave other literals and all columns alone.
+    keeps_qualifiers: the expression has two rows of its table, OLD and NEW.
     """
     root = exp.Paren(this=tree.copy())
     nodes = list(root.dfs())
@@ -73,7 +83,7 @@ def resolved(tree: exp.Expr, bind: Bind, names: Names, now: int | None, *, is_qu
             [type_] = types
             if not only_enums or (type_.element or type_).labels is not None:
                 _put_type(node, type_, names, now)
-        elif only_enums:
+        elif only_enums or keeps_qualifiers:
             continue
         elif id(node) in own:
             node.replace(exp.Column(this=node.this))

@@ -19,6 +19,7 @@ from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_always, is_default
 from dsdb.sql.bind.writes.bound_write import Action, Check, Numbered, Write
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_writer, check_default
+from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT, SELECT, UPDATE
@@ -42,7 +43,7 @@ class WriteBinder:
     def __init__(self, state: QueryState, binder: TableBinder, node: exp.Expr, table: exp.Expr, verb: str) -> None:
         self.state = state
         self.binder = binder
-        self.relation = WrittenRelation(state, table, verb)
+        self.relation = WrittenRelation(state, table, verb, node.key)
         self.table = self.relation.table
         self.target = Target(self.table, state.database, schema=schema_name(state.catalog, self.table))
         self.writer = bind_writer(self.target, binder)
@@ -135,7 +136,9 @@ class WriteBinder:
 
     def query(self, command: str, source: exp.Expr, actions: Sequence[Action], others: Sequence[str] = (), **more: Any) -> BoundQuery:
         """Return the query over the written rows.  others: the columns that follow the table's; more: further fields of `Write`."""
-        names = tuple(self.relation.source.positions)
+        names, conflict = tuple(self.relation.source.positions), more.get("conflict")
+        performed = [*actions, *([conflict.update] if conflict is not None and conflict.update is not None else [])]
+        positions = [position for action in performed if action.command == UPDATE for position in action.assigned]
         write = Write(
             command=command,
             target=self.target,
@@ -145,6 +148,7 @@ class WriteBinder:
             actions=tuple(actions),
             is_returning=bool(self._node.args.get("returning")),
             is_statement=not isinstance(self._node.parent, exp.CTE),
+            triggers=bind_triggers(self.table, self.binder, {action.command for action in performed}, positions),
             **more,
         )
         alias = exp.TableAlias(columns=[exp.Identifier(this=name, quoted=False) for name in (*names, *others)])

@@ -25,6 +25,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.rewriting import from_items, is_effect
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target
+from dsdb.sql.bind.writes.triggers import BoundTriggers
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE
 from dsdb.sql.errors import SqlError
@@ -103,10 +104,11 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     """Of a bulk INSERT: the rows of its source, as the parser has read them."""
     bulk_binder: TableBinder | None = None
     """Of an INSERT of a query that has no step but those of `WholeRows`: binds these, when the rows turn out to be many."""
+    triggers: BoundTriggers | None = None
 
     @property
     def table(self) -> TableDescriptor:
-        """The table whose rows it changes, also through views."""
+        """The table whose rows it changes, also through views; or the view whose INSTEAD OF triggers take its place."""
         return self.target.table
 
     @property

@@ -23,6 +23,7 @@ from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
 from dsdb.sql.bind.writes.insert import ColumnList
 from dsdb.sql.bind.writes.target_table import TableBinder
+from dsdb.sql.bind.writes.written_relation import merge_into_view
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.errors import DuplicateAliasError, FeatureNotSupportedError, SqlSyntaxError
@@ -49,7 +50,7 @@ def bind_change(state: QueryState, binder: TableBinder, node: exp.Expr, outer: E
     conditions += [more for condition in conditions for more in derive_conditions(condition, item.filterable)]
     action = write.checked(action, is_read=is_read) if command == UPDATE else action
     source, names = _source(write, item, push_down(conditions, item.filterable), lifted)
-    return write.query(command, source, [action], names, may_repeat_rows=bool(others))
+    return write.query(command, source, [action], names, may_repeat_rows=bool(others) and not write.table.is_view)
 
 
 def _joins(first: exp.Expr) -> list[exp.Join]:
@@ -159,8 +160,7 @@ def _merge_join(write: WriteBinder, node: exp.Expr, whens: Sequence[exp.Expr], o
     """Join the table with MERGE's source.  A side keeps its rows without a match if a WHEN is about them."""
     named, using = write.relation.named, node.args["using"]
     if named.is_view:
-        detail = "This operation is not supported for views."
-        raise FeatureNotSupportedError(f'cannot execute MERGE on relation "{named.name}"', detail=detail)
+        raise merge_into_view(named)
     if using.alias_or_name == write.relation.relation.alias and not using.args.get("joins"):
         detail = "The name is used both as MERGE target table and data source."
         raise DuplicateAliasError(f'name "{using.alias_or_name}" specified more than once', detail=detail)

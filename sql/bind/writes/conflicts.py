@@ -14,7 +14,7 @@ from dsdb.sql.bind.writes.bound_write import Conflict
 from dsdb.sql.catalog.policies import SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.texts import Use
-from dsdb.sql.errors import InvalidColumnReferenceError, SqlSyntaxError, UndefinedObjectError
+from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.writer import IndexEntries
 
@@ -25,6 +25,8 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
     """Bind ON CONFLICT.  Raises SqlErrors."""
     refuse_clauses(node, "expressions", "action", "conflict_keys", "constraint", "where", "index_predicate")
     arbiters, relation = _arbiters(write, node), write.relation
+    if any(index.is_deferrable for index in arbiters):
+        raise ObjectNotInStateError("ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
     if node.args["action"].name.upper() == "DO NOTHING":
         return Conflict(arbiters)
     if not node.args.get("conflict_keys") and not node.args.get("constraint"):
@@ -51,7 +53,7 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
 def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
     """Return the unique indexes that a clause names.  Raises UndefinedObjectError, InvalidColumnReferenceError."""
     table, constraint = write.table, node.args.get("constraint")
-    unique = [index for index in (write.writer.primary, *write.writer.secondary) if index.is_unique]
+    unique = [index for index in (write.writer.primary, *write.writer.secondary) if index.is_unique or index.is_deferrable]
     if constraint is not None:
         named = [index for index in unique if index.index.name == constraint.name and (index.is_primary or index.index.is_constraint)]
         if not named:

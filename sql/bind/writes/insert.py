@@ -63,6 +63,8 @@ def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, literals
     write.bind_returning(QueryScope((relation.relation,), relation.relation.columns, None, outer.ctes))
     relation.check_reads(write.used_names())
     conflict = None if clause is None else bind_conflict(write, clause, outer)
+    if write.table.is_view:
+        conflict = None  # DO NOTHING without a target, as the view has no index
     is_read = bool(clause or node.args.get("returning"))
     action = write.checked(source.action, is_read=is_read)
     is_plain = not (is_read or action.new_checks or relation.named.is_view) and isinstance(source.tree, exp.Query)

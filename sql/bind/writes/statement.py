@@ -43,6 +43,8 @@ def plain_write(query: WholeQuery) -> tuple[Write, list[exp.Expr], list[exp.Expr
     if node is None or query.tree.args.get("with_"):
         return None
     write, source = write_of(node), node.this
+    if write.table.is_view:
+        return None
     if write.command == INSERT:
         is_plain = isinstance(source, exp.Values) and not source.alias_column_names
     else:

@@ -15,8 +15,10 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
+from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, refuse_system
@@ -48,6 +50,13 @@ class TableBinder(Protocol):
     catalog: Catalog
     names: Names
     access: Access
+
+    @property
+    def is_replica(self) -> bool:
+        """Whether session_replication_role is `replica`."""
+
+    def bind_condition(self, node: exp.Expr, scope: Scope, clause: str) -> exp.Expr:
+        """Bind an expression of type boolean."""
 
     def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
         """Bind a stored expression of a table.  column: the one that gets its value."""
@@ -111,9 +120,9 @@ def find_relation(parts: Sequence[str], names: Names, verb: str, *, position: in
 
 
 def find_written(parts: Sequence[str], binder: TableBinder, verb: str) -> TableDescriptor:
-    """Do the same as `find_relation`, but refuse views."""
+    """Do the same as `find_relation`, but refuse views, except those with an INSTEAD OF INSERT trigger."""
     table = find_relation(parts, binder.names, verb)
-    if table.is_view:
+    if table.is_view and not replaces_writes(table.triggers, INSERT):
         raise ObjectNotInStateError(f'cannot {verb} view "{table.name}"', hint="Name its table, or use INSERT.")
     return table
 
@@ -137,7 +146,7 @@ def bind_writer(target: Target, binder: TableBinder) -> TableWriter:
     """Return the writer of the table's rows and index entries."""
     kept = [index for index in target.table.indexes if index.state is not IndexState.ABSENT]
     indexes = [bind_index(index, target, binder) for index in kept]
-    return TableWriter(target.table, indexes, references_of(target.table, binder.catalog))
+    return TableWriter(target.table, indexes, references_of(target.table, binder.catalog, is_replica=binder.is_replica))
 
 
 def bind_index(index: IndexDescriptor, target: Target, binder: TableBinder) -> IndexEntries:

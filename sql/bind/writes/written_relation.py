@@ -2,7 +2,8 @@
 
     UPDATE v SET x = 1 WHERE y > 0      v: SELECT a AS x, a + b AS y FROM t WHERE c      ─▶      UPDATE t SET a = 1 WHERE c AND a + b > 0
 
-A column of a view that is a column of its table has that column's engine name.  The others are replaced by their expressions.
+A column of a view that is a column of its table has that column's engine name.  The others are replaced by their expressions.  A view
+with an INSTEAD OF trigger for the command is not looked through: it stands in the place of the table.
 
 Invariants:
 - The user needs the rights on the relation that the statement names.  A view's owner needs them on the relation below it, and the owner's
@@ -15,19 +16,21 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import conjunction, conjuncts_of, type_of
+from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, type_of
 from dsdb.sql.bind.queries.from_clause import base_source, rename_columns
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import guarded
-from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, QueryState, refuse_clauses
-from dsdb.sql.bind.queries.views import as_referenced, enter_view
+from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
 from dsdb.sql.bind.rewriting import column_names, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import view_query
+from dsdb.sql.bind.writes.bound_write import MERGE
 from dsdb.sql.bind.writes.simple_views import why_read_only
 from dsdb.sql.bind.writes.target_table import find_relation
+from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_BARRIER, check_option_of, is_on
 from dsdb.sql.catalog.policies import SELECT
@@ -42,6 +45,7 @@ from dsdb.sql.errors import (
     UndefinedColumnError,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.rows.client_tables import transition_key
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN
 
 
@@ -55,17 +59,19 @@ class _Layer(NamedTuple):
 
 
 class WrittenRelation:
-    """The relation that a statement writes.  verb: for errors about views, as in `insert into`."""
+    """The relation that a statement writes.  verb: for errors about views, as in `insert into`; command: as in `insert`."""
 
     source: BaseSource
     """The table, under the rights that it is written with."""
 
-    def __init__(self, state: QueryState, node: exp.Expr, verb: str) -> None:
+    def __init__(self, state: QueryState, node: exp.Expr, verb: str, command: str) -> None:
         """Raises UndefinedTableError, FeatureNotSupportedError, WrongObjectTypeError, ObjectNotInStateError."""
         if type(node) is not exp.Table or isinstance(node.this, exp.Func | exp.Parameter):
             raise FeatureNotSupportedError("only a table can be written to", position=position_of(node))
         refuse_clauses(node, "this", "db", "catalog", "alias", "only")
-        self._state, self._verb, self._position = state, verb, position_of(node)
+        if not node.db and transition_key(node.name) in state.context.given:
+            raise FeatureNotSupportedError(f'relation "{node.name}" cannot be the target of a modifying statement')
+        self._state, self._verb, self._command, self._position = state, verb, command, position_of(node)
         self._layers: list[_Layer] = []
         """From the table upwards."""
         self.computed: dict[str, exp.Expr] = {}
@@ -80,7 +86,7 @@ class WrittenRelation:
     def _open(self, table: TableDescriptor) -> tuple[RelationColumn, ...]:
         """Add the layers of a table or view, and return its columns."""
         condition = None
-        if table.is_view:
+        if table.is_view and not replaces_writes(table.triggers, self._command):
             columns, condition = self._open_view(table)
         else:
             self.source = base_source(self._state, table)
@@ -92,8 +98,11 @@ class WrittenRelation:
     def _open_view(self, view: TableDescriptor) -> tuple[tuple[RelationColumn, ...], exp.Expr | None]:
         state, query = self._state, view_query(view, self._state.names).unnest()
         reason = why_read_only(query, state.catalog)
+        if reason is not None and self._command == MERGE:
+            raise merge_into_view(view)
         if reason is not None:
-            raise ObjectNotInStateError(f'cannot {self._verb} view "{view.name}"', detail=reason, position=self._position)
+            hint = f"To enable writing, provide an INSTEAD OF {self._command.upper()} trigger."
+            raise ObjectNotInStateError(f'cannot {self._verb} view "{view.name}"', detail=reason, hint=hint, position=self._position)
         node = query.args["from_"].this
         reference = reference_of(node)
         assert reference is not None, "the view is simple"
@@ -121,9 +130,27 @@ class WrittenRelation:
 
     def item(self) -> FromItem:
         """Return the relation as the first item of a FROM, and note that the statement reads its table."""
+        if self.table.is_view:
+            return self._view_item()
         self._state.sources.append(self.source)
         tree = exp.Table(this=exp.to_identifier(self.source.input_name))
         return FromItem(tree=tree, joins=[], relations=(self.relation,), visible=self.relation.columns, filterable=(self.source,))
+
+    def _view_item(self) -> FromItem:
+        """Return the rows of a view with INSTEAD OF triggers, under the engine names that the write has for them."""
+        state = self._state
+        outside, state.row_access = state.row_access, self.source.access
+        bound = bind_view(state, self.table)
+        state.row_access = outside
+        inner = dict(zip(self.source.positions, bound.columns))
+        outputs = [as_output(column(each.engine_name, each.type, nullable=True, ordinal=0), name) for name, each in inner.items()]
+        rows = exp.Select(expressions=outputs, from_=exp.From(this=bound.tree.subquery(state.query_name(), copy=False)))
+        filterable = [
+            PassedSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions})
+            for table in bound.filterable
+        ]
+        tree = rows.subquery(state.query_name(), copy=False)
+        return FromItem(tree=tree, joins=[], relations=(self.relation,), visible=self.relation.columns, filterable=tuple(filterable))
 
     # ---- Columns ----
 
@@ -181,6 +208,8 @@ class WrittenRelation:
 
     def restrict(self, commands: Sequence[str]) -> list[exp.Expr]:
         """Hide the rows that the policies for some commands, or security barriers, hide.  Return the conditions of the other views."""
+        if self.table.is_view:
+            return [part.copy() for layer in self._layers for part in conjuncts_of(layer.condition)]
         policy, conditions = self._state.row_policy(self.source, commands), list[exp.Expr]()
         for layer in self._layers:
             conditions += [part.copy() for part in conjuncts_of(layer.condition)]
@@ -203,3 +232,8 @@ class WrittenRelation:
             if condition is not None and (is_cascaded or option is not None):
                 found.append((view, condition.copy()))
         return found[::-1]
+
+
+def merge_into_view(view: TableDescriptor) -> FeatureNotSupportedError:
+    """Return the error for MERGE into a view."""
+    return FeatureNotSupportedError(f'cannot execute MERGE on relation "{view.name}"', detail="This operation is not supported for views.")

@@ -17,6 +17,9 @@ OLD, NEW = "old", "new"
 """The names of the two rows in a condition."""
 SUPPRESS_REDUNDANT_UPDATES = "suppress_redundant_updates_trigger"
 """The only built-in trigger function."""
+SUPPRESS_REDUNDANT_UPDATES_OID = 1_291
+TRIGGERS_MAX = 128
+"""Triggers of one table."""
 
 
 class Firing(enum.StrEnum):
@@ -31,6 +34,10 @@ class Firing(enum.StrEnum):
     def holds(self, *, is_replica: bool) -> bool:
         """Tell whether the trigger fires in a session."""
         return self is Firing.ALWAYS or self is (Firing.REPLICA if is_replica else Firing.ORIGIN)
+
+
+FIRING_WORDS = {Firing.ORIGIN: "ENABLE", Firing.REPLICA: "ENABLE REPLICA", Firing.ALWAYS: "ENABLE ALWAYS", Firing.DISABLED: "DISABLE"}
+"""What ALTER TABLE says before TRIGGER."""
 
 
 class TriggerDescriptor(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,3 +77,8 @@ def fire_alike(some: Sequence[TriggerDescriptor], others: Sequence[TriggerDescri
     if len(some) != len(others):
         return False
     return all(msgspec.structs.replace(one, comment=other.comment) == other for one, other in zip(some, others))
+
+
+def replaces_writes(triggers: Sequence[TriggerDescriptor], command: str) -> bool:
+    """Tell whether a view has an INSTEAD OF trigger for a command.  Then no write passes through it, even if the trigger does not fire."""
+    return any(trigger.timing == INSTEAD_OF and command in trigger.commands for trigger in triggers)

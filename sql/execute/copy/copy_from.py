@@ -14,7 +14,7 @@ import pyarrow as pa
 
 from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_writer, check_default, check_write, find_written
+from dsdb.sql.bind.writes.target_table import Target, check_default, check_write, find_written
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import (
@@ -26,7 +26,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.client_inputs import InputStream
 from dsdb.sql.execute.copy.import_parts import PartJob, begin_part, end_part, run_job
 from dsdb.sql.execute.copy.ingest import open_ingest
-from dsdb.sql.execute.copy.row_policy import RowPolicy
+from dsdb.sql.execute.copy.triggered_rows import CopyTarget
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
@@ -58,9 +58,8 @@ class CopyPlan:
             if position not in positions:
                 check_default(binder, column)
         types = [given for _, given in stream.columns]
-        allows = RowPolicy(self._target.table, binder).allows if binder.access.is_filtered(self._target.table) else None
-        self._whole = WholeRows(self._target, positions, types, binder, binder.sequence, is_exact=True, allows=allows)
-        self._writer = bind_writer(self._target, binder)
+        self._into = CopyTarget(self._target, binder)
+        self._whole = WholeRows(self._target, positions, types, binder, binder.sequence, is_exact=True, allows=self._into.allows)
         self._part_of, self._after = statement.part_of, statement.after
 
     def explain(self) -> list[str]:
@@ -85,15 +84,15 @@ class CopyPlan:
 
     async def _copy(self, stream: InputStream, execution: Execution, job: ImportJob) -> Result:
         await execution.check_and_release_catalog()
-        writer, whole_import = self._writer, None
+        opened, whole_import = self._into.open(execution), None
         if self._part_of is not None:
             whole_import = await begin_part(execution.txn, self._target.table, self._part_of, self._after)
-            writer = TableWriter(staged_table(self._target.table, self._part_of))
-        row = self._after + 1
+            opened = open_ingest(TableWriter(staged_table(self._target.table, self._part_of)), execution)
+        row, complete = self._after + 1, self._whole.proposed if self._into.checks_rows and whole_import is None else self._whole.of
         batches: AsyncIterator[pa.RecordBatch] = stream.batches()
-        async with aclosing(batches), open_ingest(writer, execution) as ingest:  # type: ignore[type-var]
+        async with aclosing(batches), opened as ingest:  # type: ignore[type-var]
             async for batch in batches:
-                whole = await self._whole.of(batch, row, execution)
+                whole = await complete(batch, row, execution)
                 if whole_import is not None:
                     whole = whole.append_column(NUMBER, pa.array(range(row, row + whole.num_rows), pa.int64()))
                 await ingest.write(whole)

@@ -16,12 +16,12 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import Target, bind_writer, find_written
+from dsdb.sql.bind.writes.target_table import Target, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.cluster_ports import ImportEnd, ImportJob
 from dsdb.sql.errors import ObjectNotInStateError, ProgramLimitError, QueryCanceledError, SqlError, UndefinedObjectError
-from dsdb.sql.execute.copy.ingest import open_ingest
+from dsdb.sql.execute.copy.triggered_rows import CopyTarget
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.transfer.import_statement import ImportStatement, ImportVerb
@@ -107,7 +107,7 @@ class ImportPlan:
         self._statement = statement
         self._table = find_written(statement.table, binder, "copy to")
         binder.access.check(self._table, Right.INSERT, [column.column_id for column in self._table.columns])
-        self._writer = bind_writer(Target(self._table, binder.database.name), binder)
+        self._into = CopyTarget(Target(self._table, binder.database.name), binder)
         self._database = binder.database.name
 
     async def run(self, execution: Execution) -> Result:
@@ -150,15 +150,16 @@ class ImportPlan:
     async def _finish(self, execution: Execution, found: StagedImport, job: ImportJob) -> Result:
         """Copy all staged rows into the table."""
         await execution.check_and_release_catalog()
-        rows = self._rows(execution, found)
-        async with aclosing(rows), open_ingest(self._writer, execution) as ingest:  # type: ignore[type-var]
+        rows, staged = self._rows(execution, found), 0
+        async with aclosing(rows), self._into.open(execution) as ingest:  # type: ignore[type-var]
             async for batch in rows:
                 await ingest.write(batch)
                 job.note(batch.num_rows)
+                staged += batch.num_rows
             count = await ingest.finish()
-        if count != found.rows:
+        if staged != found.rows:
             # Another part was written after this transaction's read timestamp.
-            raise TransactionRetryError(f"import {found.job_id} has {counted(found.rows, 'row')}, but a count found {count}")
+            raise TransactionRetryError(f"import {found.job_id} has {counted(found.rows, 'row')}, but a count found {staged}")
         put_import(execution.txn, msgspec.structs.replace(found, is_done=True, touched=await execution.txn.read_timestamp()))
         discard_rows(execution.txn, found)
         execution.note_changed(self._table, count)

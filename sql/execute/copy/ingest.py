@@ -34,6 +34,7 @@ from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.memory_budget import FREE_BYTES, Holding
 from dsdb.sql.ports import BlockWriter, PortError
+from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 from dsdb.storage.encoding.row_arrow import array_to_datums
@@ -192,12 +193,23 @@ class IndexedIngest:
         """Write rows with their entries."""
         await self._rows.write(rows)
         for index, ingest in self._entries:
-            await ingest.write(await index.batch(rows))
+            await ingest.write(entries := await index.batch(rows))
+            if index.is_deferrable:
+                await self._note_deferrable(index.rows, entries)
             await trio.lowlevel.checkpoint()
         if self._references is not None and self._referring:
             chosen = rows.take(_first_of_each([rows.column(position) for position in self._referring]))
             datums = [array_to_datums(layout_column(0, column.type), array) for column, array in zip(self._columns, chosen.columns)]
             self._references.note_inserted(list(zip(*datums)), self._execution.changed_keys)
+
+    async def _note_deferrable(self, index: TableRows, entries: pa.RecordBatch) -> None:
+        changed = self._execution.changed_keys
+        for begin in range(0, entries.num_rows, SLICE_ROWS_MAX):
+            if changed.unique.get(index, ()) is None:
+                return
+            columns = zip(index.layout.columns, entries.slice(begin, SLICE_ROWS_MAX).columns)
+            changed.note_unique(index, filter(None, map(index.span_of_equals, zip(*[array_to_datums(*each) for each in columns]))))
+            await trio.lowlevel.checkpoint()
 
     async def finish(self) -> int:
         """Write all remaining rows and entries."""

@@ -23,6 +23,7 @@ from dsdb.sql.execute.ddl.index_correction import correct_index
 from dsdb.sql.execute.ddl.index_fill import load_index
 from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.dml.foreign_keys import check_parents
+from dsdb.sql.execute.dml.unique_keys import duplicate_entry, duplicates_in
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.services import Services
 from dsdb.sql.ports import LockStrength, Transaction
@@ -64,6 +65,7 @@ class TableWork:
             case WorkKind.VALIDATE_INDEX:
                 if not self._parts.is_block:  # there, filling has compared all rows
                     await self._correct_index(int(work.object))
+                await self._validate_deferrable(int(work.object))
             case WorkKind.VALIDATE_CHECK:
                 await self._validate_check(str(work.object))
             case WorkKind.VALIDATE_FOREIGN_KEY:
@@ -81,7 +83,7 @@ class TableWork:
                 return
         elif await self._services.begin().scan(entries.rows.span, limit=1):
             # It was loaded.  Validation follows at once, and corrects it too, unless it must first be enforced.
-            if index.unique:
+            if index.refuses_duplicates:
                 await self._correct_index(index_id)
             return
 
@@ -101,6 +103,20 @@ class TableWork:
 
     async def _correct_index(self, index_id: int) -> None:
         await correct_index(self._target, index_id, self._binder, self._services, self._parts)
+
+    async def _validate_deferrable(self, index_id: int) -> None:
+        """Look for duplicates in the complete index of a DEFERRABLE constraint, which has taken them without an error."""
+        index = self._table.index(index_id)
+        if index is None or not index.is_deferrable:
+            return
+        entries = bind_index(index, self._target, self._binder)
+
+        async def validate(txn: Transaction, rows: Sequence[Row]) -> None:
+            for part in slices(rows, len(self._table.columns)):
+                if found := await duplicates_in(entries.rows, entries.spans_of_equals(part), txn):
+                    raise error_of_old_row(duplicate_entry(entries.rows, found[0]))
+
+        await self._each_part(validate)
 
     async def _fill_column(self, column_id: int) -> None:
         """Compute the values of a new column in rows that were stored before it."""

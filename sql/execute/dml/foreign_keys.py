@@ -16,7 +16,7 @@ Invariants:
   removed one.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 
 import pyarrow as pa
@@ -25,19 +25,23 @@ import pyarrow.compute as pc
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
 from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
+from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, TableDescriptor
+from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.execute.dml.row_writes import RowWrites
 from dsdb.sql.execute.dml.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.locks.lock_rows import table_lock
 from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
-from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
+from dsdb.sql.execute.triggers.firing import compile_triggers
+from dsdb.sql.execute.triggers.queue import Constraint, StatementQueue
 from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import DeadlineExceededError, LeafStage, LockStrength, StatementRetryError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.slices import pause, slices
-from dsdb.sql.table.references import Reference, RemovedKey, TableLookup
+from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, TableLookup
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
 from dsdb.sql.types.sql_type import TypeName
@@ -57,21 +61,20 @@ _EXACT_KINDS = frozenset({Kind.INT, Kind.TEXT, Kind.BYTES, Kind.UUID, Kind.DATE,
 """Kinds whose equal values have one form, so that Arrow can compare them."""
 
 
-async def enforce_foreign_keys(execution: Execution) -> None:
-    """Run the actions that a statement's changes ask for, and check its foreign keys.
+async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, execution: Execution) -> None:
+    """Run the actions that a statement's changes ask for, and check its foreign keys, or add them to the deferred ones.
 
     Raises ForeignKeyViolationError, and the errors of statements on the children.
     """
     added: dict[tuple[Reference, bytes], Row] = {}
-    transaction = execution.session.transaction
-    if execution.changed_keys.has_unknown_children:
+    changed = queue.keys
+    if changed.has_unknown_children:
         await _check_catalog(execution)
-    while execution.unchecked_keys:
-        changed, execution.unchecked_keys = execution.unchecked_keys, None
-        for (reference, key), row in changed.added.items():
-            is_deferred = transaction is not None and transaction.defers(reference.foreign_key)
-            (transaction.deferred_keys.added if transaction is not None and is_deferred else added)[reference, key] = row
-        for reference, removed in changed.removed.items():
+    while changed:
+        new, lost, changed.added, changed.removed = changed.added, changed.removed, {}, {}
+        for (reference, key), row in new.items():
+            (deferred.added if execution.defers(reference.foreign_key) else added)[reference, key] = row
+        for reference, removed in lost.items():
             for action, keys in _by_action(reference, removed).items():
                 if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
                     await _Action(reference, action, execution).run(keys)
@@ -79,30 +82,29 @@ async def enforce_foreign_keys(execution: Execution) -> None:
                     await _check_unreferenced(reference, keys, execution)
                 elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
                     # The default may be the removed key itself.
-                    if transaction is not None and transaction.defers(reference.foreign_key):
-                        transaction.deferred_keys.removed.setdefault(reference, {}).update(keys)
+                    if execution.defers(reference.foreign_key):
+                        deferred.removed.setdefault(reference, {}).update(keys)
                     else:
                         await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
     await _check_present(added, execution)
 
 
-async def check_deferred_keys(transaction: OpenTransaction, execution: Execution) -> None:
-    """Check the deferred foreign keys that are no longer deferred.  Raises ForeignKeyViolationError.
+async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits: Callable[[Constraint], bool]) -> None:
+    """Check the deferred foreign keys, except those that go on waiting.  Raises ForeignKeyViolationError.
 
     They stay noted for COMMIT, because a rollback to a savepoint may remove what satisfies them now.
     """
-    changed = transaction.deferred_keys
     added: dict[tuple[Reference, bytes], Row] = {}
     altered: dict[tuple[int, str], None] = {}
     for (reference, key), row in changed.added.items():
-        if transaction.defers(reference.foreign_key):
+        if waits(reference.foreign_key):
             continue
         if _is_present(reference, execution):
             added[reference, key] = row
         else:
             altered[reference.child.table_id, reference.foreign_key.name] = None
     for reference, removed in changed.removed.items():
-        if transaction.defers(reference.foreign_key):
+        if waits(reference.foreign_key):
             continue
         if _is_present(reference, execution):
             await _check_unreferenced(reference, await _absent(reference, removed, execution), execution)
@@ -225,6 +227,7 @@ class _Action:
         self._reference = reference
         self._action = action
         self._execution = execution
+        self._binder = binder
         target = Target(reference.child, binder.database.name)
         self._writer = bind_writer(target, binder)
         self._rules = RowRules(target, binder)
@@ -238,19 +241,21 @@ class _Action:
     async def run(self, keys: Mapping[bytes, RemovedKey]) -> None:
         """Change the rows that refer to removed keys."""
         reference, execution = self._reference, self._execution
-        deletes = self._action is ForeignKeyAction.CASCADE and any(removed.new is None for removed in keys.values())
-        rows = await _referencing(reference, _values(reference, keys), execution, strength=execution.write_strength(deletes=deletes))
-        execution.note_changed(reference.child, len(rows))
+        is_cascade, positions = self._action is ForeignKeyAction.CASCADE, reference.child_positions
+        commands = {DELETE if is_cascade and removed.new is None else UPDATE for removed in keys.values()}
+        triggers = compile_triggers(bind_triggers(reference.child, self._binder, commands, positions))
+        if triggers is not None:
+            await triggers.begin(execution)
+        strength = execution.write_strength(deletes=DELETE in commands)
+        rows = await _referencing(reference, _values(reference, keys), execution, strength=strength)
         execution.session.locks.of_transaction[table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
-        if self._action is ForeignKeyAction.CASCADE:
-            await self._writer.delete([row for row in rows if self._parent_of(row, keys).new is None], execution)
-            rows = [row for row in rows if self._parent_of(row, keys).new is not None]
-        changes: list[tuple[Row, Row]] = []
+        writes = RowWrites(self._writer, triggers, execution, execution, self._rules.with_generated(positions))
         for part in slices(rows, len(reference.child.columns)):
-            changes += [(row, self._changed(row, self._parent_of(row, keys).new)) for row in part]
+            for row in part:
+                parent = self._parent_of(row, keys).new
+                await writes.change(row, None if is_cascade and parent is None else self._changed(row, parent), self._rules.completed)
             await pause(part)
-        if changes:
-            await self._writer.update(changes, self._rules.with_generated(reference.child_positions), execution)
+        await writes.finish()
 
     def _parent_of(self, row: Row, keys: Mapping[bytes, RemovedKey]) -> RemovedKey:
         key = self._reference.key_in_child(row)
@@ -268,7 +273,7 @@ class _Action:
                 changed[position] = None if value is None else self._casts[position](value)
             else:
                 changed[position] = None if default is None else default((), self._execution.parameters)
-        return self._rules.completed(changed, self._execution.parameters)
+        return tuple(changed)
 
 
 # ---- Finding the rows that refer to keys ----

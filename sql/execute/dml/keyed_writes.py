@@ -3,8 +3,8 @@
 They do what `mutate` does in the same order, without a tree of operators.  A positive test allows them (`keyed_write`): the write has
 one action and no step but these, and none of its scalars must wait.
 
-    INSERT            assign ▸ sequences ▸ generated columns, NOT NULL, CHECK ▸ write ▸ RETURNING
-    UPDATE, DELETE    lock and get the rows ▸ conditions ▸ assign ▸ generated columns, NOT NULL, CHECK ▸ write ▸ RETURNING
+    INSERT            assign ▸ sequences ▸ BEFORE triggers ▸ generated columns, NOT NULL, CHECK ▸ write ▸ queue ▸ RETURNING
+    UPDATE, DELETE    lock and get the rows ▸ conditions ▸ assign ▸ the same steps
 
 Not here: many runs of such a statement at once (`point_runs`).
 """
@@ -19,10 +19,13 @@ from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.bind.scalars.inlining import column, constant, row_maker
 from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.bind.writes.statement import plain_write
+from dsdb.sql.catalog.code.triggers import BEFORE
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.execute.dml.new_rows import NumberedColumn
+from dsdb.sql.execute.dml.row_writes import RowWrites
 from dsdb.sql.execute.operators.expressions import positions_of
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.triggers.firing import compile_triggers
 from dsdb.sql.plan.spans import KeyAccess, key_access
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.slices import pause, slices
@@ -36,6 +39,7 @@ class _KeyedWrite:
     def __init__(self, write: Write, scalars: Sequence[exp.Expr], outputs: Sequence[exp.Expr]) -> None:
         action, positions = write.actions[0], positions_of(write.names)
         self.write = write
+        self.triggers = compile_triggers(write.triggers)
         assigned = {position: compile_scalar(scalars[number], positions) for position, number in zip(action.positions, action.values)}
         others = (lambda _: constant(None)) if write.command == INSERT else column
         self._new_row = row_maker([assigned.get(at) or others(at) for at in range(len(write.names))])
@@ -57,10 +61,20 @@ class RowInsert(_KeyedWrite):
         for numbered in self._numbered:
             row = filled = list(row)
             await numbered.fill((filled,), 0, execution)
-        rows = (write.rules.completed(row, parameters),)
-        await write.writer.insert(rows, execution, set())
-        execution.note_changed(write.target.table, 1)
-        return 1, [] if self._returned is None else [self._returned(rows[0], parameters)]
+        triggers = self.triggers
+        if triggers is not None and triggers.before_row:
+            kept = await triggers.before(INSERT, None, tuple(row), execution)
+            rows = () if kept is None else (write.rules.completed(kept, parameters),)
+        else:
+            rows = (write.rules.completed(row, parameters),)
+        # An AFTER trigger must not fire for a duplicate that only the commit would find.
+        has_after = triggers is not None and triggers.has_after
+        await write.writer.insert(rows, execution, set(), reads_first=has_after)
+        execution.note_changed(write.target.table, len(rows))
+        if triggers is not None and has_after:
+            await triggers.after(INSERT, (), rows, execution)
+            await triggers.end(execution)
+        return len(rows), [] if self._returned is None or not rows else [self._returned(rows[0], parameters)]
 
 
 class KeyedChange(_KeyedWrite):
@@ -76,8 +90,9 @@ class KeyedChange(_KeyedWrite):
         self.deletes = write.deletes
         table = write.table
         is_parent = bool(table.referenced_by) or any(key.parent_id == table.table_id for key in table.foreign_keys)
-        self.is_independent = not (is_parent if write.command == DELETE else write.writer.moves_keys(self._positions))
-        """Whether a run concerns only its own rows: it changes no unique key, and removes no key that a foreign key may refer to."""
+        moves_keys = write.writer.moves_keys(self._positions) or any(index.reads(self._positions) for index in write.writer.deferrable)
+        self.is_independent = self.triggers is None and not (is_parent if write.command == DELETE else moves_keys)
+        """Whether a run concerns only its own rows: it has no trigger, changes no unique key, and removes none that may be referred to."""
 
     def changed(self, old: Row, parameters: Sequence[Datum]) -> Row | None:
         """Return the new version of a row; None if it is deleted.  Raises SqlErrors."""
@@ -97,6 +112,8 @@ class KeyedChange(_KeyedWrite):
             await execution.lock_ahead(self.keys, deletes=self.deletes)
         parameters, target = execution.parameters, self.write.target
         stored = await execution.get_for_update(self.keys(parameters), deletes=self.deletes)
+        if self.triggers is not None:
+            return await self._run_triggers(stored, execution)
         changes: list[tuple[Row, Row | None]] = []
         for part in slices(stored, len(self.write.names)):
             for row in map(target.rows.decode, filter(None, part)):
@@ -107,6 +124,19 @@ class KeyedChange(_KeyedWrite):
         execution.note_changed(target.table, len(changes))
         return len(changes), [] if self._returned is None else [self._returned(new or old, parameters) for old, new in changes]
 
+    async def _run_triggers(self, stored: Sequence[bytes | None], execution: Execution) -> tuple[int, list[Row]]:
+        write, parameters, made = self.write, execution.parameters, list[Row]()
+        writes = RowWrites(write.writer, self.triggers, execution, execution, self._positions)
+        for part in slices(stored, len(write.names)):
+            for old in map(write.target.rows.decode, filter(None, part)):
+                if all(holds(old, parameters) is True for holds in self.filters):
+                    row = await writes.change(old, None if self.deletes else self._new_row(old, parameters), write.rules.completed)
+                    if row is not None and self._returned is not None:
+                        made.append(self._returned(row, parameters))
+            await pause(part)
+        await writes.finish()
+        return writes.count, made
+
 
 def keyed_write(query: WholeQuery) -> RowInsert | KeyedChange | None:
     """Return the quicker way of a bound statement, if it has one."""
@@ -116,6 +146,10 @@ def keyed_write(query: WholeQuery) -> RowInsert | KeyedChange | None:
     write, scalars, outputs = plain
     action = write.actions[0]
     if write.conflict is not None or action.new_checks or action.view_checks or not all(map(is_immediate, [*scalars, *outputs])):
+        return None
+    if write.triggers is not None and any(
+        each.descriptor.timing == BEFORE and not each.descriptor.is_row for each in write.triggers.triggers
+    ):
         return None
     if write.command == INSERT:
         return RowInsert(write, scalars, outputs)

@@ -1,15 +1,16 @@
 """The operator that performs every INSERT, UPDATE, DELETE and MERGE.
 
-    source ─▶ choose each row's action ─▶ compute and check new rows ─▶ write rows and indexes │ ON CONFLICT ─▶ give them to RETURNING
-    (`source_rows`)                       (`new_rows`)                  (`TableWriter`)         (`on_conflict`)
+    source ─▶ choose each row's action ─▶ assign ▸ BEFORE triggers ▸ check ─▶ write rows and indexes │ ON CONFLICT ─▶ give them to RETURNING
+    (`source_rows`)                       (`new_rows`, `row_writes`)          (`TableWriter`)         (`on_conflict`)
 
-The writer notes changed keys, and the statement checks its foreign keys at its end (`foreign_keys`).  Many rows of a query are inserted
-as Arrow columns, by the same way as COPY, if the write has no step that this way lacks (`Write.bulk_binder`).
+Foreign keys and AFTER triggers wait in the statement's queue until its end (`statement_end`).  Many rows of a query are inserted as Arrow
+columns, by the same way as COPY, if the write has no step that this way lacks (`Write.bulk_binder`, and no trigger that needs rows).
 
 Invariants:
 - A write reads all rows of its source before it writes the first, and writes all whatever its consumer wants.
 - A statement changes no row twice.  UPDATE and DELETE skip a row that comes again, also from another part of WITH; MERGE raises 21000.
-- New unique keys are checked against the rows that remain, so a write that changes such keys writes all its rows together.
+- New unique keys are checked against the rows that remain, so a write that changes such keys writes all its rows together, unless
+  a trigger's statements must see them earlier.
 """
 
 from collections.abc import Sequence
@@ -17,18 +18,20 @@ from contextlib import aclosing
 
 import pyarrow as pa
 
-from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING
+from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.copy.ingest import write_many
 from dsdb.sql.execute.dml.new_rows import CompiledAction
 from dsdb.sql.execute.dml.on_conflict import OnConflict
+from dsdb.sql.execute.dml.row_writes import RowWrites
 from dsdb.sql.execute.dml.source_rows import SourceRows
 from dsdb.sql.execute.dml.statement_writes import StatementWrites, writes_of
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run, give
 from dsdb.sql.execute.query.engine_runs import row_parts
+from dsdb.sql.execute.triggers.firing import compile_triggers
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Mutate
 from dsdb.sql.slices import pause, slices
@@ -37,22 +40,23 @@ from dsdb.sql.types.sql_type import stored_type
 
 ROWS_ONE_BY_ONE_MAX = 2_048
 """More rows of a query are inserted as Arrow columns."""
+TRIGGER_COST = 50
+"""Work of one row's triggers, for `Meter`."""
 
 
 class _Changes:
-    """The changes of one run of a write that are computed but not yet written."""
+    """The state of one run of a write."""
 
-    def __init__(self, statement: StatementWrites) -> None:
-        self.statement = statement
-        self.inserted: list[Row] = []
-        self.updated: list[tuple[Row, Row]] = []
-        self.deleted: list[Row] = []
+    def __init__(self, statement: StatementWrites, rows: RowWrites) -> None:
+        self.statement, self.rows = statement, rows
+        self.proposed: list[Row] = []
+        """Rows that ON CONFLICT has yet to decide on."""
         self.returned: HeldRows[Row] = HeldRows("the written rows need")
         self.held: HeldRows[Row] = HeldRows("the rows to change need")
         """Of a write that stores all its changes together: the rows of its source."""
-        self.added_keys: set[bytes] = set()
-        """Unique keys of the rows that it has inserted."""
-        self.source_rows = self.written_rows = 0
+        self.new_keys: list[bytes] = []
+        """Of a write with siblings: the primary keys of the rows that it is about to store."""
+        self.source_rows = 0
 
 
 def compile_mutate(mutate: Mutate, compile_: Compile) -> Producer:
@@ -67,24 +71,34 @@ class _Mutation:
         self._actions = [CompiledAction(action, write, mutate.scalars, mutate.source.columns, compile_) for action in write.actions]
         self._conflict = None if write.conflict is None else OnConflict(mutate, self._actions[0], compile_)
         updates = [action for action in write.actions if action.command == UPDATE]
-        self._positions = write.rules.with_generated([position for action in updates for position in action.assigned])
+        self._is_at_once = bool(updates) and write.writer.moves_keys(write.rules.with_generated(_assigned(updates)))
+        of_conflict = [] if write.conflict is None or write.conflict.update is None else [write.conflict.update]
+        self._positions = write.rules.with_generated(_assigned([*updates, *of_conflict]))
         """Positions of the columns that updates may change."""
-        self._is_at_once = bool(updates) and write.writer.moves_keys(self._positions)
+        self._triggers = triggers = compile_triggers(write.triggers)
+        self._is_row_by_row = triggers is not None and bool(triggers.before_row or (triggers.queues_rows and write.command == MERGE))
+        """Whether each row takes all steps before the next, because triggers show the order."""
         self._width = len(write.names)
         self._has_siblings = mutate.has_siblings
-        self._is_bulk = write.bulk_binder is not None and write.is_statement and not mutate.has_siblings
+        is_alone = write.is_statement and not mutate.has_siblings
+        self._is_bulk = write.bulk_binder is not None and is_alone and (triggers is None or not triggers.needs_rows)
         """Whether many rows may be inserted as Arrow columns, unless a `Snapshot` hides the newest rows."""
 
     async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
         """Perform the write, and give the written rows if it has RETURNING."""
-        write, execution, changes = self._write, run.execution, _Changes(writes_of(run))
+        write, execution, statement = self._write, run.execution, writes_of(run)
+        reads_first = self._has_siblings or write.command == MERGE or self._conflict is not None
+        rows = RowWrites(write.writer, self._triggers, statement, execution, self._positions, reads_first=reads_first)
+        changes = _Changes(statement, rows)
+        if self._triggers is not None:
+            await self._triggers.begin(execution)
         if self._conflict is not None and execution.next_parameters:
             await self._conflict.lock_ahead(execution)
         found = await self._source.read(run)
         if not isinstance(found, pa.Table):
             await self._compute(found, changes, run)
         elif len(found) > ROWS_ONE_BY_ONE_MAX and self._is_bulk and execution.txn is changes.statement.txn:
-            changes.written_rows = await self._insert_many(found, run)
+            rows.count = await self._insert_many(found, run)
         else:
             parts, found = row_parts(found, self._source.columns), ()
             async with aclosing(parts):
@@ -93,41 +107,64 @@ class _Mutation:
                     if not self._is_at_once:
                         await self._store(changes, run)
         await self._store(changes, run)
-        execution.note_changed(write.table, changes.written_rows)
+        await rows.finish()
         if write.is_statement:
-            changes.statement.row_count = changes.written_rows
+            statement.row_count = rows.count
         return await give(changes.returned, run, consume, wanted) if changes.returned else wanted
 
     async def _compute(self, rows: Sequence[Row], changes: _Changes, run: Run) -> None:
         """Add the changes for some rows of the source."""
         for part in slices(rows, self._width) if rows else ():
-            left = part
             if self._is_at_once:
                 changes.held.take(part)
-            for action in self._actions:
-                taken, left = await action.split(left, run)
-                if taken and action.action.command != NOTHING:
-                    await self._act(action, taken, changes, run)
-            changes.source_rows += len(part)
-            await pause(part)
+            if not self._is_row_by_row:
+                await self._choose(part, changes, run)
+                await pause(part)
+                continue
+            for row in part:
+                await self._choose((row,), changes, run)
+                if changes.proposed:
+                    await self._store(changes, run)
+                if run.meter.spend(TRIGGER_COST):
+                    await run.pause()
+
+    async def _choose(self, rows: Sequence[Row], changes: _Changes, run: Run) -> None:
+        left = rows
+        for action in self._actions:
+            taken, left = await action.split(left, run)
+            if taken and action.action.command != NOTHING:
+                await self._act(action, taken, changes, run)
+        changes.source_rows += len(rows)
 
     async def _act(self, action: CompiledAction, rows: Sequence[Row], changes: _Changes, run: Run) -> None:
         write, command, width = self._write, action.action.command, self._width
-        if command != INSERT and (write.may_repeat_rows or self._has_siblings):
-            rows = self._untouched(rows, changes.statement.touched)
+        is_noted = command != INSERT and (write.may_repeat_rows or self._has_siblings) and not write.table.is_view
+        if is_noted and not (rows := self._untouched(rows, changes.statement.touched)):
+            return
         if action.action.old_checks:
             await action.check_old(rows, run)
-        if command == DELETE:
-            made: Sequence[Row] = [row[:width] for row in rows]
-            changes.deleted += made
-        else:
-            made = await action.new_rows(rows, run, changes.source_rows)
-            if command == INSERT:
-                changes.inserted += made
-            else:
-                changes.updated += zip([row[:width] for row in rows], made)
-        if write.is_returning and self._conflict is None:
-            changes.returned.take(made if write.command == INSERT else [new + row[width:] for new, row in zip(made, rows)])
+        olds = () if command == INSERT else [row[:width] for row in rows]
+        news = () if command == DELETE else await action.proposed(rows, run, changes.source_rows)
+        if self._is_row_by_row:
+            kept = await changes.rows.before(command, olds[0] if olds else None, news[0] if news else None)
+            if kept is None:
+                if is_noted:
+                    changes.statement.touched.discard(write.target.rows.key(olds[0]))
+                return
+            news = news and (kept,)
+        if news:
+            news = await action.completed(news, run)
+        if self._conflict is not None:
+            changes.proposed += news
+            return
+        await changes.rows.add(command, olds, news)
+        self._note_written(news, changes)
+        if write.is_returning:
+            changes.returned.take(news if write.command == INSERT else [made + row[width:] for made, row in zip(news or olds, rows)])
+
+    def _note_written(self, news: Sequence[Row], changes: _Changes) -> None:
+        if self._has_siblings and not self._write.table.is_view:
+            changes.new_keys += map(self._write.target.rows.key, news)
 
     def _untouched(self, rows: Sequence[Row], touched: set[bytes]) -> list[Row]:
         """Return the rows that the statement has not changed yet, and note them.  Raises CardinalityViolationError."""
@@ -143,25 +180,18 @@ class _Mutation:
         return found
 
     async def _store(self, changes: _Changes, run: Run) -> None:
-        """Write the computed changes: first those that free keys, then those that take them."""
-        write, statement = self._write, changes.statement
-        deleted, updated, inserted = changes.deleted, changes.updated, changes.inserted
-        changes.deleted, changes.updated, changes.inserted = [], [], []
-        if deleted:
-            await write.writer.delete(deleted, statement)
-        if updated:
-            await write.writer.update(updated, self._positions, statement)
-        if inserted and self._conflict is not None:
-            inserted = await self._conflict.write(inserted, statement, run)
-            if write.is_returning:
-                changes.returned.take(inserted)
-        elif inserted:
-            # The commit can check that keys are new only if the statement has not written them, and has not decided by their absence.
-            reads_first = self._has_siblings or write.command == MERGE
-            await write.writer.insert(inserted, statement, changes.added_keys, reads_first=reads_first)
-        if self._has_siblings:
-            statement.touched.update(map(write.target.rows.key, [*inserted, *(new for _, new in updated)]))
-        changes.written_rows += len(deleted) + len(updated) + len(inserted)
+        """Write the computed changes."""
+        if self._conflict is not None and changes.proposed:
+            proposed, changes.proposed = changes.proposed, []
+            written = await self._conflict.write(proposed, changes.rows, changes.statement, run)
+            self._note_written(written, changes)
+            if self._write.is_returning:
+                changes.returned.take(written)
+        else:
+            await changes.rows.store()
+        if changes.new_keys:
+            changes.statement.touched.update(changes.new_keys)
+            changes.new_keys.clear()
 
     async def _insert_many(self, found: pa.Table, run: Run) -> int:
         write, execution = self._write, run.execution
@@ -171,3 +201,7 @@ class _Mutation:
         whole = WholeRows(write.target, write.given, types, write.bulk_binder, sequences.__getitem__)
         await execution.check_and_release_catalog()
         return await write_many(found, whole, write.writer, execution)
+
+
+def _assigned(actions: Sequence[Action]) -> list[int]:
+    return [position for action in actions for position in action.assigned]

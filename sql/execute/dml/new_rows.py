@@ -1,6 +1,6 @@
 """Computes the rows that an action writes, and checks them.
 
-    policies for the old row ▸ assign ▸ sequences ▸ generated columns ▸ policies ▸ NOT NULL, CHECK ▸ WITH CHECK OPTION
+    policies for the old row ▸ assign ▸ sequences ▸ (BEFORE triggers) ▸ generated columns ▸ policies ▸ NOT NULL, CHECK ▸ WITH CHECK OPTION
 
 Each step works on a slice of rows, so that their sub-queries share requests and their sequence values are taken together.
 """
@@ -74,14 +74,18 @@ class CompiledAction:
         """Check that the policies allow the action on some rows.  Raises InsufficientPrivilegeError."""
         await _check(self._old_checks, rows, run)
 
-    async def new_rows(self, rows: Sequence[Row], run: Run, first: int = 0) -> Sequence[Row]:
-        """Return the new row of the table for each of some rows.  first: the number of the first in the source.  Raises SqlErrors."""
+    async def proposed(self, rows: Sequence[Row], run: Run, first: int = 0) -> Sequence[Row]:
+        """Return a row with the assigned values for each of some rows.  first: the number of the first in the source.  Raises SqlErrors."""
         made = await self._values(rows, run)
         if not self._is_whole or self._numbered:
             changed = list(map(list, made)) if self._is_whole else self._assigned(rows, made)
             for numbered in self._numbered:
                 await numbered.fill(changed, first, run.execution)
             made = list(map(tuple, changed))
+        return made
+
+    async def completed(self, made: Sequence[Row], run: Run) -> Sequence[Row]:
+        """Compute the generated columns of proposed rows, and check them.  Raises SqlErrors."""
         made = self._rules.with_generated_values(made, run.values)
         if self._new_checks:
             await _check(self._new_checks, made, run)

@@ -7,6 +7,7 @@ The *arbiters* are the unique indexes that ON CONFLICT names; DO NOTHING without
 
 Invariants:
 - Proposed rows are handled one after the other, each as if the earlier ones were stored.
+- With BEFORE triggers for rows, which may change any key, the caller gives one row at a time.
 - DO UPDATE changes no row twice in a statement: 21000.
 """
 
@@ -16,8 +17,10 @@ import trio
 
 from dsdb.sql.bind.rewriting import is_volatile, with_columns
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
+from dsdb.sql.catalog.policies import INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.dml.new_rows import CompiledAction
+from dsdb.sql.execute.dml.row_writes import RowWrites
 from dsdb.sql.execute.dml.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.dml.statement_writes import StatementWrites
 from dsdb.sql.execute.operators.expressions import Compile
@@ -44,8 +47,7 @@ class OnConflict:
         self._target, self._writer, self._insert = write.target, write.writer, insert
         self._arbiters, update, excluded = write.conflict
         self._update = None if update is None else CompiledAction(update, write, mutate.scalars, (*write.names, *excluded), compile_)
-        self._positions = write.rules.with_generated(() if update is None else update.assigned)
-        self._moves_keys = write.writer.moves_keys(self._positions)
+        self._moves_keys = write.writer.moves_keys(write.rules.with_generated(() if update is None else update.assigned))
         self._listed_keys = _listed_keys(mutate) if update is not None and self._arbiters == (write.writer.primary,) else []
 
     async def lock_ahead(self, execution: Execution) -> None:
@@ -58,7 +60,7 @@ class OnConflict:
         if self._listed_keys:
             await execution.lock_ahead(keys_of)
 
-    async def write(self, rows: Sequence[Row], statement: StatementWrites, run: Run) -> list[Row]:
+    async def write(self, rows: Sequence[Row], writes: RowWrites, statement: StatementWrites, run: Run) -> list[Row]:
         """Insert rows, or update those that they conflict with.  Return all written rows, in the order of the proposed ones."""
         keys: list[dict[bytes, IndexEntries]] = []
         for part in slices(rows, len(self._target.table.columns)):
@@ -68,7 +70,6 @@ class OnConflict:
         owners, existing = await self._existing(keys, statement)
         written: list[Row] = []
         new: list[Row] = []
-        changes: list[tuple[Row, Row]] = []
         for number, (row, own_keys) in enumerate(zip(rows, keys)):
             if number % SLICE_ROWS_MAX == SLICE_ROWS_MAX - 1:
                 await trio.lowlevel.checkpoint()
@@ -78,6 +79,7 @@ class OnConflict:
                 owners.update(dict.fromkeys(own_keys, owner))
                 touched.add(owner)
                 new.append(row)
+                await writes.add(INSERT, (), (row,))
                 written.append(row)
                 continue
             if self._update is None:
@@ -88,7 +90,7 @@ class OnConflict:
                     hint="Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
                 )
             old = existing[owner]
-            changed = await _changed(self._update, old + row, run)
+            changed = await _changed(self._update, old, row, writes, run)
             if changed is None:
                 continue
             if self._moves_keys:
@@ -96,18 +98,13 @@ class OnConflict:
                 owner = self._target.rows.key(changed)
                 owners.update({index.rows.key(entry): owner for index, entry in self._entries(changed)})
             touched.add(owner)
-            changes.append((old, changed))
+            await writes.add(UPDATE, (old,), (changed,))
             written.append(changed)
         if new:
             await self._insert.check_view(new, run)
-        known = self._arbiters
-        if changes:
-            await self._writer.update(changes, self._positions, statement)
-            if self._moves_keys:
-                known = ()  # an updated row may have taken the key of a new one
-        if new:
-            # The reads of the absent keys are recorded.  If another transaction inserts one, the statement is retried and updates the row.
-            await self._writer.insert(new, statement, set(), reads_first=True, known=known)
+        # The reads of the absent keys are recorded.  If another transaction inserts one, the statement is retried and updates the row.
+        # But an updated row may have taken the key of a new one.
+        await writes.store(known=() if self._moves_keys and len(written) > len(new) else self._arbiters)
         return written
 
     def _entries(self, row: Row) -> Iterator[tuple[IndexEntries, Row]]:
@@ -166,13 +163,14 @@ async def _owners(keys: Mapping[bytes, IndexEntries], txn: Transaction) -> dict[
     return {key: None if value is None else index.row_key(index.rows.decode(value)) for (key, index), value in stored}
 
 
-async def _changed(update: CompiledAction, both: Row, run: Run) -> Row | None:
-    """Return the updated row for an old and a proposed one, or None if the WHERE clause is not true."""
-    rows, _ = await update.split((both,), run)
+async def _changed(update: CompiledAction, old: Row, excluded: Row, writes: RowWrites, run: Run) -> Row | None:
+    """Return the updated row, or None if the WHERE clause is not true or a trigger skips it."""
+    rows, _ = await update.split((old + excluded,), run)
     if not rows:
         return None
     await update.check_old(rows, run)
-    return (await update.new_rows(rows, run))[0]
+    new = await writes.before(UPDATE, old, (await update.proposed(rows, run))[0])
+    return None if new is None else (await update.completed((new,), run))[0]
 
 
 def _listed_keys(mutate: Mutate) -> list[list[RowFunction]]:

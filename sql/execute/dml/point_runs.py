@@ -17,8 +17,8 @@ from typing import TypeAlias
 import trio
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.dml.foreign_keys import enforce_foreign_keys
 from dsdb.sql.execute.dml.keyed_writes import KeyedChange
+from dsdb.sql.execute.dml.statement_end import run_queue
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
@@ -53,12 +53,12 @@ class PointRuns:
         txn, done, count = execution.txn, 0, 0
         while done < len(runs):
             await trio.lowlevel.checkpoint()
-            mark, execution.unchecked_keys = txn.savepoint(), None
+            mark, execution.queue = txn.savepoint(), None
             try:
                 evaluated, changes, changed = self._evaluate(runs[done:], stored)
                 await self._change.store(changes, execution)
-                if execution.unchecked_keys:
-                    await enforce_foreign_keys(execution)
+                if execution.queue is not None:
+                    await run_queue(execution)
             except SqlError:
                 txn.rollback_to(mark)
                 break

@@ -172,13 +172,18 @@ class WholeRows:
 
     async def of(self, batch: pa.RecordBatch, first_row: int, execution: Execution) -> pa.RecordBatch:
         """Return a batch with all columns of the table.  first_row: number of the batch's first row, for errors.  Raises SqlErrors."""
-        whole = await self._whole(batch, first_row, execution)
+        whole = await self.proposed(batch, first_row, execution)
+        if self._generated:
+            arrays = whole.columns
+            await self._generate(arrays, batch.num_rows, first_row, execution)
+            whole = pa.RecordBatch.from_arrays(arrays, schema=self._schema)
         self._check_required(whole, first_row)
         if self._rules is not None:
             await self._check_rules(self._rules, whole, first_row, execution)
         return whole
 
-    async def _whole(self, batch: pa.RecordBatch, first_row: int, execution: Execution) -> pa.RecordBatch:
+    async def proposed(self, batch: pa.RecordBatch, first_row: int, execution: Execution) -> pa.RecordBatch:
+        """Do the same as `of`, but without generated values and checks, which must follow the BEFORE triggers."""
         arrays: list[pa.Array | None] = [None] * len(self._layouts)
         for position, converter, array in zip(self._positions, self._converters, batch.columns):
             arrays[position] = converter.convert(array, first_row)
@@ -191,8 +196,6 @@ class WholeRows:
                 execution.session.sequence_values[numbered.sequence.sequence_id] = values[-1]
                 execution.session.last_sequence = numbered.sequence.sequence_id
             arrays[numbered.position] = numbered.converter.convert(pa.array(values, pa.int64()), first_row)
-        if self._generated:
-            await self._generate(arrays, batch.num_rows, first_row, execution)
         return pa.RecordBatch.from_arrays(arrays, schema=self._schema)
 
     async def _generate(self, arrays: list[pa.Array | None], rows: int, first_row: int, execution: Execution) -> None:

@@ -17,6 +17,7 @@ from dsdb.sql.execute.objects.schemas import (
 )
 from dsdb.sql.execute.objects.truncate import plan_truncate
 from dsdb.sql.execute.services import Plan
+from dsdb.sql.execute.triggers.definitions import plan_create_trigger
 from dsdb.sql.parse.object_statements import (
     AlterTypeStatement,
     CreateDatabaseStatement,
@@ -31,6 +32,7 @@ from dsdb.sql.parse.objects.composite_statements import CompositeStatement
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.extension_statements import ExtensionStatement
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
+from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
 
 PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     DropObjects: plan_drop,
@@ -39,6 +41,7 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     CompositeStatement: CompositePlan,
     CreateRoutineStatement: CreateRoutinePlan,
     ExtensionStatement: plan_extension,
+    CreateTriggerStatement: plan_create_trigger,
     AlterRoutineStatement: plan_alter_routine,
 }
 """The function that plans each kind of `Definition`."""

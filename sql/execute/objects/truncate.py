@@ -1,19 +1,50 @@
 """TRUNCATE: each table gets a new, empty primary index, and the old one becomes garbage."""
 
+from functools import partial
+
 import msgspec
 
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table
+from dsdb.sql.bind.writes.triggers import bind_triggers
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.triggers import TRUNCATE
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.transition import completed
 from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
-from dsdb.sql.execute.result import Notice
-from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.result import Notice, Result
+from dsdb.sql.execute.services import BlockNeededError, Execution
+from dsdb.sql.execute.triggers.firing import compile_triggers
 from dsdb.sql.parse.object_statements import TruncateStatement
+
+
+class TruncatePlan(DdlPlan):
+    """A planned TRUNCATE.  With triggers it runs in a transaction block, because they may write rows."""
+
+    def __init__(self, statement: TruncateStatement, binder: StatementBinder) -> None:
+        super().__init__("TRUNCATE TABLE", partial(_edit, statement))
+        self._statement, self._binder = statement, binder
+
+    async def run(self, execution: Execution) -> Result:
+        """Fire the BEFORE triggers, empty the tables, and queue the AFTER triggers."""
+        if not execution.is_in_block:
+            return await super().run(execution)
+        tables, notices = _tables(self._statement, execution.catalog, execution)
+        triggers = [found for table in tables if (found := compile_triggers(bind_triggers(table, self._binder, (TRUNCATE,))))]
+        if not triggers:
+            return await super().run(execution)
+        self.is_reading = True
+        execution.notices += notices
+        for each in triggers:
+            await each.begin(execution)
+        result = await super().run(execution)
+        for each in triggers:
+            await each.end(execution)
+        return Result(result.tag)
 
 
 def plan_truncate(statement: TruncateStatement, binder: StatementBinder) -> DdlPlan:
@@ -21,51 +52,52 @@ def plan_truncate(statement: TruncateStatement, binder: StatementBinder) -> DdlP
     for parts in statement.tables:
         if find_table(parts, binder.catalog, binder.session).is_materialized:
             raise WrongObjectTypeError(f'"{parts[-1]}" is not a table')
-
-    def start(execution: Execution) -> Edit:
-        async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
-            tables = dict.fromkeys(find_table(parts, editor.catalog, execution.session) for parts in statement.tables)
-            access = Access(editor.catalog, execution.session.current_user)
-            for table in tables:
-                access.check(table, Right.TRUNCATE)
-            notices = _add_children(tables, editor, cascade=statement.cascade)
-            for table in tables:
-                access.check_reached(table, Right.TRUNCATE)
-                editor.excused.add(("table", table.table_id))
-                editor.replace_table(table, _emptied(completed(table)))
-                if statement.restart_identity:
-                    for column in table.columns:
-                        sequence = editor.catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
-                        if sequence is not None and not column.hidden:
-                            again = msgspec.structs.replace(sequence, generation=sequence.generation + 1)
-                            editor.replace_sequence(sequence, again)
-                            access.check_owner(table)
-                            editor.restart_sequence(again)
-            return notices
-
-        return edit
-
-    return DdlPlan("TRUNCATE TABLE", start)
+    return TruncatePlan(statement, binder)
 
 
-def _add_children(tables: dict[TableDescriptor, None], editor: CatalogEditor, *, cascade: bool) -> tuple[Notice, ...]:
-    """Add the tables whose foreign keys refer to those in `tables`.  Raises FeatureNotSupportedError if CASCADE is missing."""
-    notices: list[Notice] = []
-    queue = list(tables)
-    for table in queue:
-        for child in editor.catalog.children(table):
+def _edit(statement: TruncateStatement, execution: Execution) -> Edit:
+    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+        tables, notices = _tables(statement, editor.catalog, execution)
+        if not execution.is_in_block and any(TRUNCATE in trigger.commands for table in tables for trigger in table.triggers):
+            raise BlockNeededError
+        for table in tables:
+            editor.excused.add(("table", table.table_id))
+            editor.replace_table(table, _emptied(completed(table)))
+            for column in table.columns if statement.restart_identity else ():
+                sequence = editor.catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
+                if sequence is not None and not column.hidden:
+                    again = msgspec.structs.replace(sequence, generation=sequence.generation + 1)
+                    editor.replace_sequence(sequence, again)
+                    Access(editor.catalog, execution.session.current_user).check_owner(table)
+                    editor.restart_sequence(again)
+        return notices
+
+    return edit
+
+
+def _tables(statement: TruncateStatement, catalog: Catalog, execution: Execution) -> tuple[list[TableDescriptor], tuple[Notice, ...]]:
+    """Return the named tables and those whose foreign keys refer to them, and check the right to empty them.
+
+    Raises InsufficientPrivilegeError; FeatureNotSupportedError if CASCADE is missing.
+    """
+    tables = list(dict.fromkeys(find_table(parts, catalog, execution.session) for parts in statement.tables))
+    access, notices = Access(catalog, execution.session.current_user), list[Notice]()
+    for table in tables:
+        access.check(table, Right.TRUNCATE)
+    for table in tables:
+        for child in catalog.children(table):
             if child in tables:
                 continue
-            if not cascade:
+            if not statement.cascade:
                 raise FeatureNotSupportedError(
                     "cannot truncate a table referenced in a foreign key constraint",
                     detail=f'Table "{child.name}" references "{table.name}".',
                     hint=f'Truncate table "{child.name}" at the same time, or use TRUNCATE ... CASCADE.',
                 )
+            access.check_reached(child, Right.TRUNCATE)
             notices.append(Notice(f'truncate cascades to table "{child.name}"'))
-            tables[child] = None
-            queue.append(child)
-    return tuple(notices)
+            tables.append(child)
+    return tables, tuple(notices)
 
 
 def _emptied(table: TableDescriptor) -> TableDescriptor:

@@ -12,6 +12,7 @@ Not here: the statements that SHOW prints and dumps contain (`execute.show.defin
 from msgspec.structs import replace
 
 from dsdb.sql.bind.definitions.table_text import foreign_key_text, index_text, key_constraint_text, key_text
+from dsdb.sql.bind.definitions.trigger_text import timing_text
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.printer import expression_text, parse_query
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, TableDescriptor
@@ -49,7 +50,7 @@ def pretty_expressions(text: str) -> str:
 def key_constraint(shown: Shown, found: Index) -> str:
     """Return the definition of a PRIMARY KEY or UNIQUE constraint."""
     index = replace(found.index, columns=tuple([replace(part, descending=False) for part in found.index.columns]), other_nulls=())
-    return key_constraint_text(found.table, index, shown.display(), is_primary=found.is_primary)
+    return key_constraint_text(found.table, index, shown.display(), is_primary=found.is_primary or index.is_key) + timing_text(index)
 
 
 def row_constraint(shown: Shown, table: TableDescriptor, found: CheckDescriptor | ForeignKeyDescriptor, is_pretty: bool) -> str:

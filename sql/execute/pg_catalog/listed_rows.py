@@ -27,7 +27,7 @@ def table_rows(shown: Shown, wanted: Wanted) -> Rows:
                 "tableowner": shown.owner(table),
                 "hasindexes": bool(shown.indexes_of(table)),
                 "hasrules": False,
-                "hastriggers": bool(table.foreign_keys or table.referenced_by),
+                "hastriggers": table.has_triggers,
                 "rowsecurity": table.has_row_security,
             }
 

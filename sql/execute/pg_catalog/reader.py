@@ -21,6 +21,7 @@ from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
 from dsdb.sql.execute.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
+from dsdb.sql.execute.pg_catalog.trigger_rows import constraint_definition, trigger_definition
 from dsdb.sql.execute.sequences.functions import current_value, last_value
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
@@ -69,7 +70,7 @@ def _constraint(shown: Shown, oid: int, is_pretty: bool = False) -> str | None:
     if found is not None:
         return definitions.row_constraint(shown, *found, is_pretty)
     index = shown.index(oid)
-    return None if index is None or not index.is_constraint else definitions.key_constraint(shown, index)
+    return constraint_definition(shown, oid) if index is None or not index.is_constraint else definitions.key_constraint(shown, index)
 
 
 def _view(shown: Shown, view: int | str, pretty: bool | int = False) -> str | None:
@@ -206,6 +207,8 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_my_temp_schema": _temporary_schema,
     "pg_relation_is_publishable": lambda *_: False,
     "pg_tablespace_location": lambda *_: "",
+    "pg_get_triggerdef": trigger_definition,
+    "pg_trigger_depth": lambda shown: 0 if (nesting := shown.execution.root.nesting) is None else nesting.trigger_depth,
     "system_timestamp": _timestamp,
     "to_regclass": _id_or_null("regclass"),
     "to_regnamespace": _id_or_null("regnamespace"),
@@ -225,7 +228,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     **{f"has_{kind}_privilege": has_privilege(kind) for kind in PRIVILEGES},
     # dsdb has no objects of these kinds.
     **dict.fromkeys(
-        ("pg_get_partkeydef", "pg_get_triggerdef", "pg_get_statisticsobjdef_columns", "pg_get_function_sqlbody"),
+        ("pg_get_partkeydef", "pg_get_statisticsobjdef_columns", "pg_get_function_sqlbody"),
         lambda *_: None,
     ),
     "pg_stat_get_numscans": lambda *_: None,

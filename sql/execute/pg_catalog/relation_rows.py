@@ -5,11 +5,13 @@ from typing import TypeAlias
 
 from dsdb.sql.bind.definitions.used_columns import columns_in_order
 from dsdb.sql.bind.stored.showing import Display
+from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
     ColumnDescriptor,
     ForeignKeyAction,
     ForeignKeyDescriptor,
+    IndexDescriptor,
     SequenceDescriptor,
     TableDescriptor,
 )
@@ -19,8 +21,10 @@ from dsdb.sql.catalog.object_ids import (
     role_oid,
     row_constraint_oids,
     row_type_oid,
+    table_ids_of_trigger,
     table_oid_of_toast,
     toast_oid,
+    trigger_oid,
     type_oid,
 )
 from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, class_oids, shown_method
@@ -49,7 +53,7 @@ _ACTIONS = {
     ForeignKeyAction.SET_NULL: "n",
     ForeignKeyAction.SET_DEFAULT: "d",
 }
-_CONSTRAINT_KINDS = "cfpu"
+_CONSTRAINT_KINDS = "cfptu"
 """Values of pg_constraint.contype."""
 
 
@@ -113,7 +117,7 @@ def _table_class(shown: Shown, table: TableDescriptor) -> Fields:
         "relchecks": sum(check.not_null is None for check in table.checks),
         "relhasrules": is_view or table.is_materialized,
         "relreplident": "n" if is_view else table.replica_identity,
-        "relhastriggers": bool(table.foreign_keys or table.referenced_by),
+        "relhastriggers": table.has_triggers,
         "reltuples": -1.0 if is_view else _row_count(shown, table),
         "relispopulated": table.is_populated,
         "relrowsecurity": table.has_row_security,
@@ -222,12 +226,12 @@ def _index(found: Index, display: Display) -> Fields:
         "indrelid": relation_oid(found.table),
         "indnatts": len(keys) + len(index.stored),
         "indnkeyatts": len(keys),
-        "indisunique": found.is_primary or index.unique,
+        "indisunique": found.is_primary or index.refuses_duplicates,
         "indnullsnotdistinct": not index.nulls_distinct,
-        "indisprimary": found.is_primary,
+        "indisprimary": found.is_primary or index.is_key,
         "indisclustered": index.is_clustered,
         "indisreplident": index.is_replica_identity,
-        "indimmediate": True,
+        "indimmediate": not index.is_deferrable,
         "indisvalid": True,
         "indisready": True,
         "indislive": True,
@@ -258,7 +262,7 @@ def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
         for found in shown.indexes_of(table) if "p" in kinds or "u" in kinds else ():
             if found.is_constraint:
                 key = [numbers[part.column_id] for part in found.index.columns]
-                kind = "p" if found.is_primary else "u"
+                kind = "p" if found.is_primary or found.index.is_key else "u"
                 own: Fields = {
                     "oid": found.oid,
                     "conname": found.index.name,
@@ -266,7 +270,10 @@ def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
                     "conindid": found.oid,
                     "conkey": tuple(key),
                 }
-                yield common | own
+                yield common | own | _timing(found.index)
+        for trigger in table.triggers if "t" in kinds else ():
+            if trigger.is_constraint:
+                yield common | {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"} | _timing(trigger)
         for oid, constraint in row_constraint_oids(table) if "c" in kinds or "f" in kinds else ():
             if isinstance(constraint, ForeignKeyDescriptor):
                 yield common | {"oid": oid} | _foreign_key(shown, table, constraint)
@@ -274,16 +281,22 @@ def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
                 yield common | {"oid": oid} | _check(table, constraint)
 
 
+def _timing(found: IndexDescriptor | TriggerDescriptor) -> Fields:
+    return {"condeferrable": found.is_deferrable, "condeferred": found.is_deferred}
+
+
 def _constrained(shown: Shown, wanted: Wanted) -> Iterator[TableDescriptor]:
     """Yield the tables whose constraints a query may want."""
     if "oid" in wanted and "conrelid" not in wanted:
         parts = [shown.index(oid) or shown.row_constraint(oid) for oid in wanted["oid"] if isinstance(oid, int)]
         tables = [part.table if isinstance(part, Index) else part[0] for part in parts if part is not None]
+        ids = [table_id for oid in wanted["oid"] if isinstance(oid, int) for table_id in table_ids_of_trigger(oid)]
+        tables += [table for table in filter(None, map(shown.catalog.table_by_id, ids)) if table.database_id == shown.database.database_id]
         yield from {table.table_id: table for table in tables}.values()
     elif "confrelid" in wanted and "conrelid" not in wanted:
         parents = list(shown.tables(wanted, "confrelid", ""))
-        ids = {child for parent in parents for child in (parent.table_id, *parent.referenced_by) if not is_virtual(parent)}
-        yield from (table for table_id in sorted(ids) if (table := shown.catalog.table_by_id(table_id)) is not None)
+        children = {child for parent in parents for child in (parent.table_id, *parent.referenced_by) if not is_virtual(parent)}
+        yield from (table for table_id in sorted(children) if (table := shown.catalog.table_by_id(table_id)) is not None)
     else:
         yield from (table for table in shown.tables(wanted, "conrelid", "") if not is_virtual(table))
 
@@ -299,7 +312,7 @@ def parent_index(shown: Shown, found: ForeignKeyDescriptor) -> tuple[TableDescri
     """Return the table and the unique index that a foreign key refers to."""
     parent = shown.catalog.table_by_id(found.parent_id)
     assert parent is not None, "a parent table cannot be dropped alone"
-    keys = [each for each in shown.indexes_of(parent) if each.is_constraint or (each.index.unique and each.index.predicate is None)]
+    keys = [each for each in shown.indexes_of(parent) if each.is_primary or (each.index.unique and each.index.predicate is None)]
     return parent, next((each for each in keys if {part.column_id for part in each.index.columns} == set(found.parent_columns)), None)
 
 

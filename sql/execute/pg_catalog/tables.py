@@ -22,6 +22,7 @@ from dsdb.sql.execute.pg_catalog import (
     server_rows,
     session_rows,
     setting_rows,
+    trigger_rows,
     type_rows,
 )
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
@@ -81,6 +82,7 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_tables": listed_rows.table_rows,
     "pg_tablespace": server_rows.tablespace_rows,
     "pg_timezone_names": server_rows.time_zone_rows,
+    "pg_trigger": trigger_rows.trigger_rows,
     "pg_type": type_rows.type_rows,
     "pg_user": role_rows.user_rows,
     "pg_views": listed_rows.view_rows,

@@ -40,6 +40,7 @@ from dsdb.sql.execute.roles.owners import named_by, plan_owned
 from dsdb.sql.execute.roles.passwords import PASSWORD_CHARS_MIN, make_verifier
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState, changeable_setting
+from dsdb.sql.execute.setting_changes import check_may_set
 from dsdb.sql.parse.roles.grant_statements import DefaultPrivilegesStatement, GrantStatement, OwnedStatement, RightsStatement
 from dsdb.sql.parse.roles.role_statements import (
     AlterRoleStatement,
@@ -191,6 +192,7 @@ class _RoleChange:
             raise FeatureNotSupportedError(f'parameter "{name}" cannot be stored for new sessions')
         else:
             changeable_setting(name).checked(name, value)
+            check_may_set(name, self._present)
             kept[name] = value
         return tuple(kept.items())
 

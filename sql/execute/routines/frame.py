@@ -5,7 +5,7 @@ Invariants:
 - No handler of a routine catches a conflict or a cancellation: the statement or its transaction is repeated, or fails.
 """
 
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol, cast
 
@@ -57,7 +57,10 @@ class TriggerEvent(msgspec.Struct, frozen=True, kw_only=True):
     row_type: SqlType
     old: Row | None = None
     new: Row | None = None
-    transition_tables: Mapping[str, Sequence[Row]] = {}
+    inputs: StatementInputs = NO_INPUTS
+    """Its transition tables."""
+    store_rows: Callable[[], Awaitable[None]] | None = None
+    """Stores the earlier rows of the firing statement.  It is awaited before each statement and subtransaction of the function."""
 
 
 class NestedRunner(Protocol):
@@ -147,7 +150,7 @@ class Frame(msgspec.Struct, eq=False):
 
     def subtransaction(self) -> AbstractAsyncContextManager[None]:
         """Undo all that the statements within have done if a SqlError ends it.  Any exception goes on."""
-        return subtransaction(self.execution, self.nesting)
+        return subtransaction(self.execution, self.nesting, None if self.trigger is None else self.trigger.store_rows)
 
     async def end_transaction(self, *, commit: bool, chain: bool = False) -> None:
         """Commit or roll back, and begin the next transaction.  Raises InvalidTransactionTerminationError, and the errors of COMMIT."""

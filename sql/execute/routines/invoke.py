@@ -12,6 +12,7 @@ import trio
 
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import StatementTooComplexError
+from dsdb.sql.execute.client_inputs import NO_INPUTS
 from dsdb.sql.execute.routines.frame import WORK_MAX, Frame, TriggerEvent
 from dsdb.sql.execute.routines.languages import Body, language_named
 from dsdb.sql.execute.routines.nesting import Nesting
@@ -43,7 +44,10 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
     nesting.work += CALL_WORK
     if nesting.work >= WORK_MAX:
         await yield_now(nesting)
-    body, frame = _compiled(execution, call, trigger), Frame(execution, nesting, call, trigger)
+    body, frame = (
+        _compiled(execution, call, trigger),
+        Frame(execution, nesting, call, trigger, NO_INPUTS if trigger is None else trigger.inputs),
+    )
     has_settings = routine.is_security_definer or bool(routine.settings)
     is_atomic, is_trigger = has_settings or not routine.is_procedure, trigger is not None
     nesting.depth += 1

@@ -19,7 +19,7 @@ from dsdb.sql.execute.attempt import run_attempt
 from dsdb.sql.execute.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import FencedTableError
-from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.routines.pauses import leave_catalog
 from dsdb.sql.execute.services import Execution, Services
@@ -72,7 +72,7 @@ class ProcedureRun:
             execution = self._execution = await self._new_execution(transaction)
             _, result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, None)
             try:
-                await self._end(commit=True)
+                result.notices += await self._end(commit=True)
             except SqlError as error:
                 error.notices = result.notices
                 raise
@@ -90,7 +90,7 @@ class ProcedureRun:
         """See `TransactionControl`."""
         session, ended, root = self._session, self._session.transaction, self._execution
         assert ended is not None, "each part of the procedure has one"
-        await self._end(commit=commit)
+        root.notices += await self._end(commit=commit)
         session.locks.keep_first(0)
         await session.locks.settle()
         transaction = self._begin(ended if chain else None)
@@ -127,13 +127,15 @@ class ProcedureRun:
             await catalogs.renew()
         return execution
 
-    async def _end(self, *, commit: bool) -> None:
+    async def _end(self, *, commit: bool) -> tuple[Notice, ...]:
+        """End the transaction.  Return the notices of its deferred triggers."""
         session, transaction = self._session, self._session.transaction
         assert transaction is not None, "each part of the procedure has one"
         if not commit:
             await self._transactions.end(session)
-            return
+            return ()
         await self._attempts.note_statement(transaction, self._execution, is_held=False)
         has_changes = transaction.has_written or transaction.draft is not None or transaction.txn.channel_commands is not None
         await self._transactions.commit(session)
-        self._has_committed |= has_changes
+        self._has_committed |= has_changes or transaction.has_written
+        return transaction.last_notices

@@ -5,7 +5,7 @@ Invariants:
 - They are not steps of the journal: a replay runs the whole statement, and so sets them again.
 """
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 from dsdb.sql.errors import SqlError
@@ -46,8 +46,10 @@ class InnerSavepoint:
 
 
 @asynccontextmanager
-async def subtransaction(execution: Execution, nesting: Nesting) -> AsyncIterator[None]:
-    """See `Frame.subtransaction`."""
+async def subtransaction(execution: Execution, nesting: Nesting, first: Callable[[], Awaitable[None]] | None) -> AsyncIterator[None]:
+    """See `Frame.subtransaction`.  first: work of the calling statement that a rollback must not undo."""
+    if first is not None:
+        await first()
     savepoint = InnerSavepoint(execution)
     nesting.subtransactions += 1
     try:

@@ -5,14 +5,17 @@ Invariants:
 - NOT NULL is a property of columns.  Unlike PostgreSQL, no CHECK constraint stands for it.
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
+from dsdb.sql.bind.definitions.trigger_text import action_text
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.statements.session import current_database, names_of
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.bind.writes.simple_views import writable_columns
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.triggers import TRUNCATE, replaces_writes
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
     ColumnDescriptor,
@@ -27,6 +30,7 @@ from dsdb.sql.catalog.kinds.named_types import named_type
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
+from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.rights import EVERY_RIGHT, role_ids
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
@@ -121,7 +125,23 @@ def _views(shown: ShownDatabase) -> Iterator[Row]:
             definition = f"{shown.display.query(table)};" if shown.access.owns(table.owner_id) else None
             option = (check_option_of(table.parameters) or "none").upper()
             is_writable = _yes(any(writable_columns(table, shown.catalog) or ()))
-            yield (*shown.place(table), definition, option, is_writable, is_writable, "NO", "NO", "NO")
+            by_triggers = [_yes(replaces_writes(table.triggers, command)) for command in (UPDATE, DELETE, INSERT)]
+            yield (*shown.place(table), definition, option, is_writable, is_writable, *by_triggers)
+
+
+def _triggers(shown: ShownDatabase) -> Iterator[Row]:
+    for table in shown.tables:
+        orders = Counter[tuple[str, str, bool]]()
+        for trigger in table.triggers:
+            is_shown = trigger.condition is not None and shown.access.owns(table.owner_id)
+            condition = shown.display.trigger_condition(table, trigger) if is_shown else None
+            for command in [each for each in trigger.commands if each != TRUNCATE]:
+                orders[kind := (command, trigger.timing, trigger.is_row)] += 1
+                yield (
+                    *(*shown.of_table(table, trigger.name), command.upper(), *shown.place(table), orders[kind], condition),
+                    *(action_text(trigger, shown.display), "ROW" if trigger.is_row else "STATEMENT", trigger.timing),
+                    *(trigger.old_table, trigger.new_table, None, None, None),
+                )
 
 
 def _columns(shown: ShownDatabase) -> Iterator[Row]:
@@ -207,11 +227,12 @@ def _sequences(shown: ShownDatabase) -> Iterator[Row]:
 def _table_constraints(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         found: list[tuple[str, str, IndexDescriptor | None, ForeignKeyDescriptor | None]]
-        found = [(index.name, "PRIMARY KEY" if index is table.primary else "UNIQUE", index, None) for index in _unique_keys(table)]
+        found = [(index.name, "PRIMARY KEY" if index is table.declared_key else "UNIQUE", index, None) for index in _unique_keys(table)]
         found += [(check.name, "CHECK", None, None) for check in _checks(table)]
         found += [(key.name, "FOREIGN KEY", None, key) for key in table.foreign_keys]
         for name, kind, index, key in found:
-            deferred = (_yes(key is not None and key.is_deferrable), _yes(key is not None and key.is_deferred))
+            timed = key or index
+            deferred = (_yes(timed is not None and timed.is_deferrable), _yes(timed is not None and timed.is_deferred))
             distinct = _yes(index.nulls_distinct) if index is not None and kind == "UNIQUE" else None
             yield (*shown.of_table(table, name), *shown.place(table), kind, *deferred, "YES", distinct)
 
@@ -384,6 +405,7 @@ _TABLES: dict[str, Callable[[ShownDatabase], Iterator[Row]]] = {
     "table_constraints": _table_constraints,
     "table_privileges": _table_privileges,
     "tables": _tables,
+    "triggers": _triggers,
     "usage_privileges": _usage_privileges,
     "view_table_usage": _view_tables,
     "views": _views,

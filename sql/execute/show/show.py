@@ -118,8 +118,8 @@ def _indexes(statement: ShowStatement, execution: Execution) -> _Table:
         (
             table.name,
             index.name,
-            index.unique,
-            index is table.primary,
+            index.refuses_duplicates,
+            index is table.primary or index.is_key,
             index.state.name.lower(),
             create_index_text(table, index, execution.catalog),
         )

@@ -20,19 +20,19 @@ import msgspec
 from dsdb.sql.call_record import CallRecord
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.grants.present_rights import with_rights_of
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.cluster_ports import ImportEnd, ImportJob
 from dsdb.sql.errors import ActiveTransactionError, UndefinedSavepointError
+from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.sequences.own_sequences import OwnSequences
 from dsdb.sql.execute.setting_values import Settings, level_of_mode
 from dsdb.sql.execute.transactions.journal import Journal
+from dsdb.sql.execute.triggers.queue import DeferredQueue
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transaction_statements import Verb
 from dsdb.sql.ports import Isolation, Transaction
-from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.storage.timestamp import Timestamp
 
@@ -112,10 +112,12 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """The statement that gave another result in its last replay."""
     is_checked: bool = False
     """Whether its COMMIT has checked the deferred constraints."""
+    last_notices: tuple[Notice, ...] = ()
+    """Those of the triggers that its COMMIT has fired."""
     constraint_modes: Mapping[str, bool] = {}
     """Whether SET CONSTRAINTS has deferred constraints, by name, and by "" for all others."""
-    deferred_keys: ChangedKeys = msgspec.field(default_factory=ChangedKeys)
-    """Changes whose foreign keys are checked at COMMIT.  A rollback to a savepoint leaves them, because checks look at the rows."""
+    deferred: DeferredQueue = msgspec.field(default_factory=DeferredQueue)
+    """The constraints and triggers that wait for COMMIT."""
     own_sequences: OwnSequences = msgspec.field(default_factory=OwnSequences)
     """Values of the sequences that it has created."""
     transaction_id: int | None = None
@@ -181,12 +183,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
 
     def take_attempt_of(self, earlier: "OpenTransaction") -> None:
         """Return to the attempt of a copy of this transaction, after a replay that has failed."""
-        self.txn, self.used, self.written, self.deferred_keys = earlier.txn, earlier.used, earlier.written, earlier.deferred_keys
+        self.txn, self.used, self.written, self.deferred = earlier.txn, earlier.used, earlier.written, earlier.deferred
         self.catalog, self.version, self.rights_version = earlier.catalog, earlier.version, earlier.rights_version
-
-    def defers(self, key: ForeignKeyDescriptor) -> bool:
-        """Tell whether a foreign key is checked at COMMIT, and not after each statement."""
-        return key.is_deferrable and self.constraint_modes.get(key.name, self.constraint_modes.get("", key.is_deferred))
 
     def fail(self) -> None:
         """Mark the transaction as failed.  Without a savepoint it can never continue, so others need not wait for its ROLLBACK."""

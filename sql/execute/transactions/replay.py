@@ -46,6 +46,7 @@ from dsdb.sql.execute.transactions.conflicts import ReplayCounters
 from dsdb.sql.execute.transactions.journal import Mark, Ran, StreamRecorder, failure_of
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.execute.transactions.outcomes import is_same
+from dsdb.sql.execute.triggers.queue import DeferredQueue
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transaction_statements import Verb
 from dsdb.sql.ports import (
@@ -58,7 +59,6 @@ from dsdb.sql.ports import (
     TransactionLateError,
     TransactionRetryError,
 )
-from dsdb.sql.table.references import ChangedKeys
 from dsdb.storage.errors import CorruptionError
 
 REPLAYS_MAX = 32
@@ -165,7 +165,7 @@ class Replayer:
             return False
         transaction.txn = services.begin(start_ts=old.start_ts, spent_s=journal.spent_s)
         transaction.txn.isolation = old.isolation
-        transaction.catalog, transaction.used, transaction.written, transaction.deferred_keys = None, set(), set(), ChangedKeys()
+        transaction.catalog, transaction.used, transaction.written, transaction.deferred = None, set(), set(), DeferredQueue()
         # Others may be waiting for its locks before they end the conflict.
         has_locks = old.pass_locks(None if isinstance(conflict, FencedTableError | DeadlockError) else transaction.txn)
         if isinstance(conflict, FencedTableError):

@@ -81,7 +81,7 @@ from dsdb.storage.timestamp import Timestamp
 ALONE_ATTEMPTS_MAX = 20
 """Transactions of a statement that needs a block of its own; then the client gets 40001."""
 
-_CHECK_CONSTRAINTS = ParsedStatement(text="SET CONSTRAINTS ALL IMMEDIATE", tree=SetConstraints(names=(), is_deferred=False))
+_CHECK_CONSTRAINTS = ParsedStatement(text="COMMIT", tree=SetConstraints(names=(), is_deferred=False, is_commit=True))
 _IN_PROGRESS = Notice("there is already a transaction in progress", ActiveTransactionError.sqlstate, "WARNING")
 _NOT_IN_PROGRESS = Notice("there is no transaction in progress", NoActiveTransactionError.sqlstate, "WARNING")
 _NOT_IN_BLOCK = Notice("SET TRANSACTION can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
@@ -147,6 +147,7 @@ class SessionTransactions:
                     if job is not None:
                         job.end(transaction.txn)
                     await self.commit(session)
+                result.notices += transaction.last_notices
                 return result
             except SerializationError:
                 if attempt == ALONE_ATTEMPTS_MAX or session.inputs.is_spent:
@@ -170,7 +171,7 @@ class SessionTransactions:
         transaction.may_wait = False
         try:
             result = await self._run_within(session, statement, parameters)
-            if transaction.deferred_keys or transaction.txn.channel_commands is not None:
+            if transaction.deferred or transaction.txn.channel_commands is not None:
                 return None
             await self.commit(session)
             return result
@@ -285,7 +286,7 @@ class SessionTransactions:
                 if transaction is None:
                     return Result("COMMIT", notices=(_NOT_IN_PROGRESS,))
                 await self.commit(session)
-                return Result("COMMIT")
+                return Result("COMMIT", notices=transaction.last_notices)
             case Verb.ROLLBACK:
                 await self.end(session)
                 return Result("ROLLBACK", notices=() if transaction is not None else (_NOT_IN_PROGRESS,))
@@ -399,14 +400,14 @@ class SessionTransactions:
 
     async def _try_commit(self, session: SessionState, transaction: OpenTransaction) -> bool:
         """Commit the transaction's attempt.  Return False if it had a conflict, and a replay has made the next one."""
-        if transaction.deferred_keys and not transaction.is_checked:
+        if transaction.deferred and not transaction.is_checked:
             try:
-                await self._run_within(session, _CHECK_CONSTRAINTS, ())
+                checked = await self._run_within(session, _CHECK_CONSTRAINTS, ())
             except BaseException:
                 await self.end(session)
                 raise
             # The check is now a step of the journal.
-            transaction.is_checked = True
+            transaction.is_checked, transaction.last_notices = True, () if checked is None else checked.notices
         own = OwnCommit(session, transaction, self._services)
         draft = own.prepare()
         if not transaction.has_written and draft is None:

@@ -96,6 +96,7 @@ SIGNATURES = """
     pg_get_statisticsobjdef_columns(oid) -> text
     pg_get_triggerdef(oid) -> text
     pg_get_triggerdef(oid, bool) -> text
+    pg_trigger_depth() -> int4
     pg_get_userbyid(oid) -> name
     pg_get_viewdef(oid) -> text
     pg_get_viewdef(oid, bool) -> text

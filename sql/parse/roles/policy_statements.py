@@ -59,22 +59,7 @@ def parse_policy(words: Words, verb: str, sql: str) -> PolicyStatement | None:
 
 
 def _parse_conditions(words: Words, sql: str) -> dict[str, str | None]:
-    using = _parse_condition(words, sql) if words.take("USING") else None
-    check = _parse_condition(words, sql) if words.take("WITH", "CHECK") else None
+    using = words.parenthesized(sql) if words.take("USING") else None
+    check = words.parenthesized(sql) if words.take("WITH", "CHECK") else None
     words.end()
     return {"using": using, "check": check}
-
-
-def _parse_condition(words: Words, sql: str) -> str:
-    """Return the text between parentheses."""
-    words.expect("(")
-    begin, depth = words.index, 1
-    while depth:
-        if not words.peek():
-            raise words.error()
-        depth += {"(": 1, ")": -1}.get(words.peek(), 0)
-        words.index += 1
-    if words.index - begin < 2:
-        words.index = begin
-        raise words.error()
-    return sql[words.tokens[begin].start : words.tokens[words.index - 2].end + 1]

@@ -5,6 +5,7 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.parse.sequence_options import SequenceOptions
 from dsdb.sql.parse.tables.storage_clauses import StorageParameter
 
@@ -138,8 +139,12 @@ class SetRowSecurity(msgspec.Struct, frozen=True, kw_only=True):
     is_forcing: bool
 
 
-class DisableTriggers(msgspec.Struct, frozen=True, kw_only=True):
-    """DISABLE TRIGGER ALL, which in PostgreSQL also switches off foreign keys."""
+class SetFiring(msgspec.Struct, frozen=True, kw_only=True):
+    """ENABLE [REPLICA | ALWAYS] or DISABLE TRIGGER.  name: None for USER and ALL; includes_keys: ALL, which also means foreign keys."""
+
+    firing: Firing
+    name: str | None
+    includes_keys: bool
 
 
 class SetParameters(msgspec.Struct, frozen=True, kw_only=True):
@@ -207,7 +212,7 @@ AlterAction: TypeAlias = (
     | SetOwner
     | AlterConstraint
     | SetRowSecurity
-    | DisableTriggers
+    | SetFiring
     | SetLogged
     | SetReplicaIdentity
     | StorageAction

@@ -4,6 +4,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_of
+from dsdb.sql.catalog.code.triggers import AFTER
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.plan.operators import Adaptive, Locking, Mutate, Operator, Snapshot
 from dsdb.sql.plan.tree.effects import locking_scan
@@ -17,7 +18,7 @@ from dsdb.sql.types.sql_type import BOOL
 def plan_write(node: exp.Expr, source: Operator, scope: Scope) -> Operator:
     """Plan a write node.  Raises EngineOnlyError."""
     write, locking = write_of(node), Locking.NONE
-    if write.command != INSERT:
+    if write.command != INSERT and not write.table.is_view:
         # A sub-query in the engine's place may cost much.  Any other plan of whole keys is best run by rows.
         by_rows = source.by_rows if isinstance(source, Adaptive) and node.this.find(exp.Subquery, exp.Exists) is None else source
         strength = LockStrength.UPDATE if write.deletes else LockStrength.NO_KEY_UPDATE
@@ -49,9 +50,17 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
     def reads(tree: exp.Expr, table_id: int) -> int:
         return sum(ids.get(table.name) == table_id for table in tree.find_all(exp.Table))
 
+    def all_reads(tree: exp.Expr) -> int:
+        return sum(table.name in ids for table in tree.find_all(exp.Table))
+
     def is_safe(node: exp.Expr) -> bool:
+        write = write_of(node)
+        early = [each.descriptor for each in write.triggers.triggers if each.descriptor.timing != AFTER] if write.triggers else []
+        if early:
+            # They may write to any table: those for the statement before the source is read, the others after it.
+            return all_reads(query.tree) == (all_reads(node.this) if all(each.is_row for each in early) else 0)
         # All rows of VALUES are computed before the first is written.
-        before, table_id = node if isinstance(node.this, exp.Values) else node.this, write_of(node).table.table_id
+        before, table_id = node if isinstance(node.this, exp.Values) else node.this, write.table.table_id
         return reads(query.tree, table_id) == reads(before, table_id)
 
     effects = query.effects

@@ -60,16 +60,19 @@ DELETE FROM counted;
 ---
 55000 cannot delete from view "counted"
 detail: Views that return aggregate functions are not automatically updatable.
+hint: To enable writing, provide an INSTEAD OF DELETE trigger.
 
 UPDATE above SET id = 1;
 ---
 55000 cannot update view "joined"
 detail: Views that do not select from a single table or view are not automatically updatable.
+hint: To enable writing, provide an INSTEAD OF UPDATE trigger.
 
 DELETE FROM series;
 ---
 55000 cannot delete from view "series"
 detail: Views that return set-returning functions are not automatically updatable.
+hint: To enable writing, provide an INSTEAD OF DELETE trigger.
 
 DELETE FROM computed WHERE x = 0;
 ---

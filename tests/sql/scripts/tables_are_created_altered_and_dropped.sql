@@ -121,10 +121,6 @@ SELECT * FROM e;
 
 # Unsupported options and statements are refused.
 
-CREATE TABLE u (a INT UNIQUE DEFERRABLE);
----
-0A000 DEFERRABLE is not supported for UNIQUE constraints
-
 CREATE TABLE u (a INT REFERENCES t (id) MATCH PARTIAL);
 ---
 0A000 MATCH PARTIAL is not supported for foreign keys

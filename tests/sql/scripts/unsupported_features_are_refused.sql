@@ -39,10 +39,6 @@ BEGIN; DELETE FROM t WHERE CURRENT OF c;
 0A000 WHERE CURRENT OF is not supported
 hint: Name the row by its primary key.
 
-CREATE TRIGGER g AFTER INSERT ON t EXECUTE FUNCTION f();
----
-0A000 CREATE TRIGGER is not supported
-
 CREATE TABLE u (id INT PRIMARY KEY, t INT REFERENCES t (id) MATCH PARTIAL);
 ---
 0A000 MATCH PARTIAL is not supported for foreign keys
@@ -59,10 +55,6 @@ SET standard_conforming_strings = off;
 ---
 0A000 parameter "standard_conforming_strings" does not support the value "off"
 hint: Supported values: 'on'.
-
-SET session_replication_role = replica;
----
-42704 unrecognized configuration parameter "session_replication_role"
 
 SELECT count(*) FROM t;
 ---

@@ -26,7 +26,6 @@ from dsdb.sql.execute.ddl.alter.columns import add_column, add_constraints, drop
 from dsdb.sql.execute.ddl.alter.constraints import (
     add_index_constraint,
     alter_constraint,
-    disable_triggers,
     drop_constraint,
     validate_constraint,
 )
@@ -53,6 +52,7 @@ from dsdb.sql.execute.objects.alter_relations import is_for_relations, plan_alte
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.triggers.definitions import set_firing
 from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.tables.alter_actions import (
     AddElement,
@@ -61,7 +61,6 @@ from dsdb.sql.parse.tables.alter_actions import (
     AlterAction,
     AlterConstraint,
     ClusterOn,
-    DisableTriggers,
     DropColumn,
     DropConstraint,
     DropGenerated,
@@ -69,6 +68,7 @@ from dsdb.sql.parse.tables.alter_actions import (
     Rename,
     SetColumnStorage,
     SetDefault,
+    SetFiring,
     SetIdentity,
     SetLogged,
     SetNotNull,
@@ -242,8 +242,8 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             alter_constraint(action, alteration)
         case SetRowSecurity():
             set_row_security(action, alteration)
-        case DisableTriggers():
-            disable_triggers(alteration)
+        case SetFiring():
+            set_firing(action, alteration)
         case SetParameters():
             set_parameters(action, alteration)
         case SetStatistics():

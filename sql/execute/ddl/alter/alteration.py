@@ -55,7 +55,7 @@ class Alteration:
         self.table = with_columns(self.table, [changed.get(column.column_id, column) for column in self.table.columns])
 
     def set_access(self, **changes: object) -> None:
-        """Change the owner, row security or auditing.  Steps take these from the version that they begin with, so that changes too."""
+        """Change the owner, row security, triggers or auditing, also in the version that steps begin with: they take these from it."""
         self.table, self.reduced = (msgspec.structs.replace(table, **changes) for table in (self.table, self.reduced))
         self.changes_access = True
 

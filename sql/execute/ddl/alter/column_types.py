@@ -23,6 +23,7 @@ from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, Inv
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
 from dsdb.sql.execute.ddl.alter.dependents import check_no_view_uses
 from dsdb.sql.execute.roles.policies import compile_condition
+from dsdb.sql.execute.triggers.definitions import check_no_trigger_uses
 from dsdb.sql.parse.tables.alter_actions import SetType
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.types.sql_type import BIGINT, SqlType
@@ -45,6 +46,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     alteration.values.pop(column.column_id, None)
     _check_unused(column, alteration.table)
     check_no_view_uses(alteration, column)
+    check_no_trigger_uses(alteration, column)
     new_type = binder.type_named(action.type)
     check_storable(column.name, new_type)
     _check_made_values(action, column, new_type)

@@ -33,6 +33,7 @@ from dsdb.sql.execute.objects.new_place import add_own_sequences
 from dsdb.sql.execute.objects.removal import CASCADE_HINT
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
+from dsdb.sql.execute.triggers.definitions import drop_triggers
 from dsdb.sql.parse.tables.alter_actions import AddElement, DropColumn, SetDefault, SetNotNull
 from dsdb.storage.encoding.row_codec import encode_datum
 
@@ -116,6 +117,7 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
         alteration.notices.append(Notice(f"drop cascades to column {other.name} of table {table.name}"))
     for each in (*dependents, column):
         _drop_policies(alteration, each, cascade=action.cascade)
+        drop_triggers(alteration, each, cascade=action.cascade)
         drop_views(alteration, each, cascade=action.cascade)
         drop_sequence_users(alteration, each, cascade=action.cascade)
         await _remove_column(each, alteration, cascade=action.cascade)
@@ -189,6 +191,6 @@ def set_not_null(action: SetNotNull, alteration: Alteration) -> None:
     if not action.is_required:
         if column.identity is not None and column.identity.always:
             raise SqlSyntaxError(f'column "{column.name}" of relation "{table.name}" is an identity column')
-        if any(part.column_id == column.column_id for part in table.primary.columns):
+        if any(part.column_id == column.column_id for part in (table.declared_key or table.primary).columns):
             raise InvalidTableDefinitionError(f'column "{column.name}" is in a primary key')
     alteration.replace_column(column, nullable=not action.is_required)

@@ -6,7 +6,7 @@ Not here: reading the definition of a new constraint (`dsdb.sql.bind.definitions
 import msgspec
 
 from dsdb.sql.errors import (
-    FeatureNotSupportedError,
+    DependentObjectsError,
     InvalidTableDefinitionError,
     ObjectNotInStateError,
     UndefinedObjectError,
@@ -37,6 +37,10 @@ async def drop_constraint(action: DropConstraint, alteration: Alteration) -> Non
         drop_foreign_key(alteration, table, key)
     elif any(check.name == name for check in table.checks):
         alteration.table = _replace(table, checks=tuple([check for check in table.checks if check.name != name]))
+    elif any(trigger.is_constraint and trigger.name == name for trigger in table.triggers):
+        trigger = f"trigger {name} on table {table.name}"
+        message = f"cannot drop constraint {name} on table {table.name} because {trigger} requires it"
+        raise DependentObjectsError(message, hint=f"You can drop {trigger} instead.")
     elif action.if_exists:
         alteration.notices.append(Notice(f'constraint "{name}" of relation "{table.name}" does not exist, skipping'))
     else:
@@ -70,15 +74,6 @@ def alter_constraint(action: AlterConstraint, alteration: Alteration) -> None:
     alteration.table = _replace(table, foreign_keys=tuple(keys))
 
 
-def disable_triggers(alteration: Alteration) -> None:
-    """Refuse DISABLE TRIGGER ALL where it would have an effect: tables have no other triggers than foreign keys."""
-    if alteration.table.foreign_keys or alteration.editor.catalog.children(alteration.table):
-        raise FeatureNotSupportedError(
-            f'the foreign keys of table "{alteration.table.name}" cannot be disabled',
-            hint="Make them DEFERRABLE and use SET CONSTRAINTS ALL DEFERRED, or drop them and add them again.",
-        )
-
-
 def _undefined(name: str, alteration: Alteration) -> UndefinedObjectError:
     return UndefinedObjectError(f'constraint "{name}" of relation "{alteration.table.name}" does not exist')
 
@@ -109,7 +104,7 @@ def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> 
             name,
         )
         return
-    if alteration.has_primary_key:
+    if table.declared_key is not None:
         raise InvalidTableDefinitionError(f'multiple primary keys for table "{table.name}" are not allowed')
     alteration.table = _replace(table, indexes=tuple([other for other in table.indexes if other is not index]))
     key = [(table.column_by_id(part.column_id).name, part.descending) for part in index.columns]
