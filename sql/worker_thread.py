@@ -9,7 +9,8 @@ Invariants:
 - Work in a thread has no side effects: when its statement is cancelled, it runs on and its result is dropped.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
@@ -29,6 +30,7 @@ THREADS_MAX = 2
 
 _LENGTHS_MAX: dict[type, int] = {str: BYTES_MAX, bytes: BYTES_MAX, tuple: ITEMS_MAX, list: ITEMS_MAX}
 _is_heavy: ContextVar[bool] = ContextVar("is_heavy", default=False)
+_is_threadless: ContextVar[bool] = ContextVar("is_threadless", default=False)
 _threads: trio.lowlevel.RunVar[trio.CapacityLimiter] = trio.lowlevel.RunVar("threads for heavy statements")
 
 P = ParamSpec("P")
@@ -62,8 +64,20 @@ async def run_in_thread_if_heavy(work: Callable[P, T], *arguments: P.args, **opt
     return await run_in_thread(work, *arguments, **options)
 
 
+@contextmanager
+def without_threads() -> Iterator[None]:
+    """Let `run_in_thread` do its work at once, for a coroutine that trio does not drive."""
+    token = _is_threadless.set(True)
+    try:
+        yield
+    finally:
+        _is_threadless.reset(token)
+
+
 async def run_in_thread(work: Callable[P, T], *arguments: P.args, **options: P.kwargs) -> T:
     """Call a function in a worker thread.  *Cancellation*: returns at once; the thread finishes its work and drops the result."""
+    if _is_threadless.get():
+        return work(*arguments, **options)
     try:
         limiter = _threads.get()
     except LookupError:

@@ -7,6 +7,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, key_of
 from dsdb.sql.catalog.catalog_rows import write_changes
+from dsdb.sql.catalog.code.indexed_routines import changed_code, check_indexed_routines
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.roles import RoleDescriptor
@@ -206,6 +207,8 @@ class CatalogEditor:
         """Write the changes to the transaction and return the new version.  Without changes, return the old one."""
         if not self.is_changed:
             return self.catalog.version
+        if database_ids := changed_code(self.changes):
+            check_indexed_routines(self.catalog, self.catalog.changed(self.changes), database_ids)
         for key, value in self.rows.items():
             if value is None:
                 txn.delete(key)

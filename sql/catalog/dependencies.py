@@ -141,3 +141,16 @@ def record_columns(catalog: object, table: TableDescriptor, positions: Iterable[
     """Note that a query reads the columns at some positions of a table, if the catalogue that it is bound with records."""
     if isinstance(catalog, RecordingCatalog):
         catalog.read_columns.setdefault(table.table_id, set()).update([table.columns[position].column_id for position in positions])
+
+
+def whole_database(catalog: T, database_id: int) -> T | Catalog:
+    """Return the catalogue for a plan that looks objects up when it runs, and note that the plan depends on all those of a database."""
+    if not isinstance(catalog, RecordingCatalog):
+        return catalog
+    catalog.databases()
+    catalog.roles()
+    for look_up in (catalog.schemas, catalog.tables, catalog.views, catalog.members):
+        look_up(database_id)
+    whole = Catalog.__new__(Catalog)
+    vars(whole).update(vars(catalog))
+    return whole

@@ -18,6 +18,7 @@ import msgspec
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, key_of, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import write_changes
+from dsdb.sql.catalog.code.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.code.triggers import fire_alike
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -25,7 +26,7 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of, type_ids_in
-from dsdb.sql.errors import SerializationError
+from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports import Transaction
 
 _AGAIN = "Run the transaction again."
@@ -53,8 +54,10 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
             if first is None and new is None:
                 del changes[key]
         made = [number for (kind, number), (old, _) in editor.changes.items() if kind == "sequence" and old is None]
+        catalog = self.catalog.changed(edited)
+        check_indexed_routines(self.catalog, catalog, changed_code(edited))
         return CatalogDraft(
-            catalog=self.catalog.changed(edited),
+            catalog=catalog,
             changes=changes,
             discarded=(*self.discarded, *editor.discarded),
             own_sequences=self.own_sequences.union(made, (sequence.sequence_id for sequence in editor.restarted)),
@@ -99,6 +102,12 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
                 _check_empty(old, applied)
         _check_views(self.changes, applied)
         _check_ids(self.changes, applied)
+        check_indexed_routines(catalog, applied, changed_code(self.changes))
+        indexed = {new.database_id for _, new in self.changes.values() if isinstance(new, TableDescriptor) and has_indexed_routines(new)}
+        try:
+            check_indexed_routines(self.catalog, applied, indexed)
+        except DependentObjectsError as error:
+            raise SerializationError("could not serialize access: a function of an index was changed meanwhile", hint=_AGAIN) from error
         return msgspec.structs.replace(self, catalog=applied)
 
     def write(self, txn: Transaction, catalog: Catalog) -> int:

@@ -22,6 +22,7 @@ from collections.abc import AsyncIterator, Awaitable, Collection, Sequence
 
 import trio
 
+from dsdb.sql.bind.routines import computed_calls
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.effects import ROW_STATEMENTS, check_reads_only, is_always_serializable, runs_in_block, writes_rows
 from dsdb.sql.call_record import CallRecord
@@ -44,6 +45,7 @@ from dsdb.sql.execute.planning import StatementPlanner
 from dsdb.sql.execute.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.execute.prepared.execute import CALLS, check_columns, resolve_execute
 from dsdb.sql.execute.result import Parameter, Result, as_batches
+from dsdb.sql.execute.routines.computed import computer
 from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.execute.routines.procedure_run import ProcedureRun
 from dsdb.sql.execute.routines.runner import NestedStatements
@@ -90,6 +92,7 @@ class StatementExecutor:
         self._services = services
         self._planner = StatementPlanner()
         self._transactions = SessionTransactions(services, self._planner)
+        computed_calls.COMPUTERS[:] = [computer]
         services.nested, services.call_routine = NestedStatements(self._planner), call_routine
         services.run_alone = self._transactions.run_alone
         self.prepare = self._planner.prepare

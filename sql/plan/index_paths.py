@@ -31,6 +31,7 @@ from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
 from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.corrected_functions import is_outdated
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import UndefinedObjectError
@@ -66,12 +67,14 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
         return _with_columns(node, self.expressions) if self.expressions else node
 
 
-def index_paths(table: TableDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int]) -> list[IndexPath]:
+def index_paths(
+    table: TableDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None = None
+) -> list[IndexPath]:
     """Return the paths by a table's indexes for bound conditions, also those that the conditions do not narrow.
 
-    positions: of the table's columns, by engine name.
+    positions: of the table's columns, by engine name.  names: see `BaseSource.names`.
     """
-    return [path for index in table.indexes if (path := _path(table, index, conjuncts, positions)) is not None]
+    return [path for index in table.indexes if (path := _path(table, index, conjuncts, positions, names)) is not None]
 
 
 def best_path(paths: Sequence[IndexPath], access: KeyAccess) -> IndexPath | None:
@@ -83,16 +86,20 @@ def best_path(paths: Sequence[IndexPath], access: KeyAccess) -> IndexPath | None
     return best if best is not None and best.access.rank > access.rank else None
 
 
-def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope) -> exp.Expr:
+def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names: Names | None) -> exp.Expr:
     """Bind an expression of an index in UTC, in which its entries are computed.
 
     Released versions allowed expressions that depend on the time zone.  In another zone, no condition of a query equals such a one.
     """
+    context = BindContext(clause="INDEX", names=names)
+    context.is_fixed = True
     with in_formats(DEFAULT_FORMATS):
-        return bind_scalar(stored_tree(text, use, table, None), scope, BindContext(clause="INDEX"))
+        return bind_scalar(stored_tree(text, use, table, names), scope, context)
 
 
-def _path(table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int]) -> IndexPath | None:
+def _path(
+    table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None
+) -> IndexPath | None:
     if index.state is not IndexState.PUBLIC or is_outdated(index):
         return None
     conditions: Sequence[exp.Expr] = conjuncts
@@ -105,8 +112,8 @@ def _path(table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[ex
     if index.predicate is not None or index.expressions:
         scope = _scope(table, positions)
         try:
-            predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope)
-            keys = [_bound(found.text, Use.INDEX_KEY, table, scope) for found in index.expressions]
+            predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope, names)
+            keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names) for found in index.expressions]
         except UndefinedObjectError:
             return None  # it names a type that no column has
         if predicate is not None:

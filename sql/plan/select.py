@@ -288,7 +288,7 @@ def _leaf(source: BaseSource, used: set[str], outputs: tuple[exp.Expr, ...] | No
     leaf = _leaf_of(source, source.table, source.positions, access, used, outputs)
     if not source.table.indexes or access.is_point:
         return leaf
-    indexes, covering = index_paths(source.table, source.filters, source.positions), []
+    indexes, covering = index_paths(source.table, source.filters, source.positions, source.names), []
     for path in () if in_key_order else indexes:
         if path.is_narrowed and used.intersection(source.positions) | column_names(path.access.residual) <= set(path.columns):
             reading = _leaf_of(source, path.access.table, path.columns, path.access, used, outputs)

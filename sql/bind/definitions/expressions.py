@@ -63,7 +63,13 @@ def stored_expression(
     target = Target(table, binder.database.name, schema=binder.names.schema_of(table))
 
     def bind(tree: exp.Expr) -> None:
-        binder.compile(binder.bind_for(tree, use, QueryScope((), ()) if use is Use.DEFAULT else target.scope, column), target.columns)
+        known = len(binder.context.called)
+        bound = binder.bind_for(tree, use, QueryScope((), ()) if use is Use.DEFAULT else target.scope, column)
+        if use in _NOT_IMMUTABLE and _volatilities(bound) - {Volatility.IMMUTABLE} and len(binder.context.called) > known:
+            raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[use])
+        # Writes await the users' functions of a default.
+        if use is not Use.DEFAULT or len(binder.context.called) == known:
+            binder.compile(bound, target.columns)
 
     text = text_to_store(node, bind, binder)
     check_immutable(StoredText(use, text, column or table), table, binder)

@@ -22,6 +22,7 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.references import ViewReference
@@ -78,6 +79,7 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
         # Only the stored text has the final order of the tables.
         stored = parse_query(text) if scope is None else parse_expression(text)
         resolve_types(stored, stored_types(None, binder.names))
+        mark_stored_calls(stored)
         with noting() as notes:
             state, bound = bind_alone(stored, scope, binder)
     used, references = used_columns(state, bound) | notes.used, list[ViewReference]()

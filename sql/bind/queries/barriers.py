@@ -13,6 +13,7 @@ from dsdb.sql.bind.bound import conjunction, conjuncts_of, constant, constant_of
 from dsdb.sql.bind.queries.row_security import is_harmless
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.state import QueryState
+from dsdb.sql.bind.rewriting import is_effect
 from dsdb.sql.types.sql_type import BIGINT
 
 _ALL_ROWS = 2**61
@@ -30,7 +31,7 @@ def is_barrier(limit: exp.Expr | None) -> bool:
 
 
 def lift_policy_queries(state: QueryState, tree: exp.Expr) -> None:
-    """Move the parts of policies that have sub-queries from their tables into a bound tree, because leaves cannot run them."""
+    """Move the parts of policies that have sub-queries or await calls from their tables into a bound tree: leaves cannot run them."""
     moved = {source.input_name: found for source in state.sources if (found := _take_conditions(source)) is not None}
     waiting = [tree] if moved else []
     while waiting:
@@ -45,13 +46,17 @@ def lift_policy_queries(state: QueryState, tree: exp.Expr) -> None:
 def _take_conditions(source: BaseSource) -> tuple[exp.Expr | None, exp.Expr | None] | None:
     """Take the conditions with sub-queries from a table's policy, and the filters that must come after them; None if there are none."""
     parts = conjuncts_of(source.policy)
-    with_queries = [part for part in parts if part.find(exp.Query) is not None]
+    with_queries = [part for part in parts if _needs_gateway(part)]
     if not with_queries:
         return None
     later = [condition for condition in source.filters if not is_harmless(condition)]
-    source.policy = conjunction([part for part in parts if part.find(exp.Query) is None])
+    source.policy = conjunction([part for part in parts if not _needs_gateway(part)])
     source.filters = list(filter(is_harmless, source.filters))
     return conjunction(with_queries), conjunction(later)
+
+
+def _needs_gateway(condition: exp.Expr) -> bool:
+    return any(isinstance(node, exp.Query) or is_effect(node) for node in condition.walk())
 
 
 def _rows_where(state: QueryState, item: exp.Expr, condition: exp.Expr | None, limit: exp.Limit | None) -> exp.Expr:

@@ -22,6 +22,7 @@ from dsdb.sql.bind.scalars.binder import ScopeColumn, WholeRow
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import (
@@ -118,6 +119,8 @@ class BaseSource:
         self.access: Access | None = None
         self.is_in_policy = False
         """Whether a policy's sub-query reads it, which reads the present also in a statement about the past."""
+        self.names: Names | None = None
+        """Finds the users' functions of its indexes, if they have any."""
 
     @property
     def is_stored(self) -> bool:

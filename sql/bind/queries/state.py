@@ -14,6 +14,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import as_output, conjunction, constant, mark, type_of
+from dsdb.sql.bind.queries.computed_values import with_computed_values
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
@@ -132,6 +133,8 @@ class QueryState:
         """Ids of the tables whose policies are being bound, each within the one before."""
         self.is_definition = False
         """Whether the query is only stored, so that a materialised view in it needs no rows."""
+        self.computed: list[exp.Expr] | None = None
+        """The values that are computed before the plan runs (`computed_values`); None if nobody would compute them."""
         self.view_depth = 0
         """Number of views around the query that is being bound."""
         self.view_count = 0
@@ -254,7 +257,11 @@ class QueryState:
 
     def condition(self, expr: exp.Expr, scope: QueryScope, clause: Clause) -> exp.Expr:
         """Bind a condition.  Raises DatatypeMismatchError if it is not a BOOL."""
-        return coerce_condition(self.scalar(expr, scope, clause), clause.value)
+        bound = coerce_condition(self.scalar(expr, scope, clause), clause.value)
+        is_on_tables = clause is Clause.POLICY or (clause in (Clause.WHERE, Clause.JOIN) and self.sources)
+        if self.context.called and self.computed is not None and is_on_tables:
+            return with_computed_values(bound, self.computed, is_policy=clause is Clause.POLICY)
+        return bound
 
     def type_of(self, node: exp.Expr) -> SqlType:
         """Return a bound node's type."""

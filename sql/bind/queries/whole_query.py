@@ -50,6 +50,8 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
     sources: tuple[BaseSource, ...]
     names: Mapping[str, UserName] = {}
     effects: Effects = Effects()
+    computed: tuple[exp.Expr, ...] = ()
+    """The values that it needs as further parameters (`computed_values`)."""
 
     @property
     def locks_result(self) -> bool:
@@ -65,6 +67,7 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
 def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int, context: BindContext) -> WholeQuery:
     """Bind a query.  Raises SqlErrors about it."""
     state = query_state(catalog, database_id, context)
+    state.computed = []
     bound = bind_query(state, tree, Environment())
     check_reads(state, bound)
     return whole_query(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))
@@ -89,12 +92,21 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
         for place, found in enumerate(bound.columns)
     )
     return WholeQuery(
-        tree=bound.tree, columns=columns, sources=tuple(state.sources), names=state.user_names, effects=_effects(state, bound)
+        tree=bound.tree,
+        columns=columns,
+        sources=tuple(state.sources),
+        names=state.user_names,
+        effects=_effects(state, bound),
+        computed=tuple(state.computed or ()),
     )
 
 
 def _effects(state: QueryState, bound: BoundQuery) -> Effects:
-    nodes = [node for tree in (bound.tree, *(each for source in state.sources for each in source.scalars())) for node in tree.walk()]
+    nodes = [
+        node
+        for tree in (bound.tree, *(state.computed or ()), *(each for source in state.sources for each in source.scalars()))
+        for node in tree.walk()
+    ]
     calls = [OVERLOADS[key] for key in map(call_of, nodes) if key is not None]
     kinds = set(map(type, nodes))
     return Effects(

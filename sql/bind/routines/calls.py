@@ -22,10 +22,18 @@ from dsdb.sql.bind.scalars.binder import BindContext, Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_text_list
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.bind.stored.reading import default_tree
+from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidSchemaNameError, SqlError, WrongObjectTypeError
+from dsdb.sql.errors import (
+    DatatypeMismatchError,
+    FeatureNotSupportedError,
+    InvalidSchemaNameError,
+    SqlError,
+    UndefinedObjectError,
+    WrongObjectTypeError,
+)
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.python.sources import vector_function
 from dsdb.sql.functions.sessions.routines import VECTOR_KEY, routine_key
@@ -63,11 +71,21 @@ def written_outputs(node: exp.Expr, procedure: RoutineDescriptor) -> list[exp.Ex
 def routines_for(node: exp.Expr, context: BindContext) -> Sequence[RoutineDescriptor]:
     """Return the users' routines that a call may mean.  Raises InvalidSchemaNameError."""
     names, parts = context.names, dotted_name(node)
-    if names is None or (node._meta and IS_BUILT_IN in node._meta):
+    if (number := routine_id_of(node)) is not None:
+        found = None if names is None else names.catalog.routine_by_id(number)
+        if names is None or found is None or found.database_id != names.database_id:
+            raise UndefinedObjectError(f"function {number}, which a stored expression uses, does not exist")
+        return (found,)
+    if names is None or _is_marked(node):
         return ()
     if len(parts) > 1 and not context.has_schema(parts[-2]):
         raise InvalidSchemaNameError(f'schema "{parts[-2]}" does not exist', position=position_of(node.parent))
     return names.routines(parts)
+
+
+def _is_marked(node: exp.Expr) -> bool:
+    """Tell whether a call has the schema pg_catalog, or stands in a stored text."""
+    return bool(node._meta) and IS_BUILT_IN in node.meta
 
 
 def may_return_set(node: exp.Expr, context: BindContext) -> bool:
@@ -121,16 +139,26 @@ def _resolve(
         hint = "To call a function, use SELECT." if is_procedure else "To call a procedure, use CALL."
         message = f"{call_text(written, given)} is {'not ' if is_procedure else ''}a procedure"
         raise WrongObjectTypeError(message, hint=hint, position=written.position)
-    if (access := binder.context.access) is not None:
-        if len(written.parts) > 1:
-            access.check_schema(chosen.routine)
-        # As in PostgreSQL, a definition needs no right: who uses it does.
-        if current_notes() is None:
-            access.check_reached(chosen.routine, Right.EXECUTE)
-    if chosen.routine.result == TRIGGER:
-        raise FeatureNotSupportedError("trigger functions can only be called as triggers")
-    binder.context.called.append(chosen.routine)
+    _note_call(written, chosen.routine, binder.context)
     return _fitted(chosen.routine, chosen, bound, binder)
+
+
+def _note_call(written: WrittenCall, routine: RoutineDescriptor, context: BindContext) -> None:
+    """Check that a routine may be called, and note it for the plan or for the text that is going to be stored."""
+    notes, access = current_notes(), context.access
+    if access is not None and len(written.parts) > 1 and not _is_marked(written.node):
+        access.check_schema(routine)
+    # As in PostgreSQL, the users of a definition need the right, and not its author.
+    if access is not None and notes is None:
+        access.check_reached(routine, Right.EXECUTE)
+    if routine.result == TRIGGER:
+        raise FeatureNotSupportedError("trigger functions can only be called as triggers")
+    if notes is not None and written.position is not None:
+        if "start" not in written.node.meta:
+            hint = f"Write {routine.name}(…)."
+            raise FeatureNotSupportedError("a stored definition cannot call a function as if it were a column", hint=hint)
+        notes.routines[written.position] = routine
+    context.called.append(routine)
 
 
 def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[exp.Expr], binder: Binder) -> Resolved:

@@ -10,7 +10,7 @@ Invariants:
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from contextvars import ContextVar
 from functools import lru_cache
 
@@ -21,11 +21,14 @@ from dsdb.sql.bind.rewriting import is_effect, is_volatile
 from dsdb.sql.bind.routines.arguments import standing_for
 from dsdb.sql.bind.routines.bodies import input_named, result_form
 from dsdb.sql.bind.routines.calls import Resolved, call_node
+from dsdb.sql.bind.routines.computed_calls import IS_FIXED
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.bind.scalars.row_values import field_of
+from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
 from dsdb.sql.bind.scalars.variables import VARIABLE
+from dsdb.sql.catalog.code.indexed_routines import fixed_names
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.errors import SqlError, UndefinedColumnError, UndefinedParameterError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
@@ -72,7 +75,9 @@ def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) 
         with suppress(SqlError), inlining(routine):
             if (value := _bound_expression(query.expressions[0].unalias(), resolved, binder)) is not None:
                 return value
-    return call_node(resolved, position, is_set=routine.returns_set)
+    node = call_node(resolved, position, is_set=routine.returns_set)
+    node.meta[IS_FIXED] = binder.context.is_fixed
+    return node
 
 
 def simple_query(routine: RoutineDescriptor) -> exp.Expr | None:
@@ -151,7 +156,13 @@ def _bound_expression(body: exp.Expr, resolved: Resolved, binder: Binder) -> exp
     tree, uses = with_arguments(body, resolved)
     if not all(map(_may_copy, arguments, uses)):
         return None
-    value = Binder(_NoColumns(), binder.context.within("the body of a function")).bind(tree)
+    context = binder.context.within("the body of a function")
+    if context.is_fixed and context.names is not None:
+        context.names = fixed_names(called.routine, context.names.catalog)
+        context.find_type = context.names.type
+    # IMMUTABLE is its author's word that the time zone does not matter.
+    with in_formats(DEFAULT_FORMATS) if context.is_fixed and called.routine.volatility == "i" else nullcontext():
+        value = Binder(_NoColumns(), context).bind(tree)
     value = coerce(value, TEXT) if is_unknown(value) else value
     if result_form(called, [type_of(value)]).is_row:
         return None

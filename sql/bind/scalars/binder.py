@@ -112,6 +112,8 @@ class BindContext:
         self.names = names
         self.called: list[RoutineDescriptor] = []
         """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
+        self.is_fixed = False
+        """Whether the values are stored in an index or a generated column, so that no session's search path may decide them."""
 
     def within(
         self, clause: str, *, allow_aggregates: bool = False, allow_windows: bool = False, bind_subquery: SubqueryBinder | None = None
@@ -133,7 +135,7 @@ class BindContext:
             is_seeded=self.is_seeded,
             names=self.names,
         )
-        context.called = self.called
+        context.called, context.is_fixed = self.called, self.is_fixed
         return context
 
 

@@ -24,6 +24,9 @@ from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import cast_function, comparison_key
 from dsdb.storage.datum import Datum
 
+COMPUTE = "compute"
+"""Key in the meta of a call of a user's function that need not be awaited: a function of its arguments and the statement's parameters."""
+
 
 def compile_scalar(bound: exp.Expr, columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], Datum]:
     """Compile a bound expression to a function of (row, parameters).
@@ -48,7 +51,11 @@ def is_evaluable(bound: exp.Expr) -> bool:
         ) and not has_value(node):
             return False
         key = call_of(node)
-        if key is not None and (OVERLOADS[key].kind is not FunctionKind.SCALAR or OVERLOADS[key].evaluate is None):
+        if (
+            key is not None
+            and COMPUTE not in node.meta
+            and (OVERLOADS[key].kind is not FunctionKind.SCALAR or OVERLOADS[key].evaluate is None)
+        ):
             return False
     return True
 
@@ -71,6 +78,9 @@ def _compile_call(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     assert key is not None
     overload = OVERLOADS[key]
     arguments = arguments_of(node)
+    if (compute := node.meta.get(COMPUTE)) is not None:
+        given = row_maker([_compile(argument, columns) for argument in arguments])
+        return lambda row, parameters: compute(given(row, parameters), parameters)
     assert overload.evaluate is not None, key
     function: Callable[..., Any] = overload.evaluate
     if overload.typed:

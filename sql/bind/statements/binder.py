@@ -14,6 +14,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
+from dsdb.sql.bind.routines.computed_calls import with_computed_calls
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
@@ -41,6 +42,8 @@ Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 """Function of (row, parameters) that returns a datum."""
 
 SERIAL_SEQUENCE = "pg_get_serial_sequence"
+_FIXED = (Use.GENERATED, Use.INDEX_KEY, Use.INDEX_PREDICATE)
+"""The expressions whose values the row alone decides."""
 
 
 class StatementBinder:
@@ -191,11 +194,15 @@ class StatementBinder:
         Indexes and generated columns are computed in UTC, so that all sessions compute the same values.  That matters for those of
         released versions, which allowed them to depend on the time zone.
         """
-        is_immutable = use in (Use.GENERATED, Use.INDEX_KEY, Use.INDEX_PREDICATE)
-        return (self.in_zone("UTC") if is_immutable else self).bind_for(stored_tree(text, use, table, self.names), use, scope, column)
+        return (self.in_zone("UTC") if use in _FIXED else self).bind_for(stored_tree(text, use, table, self.names), use, scope, column)
 
     def bind_for(self, node: exp.Expr, use: Use, scope: Scope, column: ColumnDescriptor | None = None) -> exp.Expr:
         """Bind an expression that is stored, or going to be."""
+        if use in _FIXED and not self.context.is_fixed:
+            fixed = copy(self)
+            fixed.context = copy(self.context)
+            fixed.context.is_fixed, fixed.context.access = True, None
+            return fixed.bind_for(node, use, scope, column)
         if column is not None:
             return self.bind_assignment(node, scope, column, use.value)
         return (self.bind_scalar if use is Use.INDEX_KEY else self.bind_condition)(node, scope, use.value)
@@ -206,6 +213,8 @@ class StatementBinder:
 
     def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> Compiled:
         """Compile a bound expression.  columns: position in the row by engine name.  Raises FeatureNotSupportedError."""
+        if self.context.called:
+            bound = with_computed_calls(bound, self.catalog, self.session)
         if not is_evaluable(bound):
             raise FeatureNotSupportedError("this expression is only supported in queries", position=position_of(bound))
         return compile_scalar(bound, columns)

@@ -305,7 +305,9 @@ class ExpressionPrinter:
             case exp.Slice():
                 return Printed(":".join(["" if each is None else self.operand(each, Level.ATOM) for each in (node.this, node.expression)]))
             case exp.Dot():
-                left = self.name(node.this) if isinstance(node.this, exp.Identifier) else f"({self.text(node.this)})"
+                is_name = all(isinstance(part, exp.Dot | exp.Identifier) for part in node.this.walk())
+                names = node.this.find_all(exp.Identifier, bfs=False)
+                left = ".".join(map(self.name, names)) if is_name else f"({self.text(node.this)})"
                 return Printed(f"{left}.{(self.text if isinstance(node.expression, exp.Func) else self.name)(node.expression)}")
             case exp.Anonymous():
                 return Printed(self._call(node))

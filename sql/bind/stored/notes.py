@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.types.sql_type import SqlType
 
 
@@ -20,6 +21,8 @@ class Notes:
         """The columns that a name or `*` stands for, each by a dotted name that finds only it; None if there is no such name."""
         self.used: set[str] = set()
         """Engine names of all these columns."""
+        self.routines: dict[int, RoutineDescriptor] = {}
+        """The user's function that a call means."""
         self.fields: dict[int, tuple[str, ...]] = {}
         """The fields that `(row).*` stands for."""
         self.grouped_tables: set[int] = set()

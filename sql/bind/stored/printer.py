@@ -199,6 +199,8 @@ class _Printer(ExpressionPrinter):
 
     def _source(self, node: exp.Expr) -> str:
         match node:
+            case exp.Table() if node.args.get("rows_from"):
+                return f"ROWS FROM({', '.join(map(self._item, node.args['rows_from']))})"
             case exp.Table():
                 parts = [part for name in ("catalog", "db", "this") if (part := node.args.get(name)) is not None]
                 name = ".".join([self.name(part) if isinstance(part, exp.Identifier) else self.text(part) for part in parts])

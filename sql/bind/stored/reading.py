@@ -16,6 +16,7 @@ from dsdb.sql.bind.scalars.coerce import IN_UTC
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
 from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -99,6 +100,7 @@ def uses_type(stored: StoredText, table: TableDescriptor, labels: EnumLabels, na
 def _parsed(text: str, use: Use) -> exp.Expr:
     tree = parse_query(text) if use is Use.QUERY else parse_expression(text)
     tables = named_tables(tree)
+    mark_stored_calls(tree)
     for node in tree.walk():
         if node._meta:
             node._meta.pop("start", None)

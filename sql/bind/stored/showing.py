@@ -18,11 +18,13 @@ from sqlglot import ErrorLevel, exp
 
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
+from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.stored.expression_printer import Level, Style
 from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, resolve_types, stored_types, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, query_text
 from dsdb.sql.bind.stored.reading import marked_tree, own_columns, policy_condition, stored_tree, trigger_condition, view_query
+from dsdb.sql.bind.stored.routine_names import put_routine_names
 from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.triggers import NEW, OLD, TriggerDescriptor
@@ -89,7 +91,7 @@ class Display(NamedTuple):
 
     def key(self, text: str, table: TableDescriptor) -> str:
         """Show an expression as a key of an index, where PostgreSQL puts all but calls into parentheses."""
-        is_call = isinstance(stored_tree(text, Use.DEFAULT, table, self.names), exp.Anonymous)
+        is_call = call_in(stored_tree(text, Use.DEFAULT, table, self.names)) is not None
         shown = self.expression(text, table)
         return shown if is_call and self.style is not Style.PLAIN else f"({shown})"
 
@@ -110,6 +112,9 @@ class Display(NamedTuple):
 
     def _named(self, tree: exp.Expr, table: TableDescriptor | None) -> exp.Expr:
         """Prepare a tree for the printer.  table: the one whose row an expression has; None for a query."""
+        root = exp.Paren(this=tree)
+        put_routine_names(root, self.names)
+        tree = root.this.pop()
         if self.style is not Style.PLAIN:
             root = exp.Paren(this=tree)
             put_implicit_casts(root, _column_types(tree, table, self.names))

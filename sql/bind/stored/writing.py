@@ -28,6 +28,7 @@ from dsdb.sql.bind.stored.notes import Notes, noting
 from dsdb.sql.bind.stored.object_names import put_ids, put_type_names, resolve_types
 from dsdb.sql.bind.stored.printer import exact_text
 from dsdb.sql.bind.stored.reading import own_columns
+from dsdb.sql.bind.stored.routine_names import put_routine_id
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import object_oid
@@ -83,6 +84,8 @@ def resolved(
             [type_] = types
             if not only_enums or (type_.element or type_).labels is not None:
                 _put_type(node, type_, names, now)
+        elif position in notes.routines and isinstance(node, exp.Anonymous):
+            put_routine_id(node, notes.routines[position])
         elif only_enums or keeps_qualifiers:
             continue
         elif id(node) in own:

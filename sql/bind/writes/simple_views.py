@@ -7,6 +7,7 @@ from dsdb.sql.bind.rewriting import own_nodes
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.reading import marked_tree
+from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
 from dsdb.sql.catalog.stored.texts import Use
@@ -67,11 +68,12 @@ def _reason(query: exp.Expr, catalog: CatalogSnapshot) -> str | None:
     nodes = [node for part in computed for node in own_nodes(part)]
     if any(isinstance(node, exp.Window) for node in nodes):
         return "that return window functions"
-    called = {node.name.lower() for node in nodes if isinstance(node, exp.Anonymous)}
+    called = {node.name.lower() for node in nodes if isinstance(node, exp.Anonymous) and routine_id_of(node) is None}
     kinds = {each.kind for each in OVERLOADS.values() if each.name.lower() in called} if called else set()
     if FunctionKind.AGGREGATE in kinds:
         return "that return aggregate functions"
-    if any(map(is_set_returning, nodes)):
+    routines = [catalog.routine_by_id(routine_id_of(node) or 0) for node in nodes if isinstance(node, exp.Anonymous)]
+    if any(map(is_set_returning, nodes)) or any(each is not None and each.returns_set for each in routines):
         return "that return set-returning functions"
     first = query.args.get("from_")
     reference = None if first is None or query.args.get("joins") or first.this.args.get("joins") else reference_of(first.this)

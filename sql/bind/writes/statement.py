@@ -31,7 +31,7 @@ def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBin
             return bind_insert(state, binder, node, statement.rows, outer)
         return (bind_merge if isinstance(node, exp.Merge) else bind_change)(state, binder, node, outer)
 
-    state.bind_write = bind_write
+    state.bind_write, state.computed = bind_write, []
     bound = bind_query(state, statement.tree, Environment())
     check_reads(state, bound)
     return whole_query(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))
@@ -40,7 +40,7 @@ def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBin
 def plain_write(query: WholeQuery) -> tuple[Write, list[exp.Expr], list[exp.Expr]] | None:
     """Return a write with its scalars and those of RETURNING, if its source is one row of VALUES or a scan of its table; else None."""
     node = write_node_of(query.tree)
-    if node is None or query.tree.args.get("with_"):
+    if node is None or query.tree.args.get("with_") or query.computed:
         return None
     write, source = write_of(node), node.this
     if write.table.is_view:

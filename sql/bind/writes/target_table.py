@@ -275,9 +275,12 @@ def bind_generated(column: ColumnDescriptor, target: Target, binder: TableBinder
     return binder.compile(binder.bind_stored(column.generated, Use.GENERATED, target.table, target.stored_scope, column), target.columns)
 
 
+def bind_default(target: Target, column: ColumnDescriptor, binder: TableBinder) -> exp.Expr | None:
+    """Bind a column's DEFAULT; None if it has none."""
+    return None if column.default is None else binder.bind_stored(column.default, Use.DEFAULT, target.table, QueryScope((), ()), column)
+
+
 def compile_default(target: Target, column: ColumnDescriptor, binder: TableBinder) -> RowFunction | None:
     """Compile a column's DEFAULT; None if it has none."""
-    if column.default is None:
-        return None
-    bound = binder.bind_stored(column.default, Use.DEFAULT, target.table, QueryScope((), ()), column)
-    return binder.compile(bound, {})
+    bound = bind_default(target, column, binder)
+    return None if bound is None else binder.compile(bound, {})

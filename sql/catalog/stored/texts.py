@@ -4,6 +4,7 @@ A stored text is SQL in which ids stand for the objects that a user can rename:
 
     pg_type."57"                     the enum type with id 57
     '8589934592'::pg_enum."57"       its label with that number; for an array, '{8589934592}'::pg_enum."57"[]
+    pg_proc."57".gross(price)        a call of the function with id 57, which was then called gross
     '16390'::regclass                the relation with that oid; regtype and regnamespace likewise
 
 Columns of the table itself have their names, and change with the same descriptor.  The tables of a query have `ViewReference`s.
@@ -24,7 +25,7 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, object_oid
 from dsdb.sql.catalog.policies import PolicyDescriptor
 
-TYPE_SCHEMA, LABEL_SCHEMA = "pg_type", "pg_enum"
+TYPE_SCHEMA, LABEL_SCHEMA, ROUTINE_SCHEMA = "pg_type", "pg_enum", "pg_proc"
 """Schemas of the names that are ids.  Users cannot create schemas that begin with `pg_`."""
 FORMAT_OF_TYPE_IDS = 3
 """The first format of the catalogue whose nodes all read the ids of types."""
@@ -32,7 +33,8 @@ OID_END = 1 << 30
 """Oids from here on belong to array types, indexes and constraints, which have no ids of their own."""
 
 _ID = re.compile(
-    rf"""'(?P<oid>\d+)'::reg(?:class|type|namespace)\b|\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA})\."(?P<type>\d+)"|'(?:[^']|'')*'|"(?:[^"]|"")*\""""
+    rf"""'(?P<oid>\d+)'::reg(?:class|type|namespace)\b|\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA}|(?P<routine>{ROUTINE_SCHEMA}))\."(?P<type>\d+)"|"""
+    r"""'(?:[^']|'')*'|"(?:[^"]|"")*\""""
 )
 """An id, or a literal or quoted name, inside which nothing is an id."""
 _LABELS = re.compile(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\."(?P<type>\d+)")|'(?:[^']|'')*'|"(?:[^"]|"")*\"""")
@@ -112,13 +114,18 @@ def texts_of(table: TableDescriptor) -> list[StoredText]:
 
 
 def ids_in(text: str) -> set[int]:
-    """Return the ids of the types, relations and schemas in a stored text."""
+    """Return the ids of the types, relations, schemas and functions in a stored text."""
     return {found for match in _ID.finditer(text) if (found := _id_of(match)) is not None}
+
+
+def routine_ids_in(text: str) -> set[int]:
+    """Return the ids of the users' functions that a stored text calls."""
+    return {int(match["type"]) for match in _ID.finditer(text) if match["routine"]} if ROUTINE_SCHEMA in text else set()
 
 
 def type_ids_in(text: str) -> set[int]:
     """Return the ids that stand for the names of types in a stored text.  Such a text needs FORMAT_OF_TYPE_IDS."""
-    return {int(match["type"]) for match in _ID.finditer(text) if match["type"]} if "pg_" in text else set()
+    return {int(match["type"]) for match in _ID.finditer(text) if match["type"] and not match["routine"]} if "pg_" in text else set()
 
 
 def with_new_ids(table: _HolderT, new_id: Callable[[int], int]) -> _HolderT:

@@ -8,23 +8,24 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any
+from typing import Any, NoReturn
 
 import pyarrow as pa
 import pyarrow.compute as pc
 import trio
 
 from dsdb.sql.bind.scalars.session_formats import assignment_function, text_parser
-from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_generated, compile_default
+from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_default, bind_generated
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DatatypeMismatchError, InsufficientPrivilegeError, InvalidDataError, NotNullViolationError, SqlError, concerning
+from dsdb.sql.execute.operators.run import begin_run
+from dsdb.sql.execute.operators.steps import Step, projecting
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.exact_casts import exact_cast
 from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.table.writer import RowFunction
 from dsdb.sql.types.sql_type import BIGINT, UNKNOWN, SqlType, TypeName
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import row_arrow
@@ -121,6 +122,10 @@ def _of_row(error: SqlError, row: int, column: str | None) -> SqlError:
     return error
 
 
+def _no_plans(operator: object) -> NoReturn:
+    raise AssertionError(f"a default has no sub-query: {operator}")
+
+
 class _Numbered:
     """A column that takes its values from a sequence."""
 
@@ -153,9 +158,8 @@ class WholeRows:
         columns = target.table.columns
         self._converters = [ColumnConverter(type_, columns[at], is_exact=is_exact) for at, type_ in zip(positions, given)]
         absent = [(at, column) for at, column in enumerate(columns) if at not in positions]
-        self._defaults: list[tuple[int, RowFunction | None]] = [
-            (at, compile_default(target, column, binder)) for at, column in absent if column.identity is None
-        ]
+        defaults = [(at, bind_default(target, column, binder)) for at, column in absent if column.identity is None]
+        self._defaults = [(at, None if bound is None else projecting([bound], (), _no_plans)) for at, bound in defaults]
         self._generated = [
             (at, bind_generated(column, target, binder)) for at, column in enumerate(columns) if column.generated is not None
         ]
@@ -189,7 +193,7 @@ class WholeRows:
             arrays[position] = converter.convert(array, first_row)
             await trio.lowlevel.checkpoint()
         for position, default in self._defaults:
-            arrays[position] = self._defaulted(position, default, batch.num_rows, execution)
+            arrays[position] = await self._defaulted(position, default, batch.num_rows, execution)
         for numbered in self._numbered:
             values = await execution.next_values(numbered.sequence, batch.num_rows)
             if not self._target.table.columns[numbered.position].hidden:
@@ -214,10 +218,10 @@ class WholeRows:
         for (position, _), values in zip(self._generated, computed):
             arrays[position] = row_arrow.datums_to_arrow(self._layouts[position], values)
 
-    def _defaulted(self, position: int, default: RowFunction | None, rows: int, execution: Execution) -> pa.Array:
+    async def _defaulted(self, position: int, default: Step | None, rows: int, execution: Execution) -> pa.Array:
         if default is None:
             return pa.nulls(rows, self._schema.field(position).type)
-        values = [default((), execution.parameters) for _ in range(rows)]
+        values = [value for (value,) in await default([()] * rows, begin_run(execution))]
         return row_arrow.datums_to_arrow(self._layouts[position], values)
 
     def _check_required(self, rows: pa.RecordBatch, first_row: int) -> None:

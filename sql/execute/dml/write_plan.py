@@ -30,8 +30,8 @@ class WritePlan(QueryPlan):
 
     async def run(self, execution: Execution) -> Result:
         """Perform all writes."""
-        if self._fetching:
-            await self.fetch_catalog(execution)
+        if self._needs_values:
+            await self.fetch_values(execution)
         if self.keyed is not None:
             count, rows = await self.keyed.run(execution)
         else:

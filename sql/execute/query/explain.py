@@ -51,8 +51,9 @@ class ExplainPlan:
         if isinstance(inner, QueryPlan):
             tree = await inner.tree(execution)
             analysis = _Analysis(tree)
+            if options.analyze or inner.query.computed:
+                await inner.fetch_values(execution)
             if options.analyze:
-                await inner.fetch_catalog(execution)
                 if not inner.is_writing and (inner.sleeps or tree.in_engine is not None):
                     await execution.check_and_release_catalog()
                 seconds = await analysis.run(execution)

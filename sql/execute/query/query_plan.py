@@ -14,11 +14,12 @@ from typing import Any
 import pyarrow as pa
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.catalog.system_tables import is_virtual, shows_catalog
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.engine import Trials
-from dsdb.sql.execute.operators.expressions import compile_single_value
+from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import Run, begin_run
 from dsdb.sql.execute.pg_catalog.reader import FETCHING_FUNCTIONS, StatementReader
@@ -62,6 +63,8 @@ class QueryPlan:
         self.query = query
         self.columns = query.columns
         self._fetching = FETCHING_FUNCTIONS.intersection(calls)
+        self._computed = [compile_awaited(value, (), compile_operator) for value in query.computed]
+        self._needs_values = bool(self._fetching or self._computed)
         self.sleeps = SLEEP in calls
         self._makes_long_values = not _LENGTHENING.isdisjoint(calls)
         self.has_effects = not query.effects.is_repeatable
@@ -103,8 +106,8 @@ class QueryPlan:
 
     async def result(self, execution: Execution, *, is_statement: bool = False) -> Result:
         """Run it.  is_statement: nothing follows it, so a query in the engine, which may be long, need not delay schema changes."""
-        if self._fetching:
-            await self.fetch_catalog(execution)
+        if self._needs_values:
+            await self.fetch_values(execution)
         tree, run = self._known_tree(execution) or await self.tree(execution), begin_run(execution)
         if self._makes_long_values:
             run.meter.is_heavy = True
@@ -134,10 +137,14 @@ class QueryPlan:
         found = await with_numbers(tree.root, await table_of(result, run.execution), run)
         return self._of_table(pa.Table.from_arrays(found.columns, schema=arrow_schema(self.columns)))
 
-    async def fetch_catalog(self, execution: Execution) -> None:
-        """Read what the query's functions need of the cluster, because they cannot wait for it themselves."""
+    async def fetch_values(self, execution: Execution) -> None:
+        """Read what the query's functions need of the cluster, because they cannot wait themselves, and add its computed values."""
         if isinstance(reader := execution.session.caller.reader, StatementReader):
             await reader.fetch(self._fetching)
+        # An argument of an inlined function may be an earlier one of these values.
+        for count, compute in enumerate(self._computed, start=len(STATEMENT_VALUES)):
+            value, known = await compute((), begin_run(execution)), execution.parameters
+            execution.parameters = (*known[:-count], value, *known[-count:])
 
     async def _counted(self, rows: list[Row], execution: Execution) -> Result:
         """Return rows that may have long values.  Then they become a table, whose memory counts."""

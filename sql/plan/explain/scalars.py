@@ -80,6 +80,8 @@ class ScalarPrinter(ExpressionPrinter):
         name, number = node.meta.get("column"), node.meta["parameter"]
         if name is not None:
             return Printed(self._columns.get(name, name))
+        if "computed" in node.meta:
+            return self._printed(node.meta["computed"])
         if number <= 0:
             return Printed(f"{STATEMENT_VALUES[max(number - 1, -len(STATEMENT_VALUES))][0]}()")
         return _value(self._values[number - 1], type_of(node)) if number <= len(self._values) else Printed(f"${number}")

@@ -51,7 +51,7 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     paths: list[IndexPath | None] = [None]
     statistics = None
     if not access.is_point or (request.order and not access.is_single):
-        paths += index_paths(table, immediate, positions) if scope.planning.options.uses_indexes else []
+        paths += index_paths(table, immediate, positions, source.names) if scope.planning.options.uses_indexes else []
         statistics = scope.planning.statistics_of(table)
     scans = [scan for path in paths if (scan := _scan(source, access, path, request.order, statistics, scope)) is not None]
     if not scans:

@@ -90,9 +90,10 @@ def _with_initial(column: ColumnDescriptor, alteration: Alteration) -> ColumnDes
         return column
     binder = alteration.binder
     bound = binder.bind_stored(column.default, Use.DEFAULT, alteration.table, QueryScope((), ()), column)
+    compute = binder.compile(bound, {})
     if is_volatile(bound):
         return _replace(column, is_filling=True)
-    value = binder.compile(bound, {})((), alteration.execution.parameters)
+    value = compute((), alteration.execution.parameters)
     return column if value is None else _replace(column, initial=encode_datum(layout_column(column.column_id, column.type), value))
 
 

@@ -1,0 +1,72 @@
+"""Converts between the ways in which a tree names users' functions.
+
+    stored        pg_proc."57".gross(price)          the name is the one at the time, so that columns and items of FROM keep theirs
+    named         app.with_tax(price)                for clients
+
+A call without an id is one of a built-in function, whichever functions users create later.
+"""
+
+from sqlglot import exp
+
+from dsdb.sql.bind.routines.arguments import dotted_name
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.stored.texts import ROUTINE_SCHEMA
+from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
+
+
+def routine_id_of(call: exp.Expr) -> int | None:
+    """Return the id that a parsed call has in the place of its schema; None if it has none."""
+    parts = dotted_name(call)
+    return int(parts[1]) if len(parts) == 3 and parts[0] == ROUTINE_SCHEMA and parts[1].isdecimal() else None
+
+
+def mark_stored_calls(tree: exp.Expr) -> None:
+    """Keep the calls of a stored tree from the search path."""
+    for call in tree.find_all(exp.Anonymous):
+        call.meta[IS_BUILT_IN] = True
+
+
+def put_routine_id(call: exp.Expr, routine: RoutineDescriptor) -> None:
+    """Give a call, which is not the root of its tree, the id of its function."""
+    _qualify(call, ROUTINE_SCHEMA, str(routine.routine_id))
+
+
+def put_routine_names(root: exp.Expr, names: Names) -> None:
+    """Give the calls below a root the present names of their functions: with a schema, unless `names` finds them without."""
+    for call in list(root.find_all(exp.Anonymous)):
+        number = routine_id_of(call)
+        routine = None if number is None else names.catalog.routine_by_id(number)
+        if routine is None:
+            continue
+        schema = names.catalog.schema_by_id(routine.schema_id) if routine.schema_id else None
+        is_visible = routine in names.routines((routine.name,))
+        whole = _qualify(call, *([] if is_visible else [PUBLIC_SCHEMA if schema is None else schema.name]))
+        if routine.name != call.name:
+            _keep_name(whole, exp.Identifier(this=call.name, quoted=False))
+            call.set("this", routine.name)
+
+
+def _qualify(call: exp.Expr, *qualifiers: str) -> exp.Expr:
+    """Replace the qualifiers of a call.  Return the node that has both."""
+    above, names = call.parent, [exp.Identifier(this=each, quoted=False) for each in qualifiers]
+    if isinstance(above, exp.Table):
+        above.set("catalog", names[0] if len(names) == 2 else None)
+        above.set("db", names[-1] if names else None)
+        return above
+    old = above if isinstance(above, exp.Dot) and call.arg_key == "expression" else call
+    if not names:
+        return call if old is call else old.replace(call)
+    whole: exp.Expr = old.replace(exp.Dot(this=exp.Dot.build(names) if len(names) > 1 else names[0]))
+    whole.set("expression", call)
+    return whole
+
+
+def _keep_name(whole: exp.Expr, name: exp.Identifier) -> None:
+    """Add an alias to an output, or to an item of FROM, that is named after its function."""
+    item = whole.parent if isinstance(whole.parent, exp.Lateral) else whole
+    if isinstance(item, exp.Table | exp.Lateral):
+        if not item.alias and item.arg_key != "rows_from":
+            item.set("alias", exp.TableAlias(this=name, columns=item.args["alias"].columns if item.args.get("alias") else None))
+    elif isinstance(whole.parent, exp.Select) and whole.arg_key == "expressions":
+        whole.replace(exp.Alias(alias=name)).set("this", whole)

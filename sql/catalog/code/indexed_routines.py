@@ -1,0 +1,82 @@
+"""The functions on which the entries of indexes depend, and the rule that they do not change while such an index exists.
+
+    index ─ by id ─▶ function ─ by the names in its body ─▶ all functions of these names in its own schema and in `public` ─▶ …
+
+Invariants:
+- In an index or a generated column, the names in a body are found by `fixed_names`, so that all sessions compute the same values.
+"""
+
+import re
+from collections.abc import Iterable
+
+from dsdb.sql.catalog.catalog import Changes
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, TableDescriptor
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, parse_search_path
+from dsdb.sql.catalog.stored.texts import routine_ids_in
+from dsdb.sql.errors import DependentObjectsError
+from dsdb.sql.ports import CatalogSnapshot
+
+_NAME = r'(?:[^\W\d][\w$]*|"(?:[^"]|"")+")'
+_CALL = re.compile(rf"(?:({_NAME})\s*\.\s*)?(?<![\w$])({_NAME})\s*\(")
+"""What may be a call, also in a literal or a comment."""
+
+
+def fixed_names(routine: RoutineDescriptor, catalog: CatalogSnapshot) -> Names:
+    """Return the names for a body whose results are stored: those of its own schema, and of `public`."""
+    schema = catalog.schema_by_id(routine.schema_id) if routine.schema_id else None
+    database = next((each.name for each in catalog.databases() if each.database_id == routine.database_id), "")
+    own = dict(routine.settings).get("search_path")
+    path = (*([] if schema is None else [schema.name]), PUBLIC_SCHEMA) if own is None else parse_search_path(own)
+    return Names(catalog, routine.database_id, database, path)
+
+
+def indexed_routine_ids(index: IndexDescriptor) -> set[int]:
+    """Return the ids of the functions that an index names."""
+    return {found for text in (index.predicate or "", *[key.text for key in index.expressions]) for found in routine_ids_in(text)}
+
+
+def has_indexed_routines(table: TableDescriptor) -> bool:
+    """Tell whether an index of a table calls a user's function."""
+    return any(indexed_routine_ids(index) for index in table.indexes if index.expressions or index.predicate)
+
+
+def _reached(ids: Iterable[int], catalog: CatalogSnapshot) -> dict[int, object]:
+    """Return all that decides the results of some functions and of those that they may call, by id."""
+    found: dict[int, object] = {}
+    waiting = [routine for routine in map(catalog.routine_by_id, sorted(ids)) if routine is not None]
+    while waiting:
+        routine = waiting.pop()
+        if routine.routine_id in found:
+            continue
+        defaults = [argument.default or "" for argument in routine.arguments]
+        found[routine.routine_id] = (routine.language, routine.body, routine.is_strict, routine.settings, defaults)
+        by_id = [number for text in (routine.body, *defaults) for number in sorted(routine_ids_in(text))]
+        waiting += filter(None, map(catalog.routine_by_id, by_id))
+        names = fixed_names(routine, catalog)
+        for parts in _CALL.findall(routine.body):
+            waiting += names.routines([part[1:-1].replace('""', '"') if part[0] == '"' else part.lower() for part in parts if part])
+    return found
+
+
+def changed_code(changes: Changes) -> set[int]:
+    """Return the ids of the databases in which some changes may give the names in bodies another meaning."""
+    return {each.database_id for pair in changes.values() for each in pair if isinstance(each, RoutineDescriptor | SchemaDescriptor)}
+
+
+def check_indexed_routines(before: CatalogSnapshot, after: CatalogSnapshot, database_ids: Iterable[int]) -> None:
+    """Check that a change of routines leaves the entries of all indexes right.  Raises DependentObjectsError."""
+    for table in [table for number in sorted(database_ids) for table in after.tables(number) if has_indexed_routines(table)]:
+        earlier = before.table_by_id(table.table_id)
+        for index in table.indexes:
+            ids = indexed_routine_ids(index)
+            if earlier is None or earlier.index(index.index_id) is None or not ids:
+                continue
+            old, new = _reached(ids, before), _reached(ids, after)
+            for number in sorted(number for number in {*old, *new} if old.get(number) != new.get(number))[:1]:
+                routine = before.routine_by_id(number) or after.routine_by_id(number)
+                assert routine is not None, "one of them has reached it"
+                raise DependentObjectsError(
+                    f'cannot change function {routine.signature} because index "{index.name}" depends on its results',
+                    hint="Drop the index, change the function, and create the index again.",
+                )
