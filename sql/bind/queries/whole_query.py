@@ -14,6 +14,7 @@ from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import BindContext
+from dsdb.sql.bind.scalars.variables import KEEPS_OIDS
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.dependencies import record_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -70,7 +71,8 @@ def bind_whole_query(tree: exp.Expr, catalog: CatalogSnapshot, database_id: int,
     state.computed = []
     bound = bind_query(state, tree, Environment())
     check_reads(state, bound)
-    return whole_query(state, cast_query(state, bound, [found.type.shown for found in bound.columns]))
+    keeps_oids = KEEPS_OIDS in tree.meta
+    return whole_query(state, cast_query(state, bound, [found.type if keeps_oids else found.type.shown for found in bound.columns]))
 
 
 def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext) -> QueryState:

@@ -10,9 +10,9 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
-from dsdb.sql.bind.scalars.coerce import cast, coerce
+from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.special_syntax import cast_to
 from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, position_of
@@ -21,6 +21,8 @@ from dsdb.sql.types.sql_type import TEXT, SqlType
 
 VARIABLE = "variable"
 """Key in the `meta` of a name that may be a variable: the number of its parameter or a bound value, and the rule for conflicts."""
+KEEPS_OIDS = "keeps_oids"
+"""Key in the `meta` of a query whose rows no client gets.  Its columns of regclass and the like keep their types."""
 
 _Name: TypeAlias = tuple[str, ...]
 _replace = msgspec.structs.replace
@@ -68,6 +70,13 @@ def _mark(node: exp.Column, number: int, conflict: str) -> None:
         node.replace(exp.Dot(this=exp.Paren(this=exp.Parameter(this=exp.Literal.number(number))), expression=exp.Star()))
 
 
+def keeping_oids(statement: ParsedStatement) -> ParsedStatement:
+    """Mark a nested statement as one whose rows go to variables.  This changes its tree."""
+    if isinstance(statement.tree, exp.Expr):
+        statement.tree.meta[KEEPS_OIDS] = True
+    return _replace(statement, key=(statement.key, KEEPS_OIDS))
+
+
 def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
     """Bind a name that is marked as a variable; None if it means a column.  Raises AmbiguousColumnError."""
     number, conflict = node.meta[VARIABLE]
@@ -91,7 +100,9 @@ def assignment_query(target: SqlType) -> exp.Select:
     """Return a query that converts its parameter to a type."""
     node = _Assigned(this=exp.Parameter(this=exp.Literal.number(1)))
     node.meta["target"] = target
-    return exp.Select(expressions=[node])
+    query = exp.Select(expressions=[node])
+    query.meta[KEEPS_OIDS] = True
+    return query
 
 
 @rule(_Assigned)
@@ -100,4 +111,5 @@ def _bind_assigned(node: exp.Expr, binder: Binder) -> exp.Expr:
     try:
         return coerce(value, target, CastContext.ASSIGNMENT)
     except DatatypeMismatchError:
-        return cast(value if type_of(value) == TEXT else cast(value, TEXT, explicit=True), target, explicit=True)
+        # Only the last step has the target's length, because an explicit cast would cut the value.
+        return coerce(cast_to(cast_to(value, TEXT), target.base.plain), target, CastContext.ASSIGNMENT)

@@ -13,6 +13,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import constant_of, is_constant, type_of
 from dsdb.sql.bind.scalars.binder import Binder, refuse_unread
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
+from dsdb.sql.bind.scalars.variables import VARIABLE
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, WindowingError
 from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError
 from dsdb.sql.functions.casts import CastContext, cast_context
@@ -42,7 +43,8 @@ def bind_frame(spec: exp.Expr, order: exp.Expr | None, binder: Binder) -> exp.Ex
     for side in ("start", "end"):
         value = spec.args.get(side)
         if isinstance(value, exp.Expr):
-            if any(isinstance(node, exp.Column) for node in value.walk(prune=lambda node: isinstance(node, exp.Query))):
+            nodes = value.walk(prune=lambda node: isinstance(node, exp.Query))
+            if any(isinstance(node, exp.Column) and VARIABLE not in node.meta for node in nodes):
                 raise InvalidColumnReferenceError(f"argument of {kind} must not contain variables", position=position_of(value))
             offset = binder.bind(value)
             value = _checked(_range_offset(offset, order) if kind == "RANGE" else coerce(offset, BIGINT, CastContext.ASSIGNMENT), side)

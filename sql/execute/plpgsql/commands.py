@@ -11,7 +11,6 @@ from dsdb.sql.execute.result import Result
 from dsdb.sql.parse.plpgsql import syntax
 
 _WRITES = ("INSERT", "UPDATE", "DELETE", "MERGE")
-_SETS_FOUND = ("SELECT", *_WRITES)
 
 
 def _count_rows(result: Result) -> int:
@@ -32,7 +31,7 @@ def compile_command(statement: syntax.Command, scope: Scope) -> Step:
         if is_static and result.has_rows:
             hint = "If you want to discard the results of a SELECT, use PERFORM instead." if result.tag.startswith("SELECT") else None
             raise SqlSyntaxError("query has no destination for result data", hint=hint)
-        if is_static and result.tag.startswith(_SETS_FOUND):
+        if is_static and result.tag.startswith(_WRITES):
             run.values[FOUND_SLOT] = run.row_count > 0
 
     return command

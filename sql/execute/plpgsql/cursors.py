@@ -55,7 +55,7 @@ def bound_opener(name: syntax.Name, arguments: Sequence[syntax.Argument] | None,
         raise SqlSyntaxError(f'cursor "{name}" is not bound to a query', hint="Write OPEN … FOR query.", position=name.offset + 1)
     values = [Expression(value, scope) for value in _in_order(name, bound, arguments)]
     targets = [variable_target(argument) for argument in bound.arguments]
-    open_cursor = _opener(variable, Query(bound.declaration.query, bound.scope), bound.declaration.is_scrollable)
+    open_cursor = _opener(variable, Query(bound.declaration.query, bound.scope, is_cursor=True), bound.declaration.is_scrollable)
 
     async def open_bound(run: Activation) -> str:
         for assign, value in zip(targets, values):
@@ -91,7 +91,7 @@ def compile_open(statement: syntax.Open, scope: Scope) -> Step:
     elif variable.cursor is not None:
         raise SqlSyntaxError(f'cursor "{statement.cursor}" already has a query', position=statement.cursor.offset + 1)
     else:
-        opener = _opener(variable, query_of(statement.query, scope), statement.is_scrollable)
+        opener = _opener(variable, query_of(statement.query, scope, is_cursor=True), statement.is_scrollable)
 
     async def open_cursor(run: Activation) -> None:
         await opener(run)

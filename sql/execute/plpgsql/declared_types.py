@@ -2,6 +2,7 @@
 
 from functools import lru_cache, partial
 
+from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlError, SqlSyntaxError, UndefinedTableError
@@ -55,7 +56,7 @@ def _resolved(written: syntax.Sql | syntax.CopiedType, scope: Scope) -> SqlType:
 
 def _named(written: syntax.Sql, binder: StatementBinder) -> SqlType:
     try:
-        return binder.type_named(_parsed_type(written.text))
+        return type_from(_parsed_type(written.text), binder.names.type)
     except SqlError as error:
         error.position = written.offset + 1
         raise

@@ -131,7 +131,10 @@ def _over_cursor(head: syntax.OverCursor, scope: Scope) -> tuple[Turns, Scope]:
     async def turns(run: Activation) -> AsyncGenerator[None, None]:
         cursors, earlier_name = run.frame.execution.session.cursors, run.values[cursor_slot]
         name = await open_cursor(run)
-        type_ = row_type_of_result(cursors.find(name))
+        cursor = cursors.find(name)
+        # The loop goes on after COMMIT and ROLLBACK.
+        cursor.is_held = cursor.is_committed = True
+        type_ = row_type_of_result(cursor)
         try:
             while (row := await fetch_row(cursors.find(name), Way.FORWARD, 1)) is not None:
                 await assign(run, type_, row)

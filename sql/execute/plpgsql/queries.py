@@ -17,7 +17,7 @@ from dsdb.sql.execute.plpgsql.activation import Activation, Typed
 from dsdb.sql.execute.plpgsql.scopes import Scope
 from dsdb.sql.execute.plpgsql.variables import Reader, converted, reader_of
 from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.execute.routines.nested import NestedStatement, nested_statements
+from dsdb.sql.execute.routines.nested import NestedStatement, for_variables, nested_statements
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.plpgsql.zero_based import with_zero_based
 from dsdb.sql.types.sql_type import BOOL, INT, TEXT, TRIGGER, SqlType, row_of
@@ -108,8 +108,9 @@ async def _within(run: Activation, line: str, work: Awaitable[T]) -> T:
 class Query(Source):
     """A statement that is written in the body."""
 
-    def __init__(self, sql: syntax.Sql, scope: Scope, *, prefix: str = "", line: str | None = None) -> None:
-        """prefix: comes before the text; line: for the context of its errors."""
+    def __init__(self, sql: syntax.Sql, scope: Scope, *, prefix: str = "", line: str | None = None, is_cursor: bool = False) -> None:
+        """prefix: comes before the text; line: for the context of its errors; is_cursor: a client may fetch its rows."""
+        self._is_cursor = is_cursor
         self._text = prefix + sql.text
         self._offset = sql.offset - len(prefix)
         self._line = line or f'SQL statement "{sql.text}"'
@@ -127,6 +128,7 @@ class Query(Source):
         scope = self._scope
         text = self._text if scope.unit.call.result != TRIGGER else with_zero_based(self._text, "tg_argv")
         (statement,) = nested_statements(text, is_variable=self._is_variable, conflict=scope.unit.conflict)
+        statement = statement if self._is_cursor else for_variables(statement)
         self._readers = [reader_of(scope.reference(syntax.Name(parts, 0))) for parts in statement.variables]
         self._names = [parts[-1] for parts in statement.variables]
         self._statement = statement
@@ -193,6 +195,9 @@ class Expression(Query):
     async def text_value(self, run: Activation) -> str | None:
         """Return its value as clients see it."""
         type_, value = await self.value(run)
+        if type_.fields is not None:
+            shown = row_of(type_.fields.names, [field.shown for field in type_.fields.types])
+            type_, value = shown, await converted(run, value, type_, shown)
         return None if value is None else await run.text_of(type_, value)
 
 
@@ -205,8 +210,13 @@ def _direct(sql: syntax.Sql, scope: Scope) -> Reader | None:
     return None if constant is None else lambda _: constant
 
 
-def _parse_dynamic(text: str) -> tuple[NestedStatement, ...]:
-    return nested_statements(text, is_variable=lambda parts: len(parts) == 1 and parts[0][:1] == "$" and parts[0][1:].isdecimal())
+def _is_number(parts: tuple[str, ...]) -> bool:
+    return len(parts) == 1 and parts[0][:1] == "$" and parts[0][1:].isdecimal()
+
+
+def _parse_dynamic(text: str, is_cursor: bool) -> tuple[NestedStatement, ...]:
+    statements = nested_statements(text, is_variable=_is_number)
+    return statements if is_cursor else tuple(map(for_variables, statements))
 
 
 _parse_short = lru_cache(maxsize=256)(_parse_dynamic)
@@ -215,7 +225,8 @@ _parse_short = lru_cache(maxsize=256)(_parse_dynamic)
 class DynamicQuery(Source):
     """`EXECUTE text USING values`.  The text may have any number of statements, and the last one gives the result."""
 
-    def __init__(self, dynamic: syntax.Dynamic, scope: Scope) -> None:
+    def __init__(self, dynamic: syntax.Dynamic, scope: Scope, *, is_cursor: bool) -> None:
+        self._is_cursor = is_cursor
         self._text = Expression(dynamic.text, scope)
         self._values = [Expression(value, scope) for value in dynamic.values]
 
@@ -228,7 +239,7 @@ class DynamicQuery(Source):
         line = f'SQL statement "{text}"'
         parse = _parse_short if len(text) <= SYNCHRONOUS_CHARS_MAX else _parse_dynamic
         last = Prepared(None, (), line, ())
-        for statement in await _within(run, line, in_time(text, partial(parse, text))):
+        for statement in await _within(run, line, in_time(text, partial(parse, text, self._is_cursor))):
             if missing := [name for name, *_ in statement.variables if name not in given]:
                 raise UndefinedParameterError(f"there is no parameter {missing[0]}")
             await last.run(run, 1)
@@ -236,6 +247,8 @@ class DynamicQuery(Source):
         return last
 
 
-def query_of(written: syntax.Sql | syntax.Dynamic, scope: Scope) -> Source:
+def query_of(written: syntax.Sql | syntax.Dynamic, scope: Scope, *, is_cursor: bool = False) -> Source:
     """Compile a statement in SQL, or EXECUTE."""
-    return Query(written, scope) if isinstance(written, syntax.Sql) else DynamicQuery(written, scope)
+    if isinstance(written, syntax.Sql):
+        return Query(written, scope, is_cursor=is_cursor)
+    return DynamicQuery(written, scope, is_cursor=is_cursor)

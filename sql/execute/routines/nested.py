@@ -15,7 +15,7 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.scalars.variables import assignment_query, mark_variables
+from dsdb.sql.bind.scalars.variables import assignment_query, keeping_oids, mark_variables
 from dsdb.sql.bind.statements.binder import Compiled
 from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.execute.result import Parameter
@@ -79,6 +79,11 @@ def nested_statement(parsed: ParsedStatement, is_variable: Callable[[VariableNam
     """Do the same as `nested_statements` for a parsed statement, whose tree this changes."""
     marked, variables = mark_variables(parsed, is_variable, conflict)
     return NestedStatement(msgspec.structs.replace(marked, key=(parsed.text, variables, conflict)), variables)
+
+
+def for_variables(statement: NestedStatement) -> NestedStatement:
+    """Return a statement whose results keep types such as regclass, which clients get as text.  Use the given one no more."""
+    return NestedStatement(keeping_oids(statement.parsed), statement.variables)
 
 
 @lru_cache(maxsize=ASSIGNMENTS_MAX)

@@ -109,7 +109,7 @@ DO $$ DECLARE r record; one item%ROWTYPE; n bigint; p item.price%TYPE; t text; B
   GET DIAGNOSTICS n = ROW_COUNT;
   SELECT * INTO one FROM item WHERE id = 2;
   one.id := 4; one.price := one.price / 3;
-  INSERT INTO item SELECT one.* RETURNING price, name INTO p, t;
+  INSERT INTO item VALUES (one.*) RETURNING price, name INTO p, t;
   RAISE NOTICE '% % % %', n, one, p, t;
   SELECT name INTO t FROM item WHERE id = 9;
   RAISE NOTICE '% %', t, found;
@@ -181,6 +181,20 @@ DECLARE id int := 2; BEGIN RAISE NOTICE '%', (SELECT name FROM item WHERE item.i
 ---
 notice: 00000 B
 DO
+
+DO $$ DECLARE n int := 1; c regclass := 'it' || 'em'; o oid := 'item'::regclass; r record; BEGIN
+  CREATE TEMPORARY TABLE sums AS SELECT sum(id) OVER (ORDER BY id ROWS n PRECEDING) FROM item;
+  RAISE NOTICE '% % %', found, (SELECT max(sum) FROM sums), c;
+  SELECT c INTO r; RAISE NOTICE '% %', r, (SELECT relname FROM pg_class WHERE oid = o AND oid = r.c);
+END $$;
+---
+notice: 00000 f 7 item
+notice: 00000 (item) item
+DO
+
+DO $$ DECLARE a varchar(2)[]; BEGIN a := '{abc}'::text; END $$;
+---
+22001 value too long for type character varying(2)
 
 # A handler undoes the writes of its block, but not the assignments.
 DO $$ DECLARE n int := 0; c text; d text; t text; x text; BEGIN
@@ -298,6 +312,15 @@ DO $$ DECLARE r record; BEGIN
   END LOOP;
 END $$;
 ---
+DO
+
+DO $$ DECLARE c CURSOR FOR SELECT id FROM item WHERE id < 4 ORDER BY id; BEGIN
+  FOR r IN c LOOP RAISE NOTICE '%', r.id; IF r.id = 1 THEN ROLLBACK; ELSE COMMIT; END IF; END LOOP;
+END $$;
+---
+notice: 00000 1
+notice: 00000 2
+notice: 00000 3
 DO
 
 SELECT id, price FROM item ORDER BY id;

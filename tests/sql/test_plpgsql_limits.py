@@ -1,0 +1,127 @@
+"""Bodies in PL/pgSQL meet the limits of time, memory and depth, and let other sessions run."""
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+import trio
+
+from dsdb.sql.errors import OutOfMemoryError, SqlError, StatementTooComplexError
+from dsdb.sql.execute.plpgsql import body
+from dsdb.sql.execute.result import Notice
+from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.memory_budget import ACCOUNT
+from tests.sql.conformance import LocalDatabase
+
+Run = Callable[[str], Awaitable[tuple[Notice, ...]]]
+
+
+def with_database(scenario: Callable[[Run, Run], Awaitable[None]]) -> None:
+    """Run a scenario with two sessions.  Each runs a text, and returns its last notices."""
+
+    async def main() -> None:
+        database = LocalDatabase()
+        await database.found()
+
+        def runner(session: SessionState) -> Run:
+            async def run(text: str) -> tuple[Notice, ...]:
+                ACCOUNT.set(session.memory)
+                session.memory.begin_statement()
+                return (await database.run(session, text))[-1][0].notices
+
+            return run
+
+        try:
+            await scenario(runner(SessionState()), runner(SessionState()))
+        finally:
+            database.close()
+
+    trio.run(main)
+
+
+@pytest.mark.parametrize(
+    "loop",
+    [
+        "LOOP END LOOP",
+        "<<o>> LOOP LOOP CONTINUE o; END LOOP; END LOOP",
+        "FOR i IN 1..2147483647 LOOP BEGIN RAISE 'again'; EXCEPTION WHEN OTHERS THEN END; END LOOP",
+        "LOOP BEGIN WHILE true LOOP PERFORM 1; END LOOP; EXCEPTION WHEN OTHERS OR query_canceled THEN END; END LOOP",
+    ],
+)
+def test_an_endless_loop_lets_others_run_and_can_be_cancelled(loop: str) -> None:
+    async def scenario(run: Run, other: Run) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(run, f"DO $$ BEGIN {loop}; END $$")
+            for _ in range(10):
+                await trio.lowlevel.checkpoint()
+            assert [notice.message for notice in await other("DO $$ BEGIN RAISE NOTICE 'served'; END $$")] == ["served"]
+            assert nursery.child_tasks
+            nursery.cancel_scope.cancel()
+
+    with_database(scenario)
+
+
+@pytest.mark.parametrize(
+    "statement", ["s := s || s", "a := a || (s || 'x')", "r.t := r.t || r.t", "r := ROW(r, r)", "RETURN NEXT s", "RETURN QUERY SELECT s"]
+)
+def test_variables_and_sets_count_as_memory(statement: str) -> None:
+    async def scenario(run: Run, _: Run) -> None:
+        await run(
+            "CREATE FUNCTION grow() RETURNS SETOF text LANGUAGE plpgsql AS $$ DECLARE s text := repeat('x', 50000); a text[]; r record; "
+            f"BEGIN SELECT s AS t INTO r; LOOP {statement}; END LOOP; END $$; SET statement_memory = '2MB'"
+        )
+        with pytest.raises(OutOfMemoryError, match="statement_memory"):
+            await run("SELECT count(*) FROM grow()")
+
+    with_database(scenario)
+
+
+def test_a_loop_reads_more_rows_than_fit_into_memory() -> None:
+    async def scenario(run: Run, _: Run) -> None:
+        await run("SET statement_memory = '2MB'")
+        (notice,) = await run(
+            "DO $$ DECLARE t text; n int := 0; BEGIN FOR t IN SELECT repeat('x', 400) || g FROM generate_series(1, 20000) g LOOP "
+            "n := n + 1; END LOOP; RAISE NOTICE '%', n; END $$"
+        )
+        assert notice.message == "20000"
+
+    with_database(scenario)
+
+
+@pytest.mark.parametrize("depth", [0, 95])
+def test_endless_recursion_fails_at_any_nesting(depth: int) -> None:
+    async def scenario(run: Run, _: Run) -> None:
+        nested = "BEGIN " * depth + "RETURN deep();" + " EXCEPTION WHEN division_by_zero THEN END;" * depth
+        await run(f"CREATE FUNCTION deep() RETURNS int LANGUAGE plpgsql AS $$ BEGIN {nested} END $$")
+        with pytest.raises(StatementTooComplexError, match="stack depth"):
+            await run("SELECT deep()")
+
+    with_database(scenario)
+
+
+def test_no_handler_catches_a_conflict() -> None:
+    async def scenario(run: Run, other: Run) -> None:
+        await run("CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0)")
+        await run("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT n FROM t")
+        await other("UPDATE t SET n = 1")
+        with pytest.raises(SqlError) as raised:
+            await run("DO $$ BEGIN UPDATE t SET n = n + 1; EXCEPTION WHEN OTHERS OR serialization_failure THEN END $$; COMMIT")
+        assert raised.value.sqlstate == "40001"
+
+    with_database(scenario)
+
+
+def test_a_body_is_compiled_again_only_if_its_types_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    parsed, parse = list[str](), body.parse_program
+    monkeypatch.setattr(body, "parse_program", lambda text: parsed.append(text) or parse(text))
+
+    async def scenario(run: Run, other: Run) -> None:
+        await run("CREATE TABLE t (a int)")
+        await run("CREATE PROCEDURE p() LANGUAGE plpgsql AS $$ DECLARE r t; BEGIN r.a := 1; RAISE INFO '%', r; END $$")
+        await other("CREATE TEMPORARY TABLE t (z text, a text)")
+        parsed.clear()
+        for _ in range(2):
+            assert [(await session("CALL p()"))[0].message for session in (run, other)] == ["(1)", "(,1)"]
+            await run("CREATE TABLE unrelated (); DROP TABLE unrelated")
+        assert len(parsed) == 2
+
+    with_database(scenario)
