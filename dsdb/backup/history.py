@@ -67,7 +67,8 @@ class Period:
 def _without_labels(type_: SqlType) -> tuple[object, ...]:
     """Return what a type is apart from names: labels keep their numbers."""
     element = None if type_.element is None else _without_labels(type_.element)
-    return _replace(type_, labels=None, element=None), element, None if type_.labels is None else type_.labels.type_id
+    fields = None if type_.fields is None else tuple(map(_without_labels, type_.fields.types))
+    return _replace(type_, labels=None, element=None, fields=None), element, fields, None if type_.labels is None else type_.labels.type_id
 
 
 class History:

@@ -21,14 +21,17 @@ from dsdb.backup.chain import Files, Rows
 from dsdb.backup.manifest import IS_DELETED, KEY, WRITTEN_AT, SavedColumn, TableFile
 from dsdb.backup.table_files import read_rows
 from dsdb.driver.files.client_columns import given_type
+from dsdb.driver.files.row_columns import as_texts
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.named_types import types_within, with_each_type
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.execute.dml.whole_rows import ColumnConverter
 from dsdb.sql.rows.arrow_input import columns_of, convert_batch
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.record_format import shape_of
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.encoding.row_arrow import arrow_type, datums_to_arrow, with_items
 from dsdb.storage.encoding.row_codec import decode_datum
 
@@ -137,13 +140,21 @@ def stored_values(batch: pa.RecordBatch, column: SavedColumn) -> pa.Array:
 
 def _with_all_labels(type_: SqlType) -> SqlType:
     """Return a type in which a label that was being added can be read."""
+    if type_.element is None and type_.fields is not None:
+        return msgspec.structs.replace(type_, fields=with_each_type(type_.fields, _with_all_labels))
     if type_.element is not None:
         return msgspec.structs.replace(type_, element=_with_all_labels(type_.element))
     return type_ if type_.labels is None else msgspec.structs.replace(type_, labels=msgspec.structs.replace(type_.labels, adding=None))
 
 
+def _stored_form(type_: SqlType) -> object:
+    return shape_of(type_), [each.labels.values for each in types_within(type_) if each.labels is not None]
+
+
 def _relabelled(numbers: pa.Array, old: SqlType, new: SqlType) -> pa.Array:
-    """Return values of an enum with the numbers that their labels have in another.  Raises InvalidTextError if it lacks one."""
+    """Return enums, also in rows, with the numbers that their labels have in another type.  Raises InvalidTextError if it lacks one."""
+    if (old.element or old).is_row and _stored_form(old) != _stored_form(new):
+        return ColumnConverter(UNKNOWN, ColumnDescriptor(column_id=0, name=str(new), type=new)).convert(as_texts(numbers, old), 1)
     before, after = (old.element or old).labels, (new.element or new).labels
     if before is None or after is None or before.values == after.values:
         return numbers

@@ -37,7 +37,7 @@ class TableFileWriter:
         self._file = file
         self._columns = [Column(column.name, column.type) for column in columns]
         self._given = arrow_schema(columns)
-        schema, _ = for_clients(self._columns, self._given, iter(()))
+        schema, _ = for_clients(self._columns, self._given, iter(()), has_structs=False)
         self._out = pa.BufferOutputStream()
         self._rows = 0
         self._writer = ParquetFileWriter(self._out, schema, folder.parquet_encryption(), encode=run_behind_others)
@@ -45,7 +45,7 @@ class TableFileWriter:
     def write(self, batches: Sequence[pa.RecordBatch]) -> None:
         """Add rows."""
         given = [pa.RecordBatch.from_arrays(batch.columns, names=self._given.names).cast(self._given) for batch in batches]
-        for batch in for_clients(self._columns, self._given, iter(given))[1]:
+        for batch in for_clients(self._columns, self._given, iter(given), has_structs=False)[1]:
             self._writer.write(batch)
             self._rows += batch.num_rows
 

@@ -3,9 +3,11 @@
 an enum              int64, the numbers of its labels   ─▶  dictionary of its labels, in their order; pandas: an ordered categorical
     an array of an enum  lists of int64                     ─▶  lists of strings
 a computed DECIMAL   text                               ─▶  decimal128 (`computed_decimals`)
+a row                binary                             ─▶  struct (`row_columns`)
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from dsdb.driver.files.computed_decimals import with_decimals
@@ -18,22 +20,31 @@ if TYPE_CHECKING:
 
 
 def for_clients(
-    columns: Sequence[Column], schema: "pa.Schema", batches: "Iterator[pa.RecordBatch]"
+    columns: Sequence[Column], schema: "pa.Schema", batches: "Iterator[pa.RecordBatch]", *, has_structs: bool = True
 ) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
-    """Return a result's schema and batches with the types for clients.  May read the first batch."""
+    """Return a result's schema and batches with the types for clients.  May read the first batch.
+
+    has_structs: False gives rows as their texts, which keep every value exactly.
+    """
     import pyarrow as pa
 
+    from dsdb.driver.files.row_columns import as_structs, as_texts
+
     schema, batches = with_decimals(columns, schema, batches)
-    enums = {place: labels for place, column in enumerate(columns) if (labels := (column.type.element or column.type).labels) is not None}
-    if not enums:
+    converters: dict[int, Callable[[pa.Array], pa.Array]] = {}
+    for place, column in enumerate(columns):
+        item = column.type.element or column.type
+        if item.labels is not None:
+            converters[place] = partial(_labelled, labels=item.labels)
+        elif item.is_row:
+            converters[place] = partial(as_structs if has_structs else as_texts, type_=column.type)
+    if not converters:
         return schema, batches
-    for place in enums:
-        is_list = columns[place].type.element is not None
-        made = pa.list_(pa.string()) if is_list else pa.dictionary(pa.int32(), pa.string(), ordered=True)
-        schema = schema.set(place, schema.field(place).with_type(made))
+    for place, convert in converters.items():
+        schema = schema.set(place, schema.field(place).with_type(convert(pa.array([], schema.field(place).type)).type))
 
     def converted(batch: "pa.RecordBatch") -> "pa.RecordBatch":
-        arrays = [column if place not in enums else _labelled(column, enums[place]) for place, column in enumerate(batch.columns)]
+        arrays = [converters[place](column) if place in converters else column for place, column in enumerate(batch.columns)]
         return pa.RecordBatch.from_arrays(arrays, schema=schema)
 
     return schema, map(converted, batches)

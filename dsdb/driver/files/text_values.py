@@ -41,12 +41,13 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
     if not column.nullable and texts.null_count:
         bad += [(at, Fault(column.name, NOT_NULL)) for at, value in enumerate(texts.to_pylist()) if value is None]
     spelled = to_sql_format(texts, column.type, options)
-    if column.type.is_array and options.format == "jsonl":
+    has_objects = options.format == "jsonl" and (column.type.element or column.type).is_row
+    if column.type.is_array and options.format == "jsonl" and not has_objects:
         spelled = pa.array([None if text is None else text_of_json(text) for text in spelled.to_pylist()], pa.string())
     found = _in_bulk(spelled, column.type)
     if found is not None:
         return found, bad
-    layout, parse = layout_column(0, column.type), _parser(column)
+    layout, parse = layout_column(0, column.type), _object_parser(column) if has_objects else _parser(column)
     values: list[Any] = []
     for at, text in enumerate(spelled.to_pylist()):
         value = None
@@ -74,6 +75,15 @@ def _parser(column: WantedColumn) -> Callable[[str], Any]:
 
     with in_formats((column.zone, "hex")):
         return text_parser(column.type)
+
+
+def _object_parser(column: WantedColumn) -> Callable[[str], Any]:
+    """Return the parser of rows, or of their arrays, that a file of JSON has as objects or as texts."""
+    from dsdb.sql.functions.rows.from_json import json_reader
+    from dsdb.sql.types.json_text import parse_json
+
+    read, parse = json_reader(column.type, lambda type_: _parser(column._replace(type=type_)), has_json_texts=True), _parser(column)
+    return lambda text: read(str(parse_json(text)), None) if text.startswith("[" if column.type.is_array else "{") else parse(text)
 
 
 def _with_value(reason: str, text: str) -> str:

@@ -197,6 +197,10 @@ def json_value(value: Any, sql_type: Any, *, is_read_back: bool = True) -> str:
         return "true" if value else "false"
     if sql_type.element is not None:
         return f"[{', '.join([json_value(item, sql_type.element, is_read_back=is_read_back) for item in value])}]"
+    if sql_type.fields is not None:
+        pairs = zip(sql_type.fields.names, value, sql_type.fields.types)
+        members = [f"{json.dumps(name, ensure_ascii=False)}: {json_value(*field, is_read_back=is_read_back)}" for name, *field in pairs]
+        return "{" + ", ".join(members) + "}"
     text: str = format_text(value, sql_type)
     if sql_type.is_json and not (is_read_back and (text != text.strip() or text[:1] in ('"', "n") or "\n" in text or "\r" in text)):
         # Line breaks are blanks there, because strings in JSON hold none.  Each row has one line.

@@ -19,11 +19,13 @@ import pyarrow as pa
 from dsdb.protocol.messages import Column
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import UndefinedTableError
 from dsdb.sql.execute.changes.table_changes import ChangeKind, TableChanges
 from dsdb.sql.execute.changes.table_history import table_versions
 from dsdb.sql.execute.services import Services
+from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, before
 
 Rows = Callable[[], AsyncIterator[pa.RecordBatch]]
@@ -122,8 +124,7 @@ def _key_shape(table: TableDescriptor) -> tuple[object, ...]:
 class _Labels:
     """The labels of an enum.  Two versions are equal unless a label was renamed, because no stored row has a label that was added."""
 
-    def __init__(self, column: ColumnDescriptor) -> None:
-        labels = (column.type.element or column.type).labels
+    def __init__(self, labels: EnumLabels | None) -> None:
         self._by_number = {} if labels is None else dict(labels.values)
 
     def __eq__(self, other: object) -> bool:
@@ -133,7 +134,8 @@ class _Labels:
 
 
 def _column_shape(column: ColumnDescriptor) -> tuple[object, ...]:
-    return column.name, layout_column(column.column_id, column.type), _Labels(column)
+    names = [(_Labels(each.labels), each.fields and each.fields.names) for each in types_within(column.type)]
+    return column.name, layout_column(column.column_id, column.type), names
 
 
 def _changes(services: Services, table: TableDescriptor, after: Timestamp, until: Timestamp) -> Round:

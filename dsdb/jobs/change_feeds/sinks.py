@@ -15,16 +15,14 @@ from typing import Any, Protocol
 
 import pyarrow as pa
 
+from dsdb.driver.files.row_columns import as_texts
 from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaSink
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
 from dsdb.protocol.messages import Column
 from dsdb.sql.catalog.change_feeds import ChangeFeed
-from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.execute.changes import feed_commands
-from dsdb.sql.types.text_format import format_text
-from dsdb.storage.encoding.row_arrow import array_to_datums
 
 FILE_BYTES = 64 << 20
 """Arrow bytes of one file.  A larger round becomes several files."""
@@ -57,12 +55,10 @@ def sink_of(feed: ChangeFeed) -> Sink:
 
 
 def _with_labels(batch: pa.RecordBatch, columns: Sequence[Column]) -> pa.RecordBatch:
-    """Return a batch in which the labels of enums are texts.  The node has their numbers."""
+    """Return a batch in which enums and rows are texts.  The node has numbers and bytes."""
     for place, column in enumerate(columns):
-        if (column.type.element or column.type).labels is not None:
-            values = array_to_datums(layout_column(0, column.type), batch.column(place))
-            texts = [None if value is None else format_text(value, column.type) for value in values]
-            batch = batch.set_column(place, column.name, pa.array(texts, pa.string()))
+        if (item := column.type.element or column.type).labels is not None or item.is_row:
+            batch = batch.set_column(place, column.name, as_texts(batch.column(place), column.type))
     return batch
 
 

@@ -24,6 +24,7 @@ from dsdb.sql.execute.operators.steps import Step, projecting
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.exact_casts import exact_cast
+from dsdb.sql.functions.rows.from_json import json_reader
 from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, UNKNOWN, SqlType, TypeName
@@ -56,7 +57,7 @@ def _same(value: Any) -> Any:
 def _is_text_in_arrow(type_: SqlType) -> bool:
     """Tell whether data frames and files have no other form than text for a type or its items, as for JSON and enums."""
     item = type_.element or type_
-    return item.labels is not None or (item.kind is Kind.TEXT and not item.is_text)
+    return item.labels is not None or item.is_row or (item.kind is Kind.TEXT and not item.is_text)
 
 
 class ColumnConverter:
@@ -72,7 +73,15 @@ class ColumnConverter:
         self._column = column
         self._layout = layout_column(0, column.type)
         self._arrow_type = row_arrow.arrow_type(self._layout)
-        cast = cast_function(given, column.type, explicit=False) or _same if is_written and given.is_array else assignment(given, column)
+        cast: Callable[[Any], Any]
+        if is_exact and given.is_json and (column.type.element or column.type).is_row:
+            # Arrow's structs arrive as JSON.
+            read = json_reader(column.type, text_parser, has_json_texts=True)
+            cast = lambda text: read(text, None)  # noqa: E731
+        else:
+            cast = (
+                cast_function(given, column.type, explicit=False) or _same if is_written and given.is_array else assignment(given, column)
+            )
         self._convert: Callable[[Any], Any] = exact_cast(given, column.type, cast) if is_exact else cast
 
     def convert(self, array: pa.Array, first_row: int) -> pa.Array:

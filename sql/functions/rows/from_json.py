@@ -1,0 +1,57 @@
+"""Reads rows from JSON, as json_populate_record does: an object gives the fields by their names, and a string is a text to parse."""
+
+from collections.abc import Callable
+from typing import Any, TypeAlias
+
+from dsdb.sql.errors import InvalidParameterError, InvalidTextError
+from dsdb.sql.functions.json.access import as_text, elements, members
+from dsdb.sql.types.array_format import several_dimensions
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import Datum
+
+Reader: TypeAlias = Callable[[str, Any], Datum]
+"""(JSON text, the row whose fields stay if an object lacks them, or None) → value."""
+
+
+def json_reader(type_: SqlType, parser: Callable[[SqlType], Callable[[str], Datum]], *, has_json_texts: bool = False) -> Reader:
+    """Return the function that reads values of a type.  It raises InvalidParameterError, and the errors of texts.
+
+    parser: gives the function for the texts of a type.  has_json_texts: a string for a JSON field is that field's text, as in files.
+    """
+    parse, fields = parser(type_), type_.fields
+    parts = (type_.element,) if type_.element is not None else () if fields is None else fields.types
+    readers = [json_reader(part, parser, has_json_texts=has_json_texts) for part in parts]
+
+    def read(text: str, base: Any) -> Datum:
+        plain, is_string = as_text(text), text.lstrip().startswith('"')
+        if plain is None:
+            return None
+        if is_string or not (fields is not None or type_.is_array):
+            return parse(text if type_.is_json and not has_json_texts else plain)
+        if fields is None:
+            return tuple([readers[0](item, None) for item in _items(text, type_)])
+        found, olds = object_members(text, "populate_composite"), base or (None,) * len(readers)
+        return tuple([old if name not in found else each(found[name], old) for name, each, old in zip(fields.names, readers, olds)])
+
+    return read
+
+
+def object_members(text: str, caller: str) -> dict[str, str]:
+    """Return the members of a JSON object.  Raises InvalidParameterError for other values."""
+    found = members(text)
+    if found is None:
+        raise InvalidParameterError(f"cannot call {caller} on {'a scalar' if elements(text) is None else 'an array'}")
+    return found
+
+
+def _items(text: str, type_: SqlType) -> list[str]:
+    items = elements(text)
+    if items is None:
+        raise InvalidTextError("expected JSON array")
+    assert type_.element is not None, type_
+    if not type_.element.is_json and any(item.startswith("[") for item in items):
+        lengths = {None if (inner := elements(item)) is None else len(inner) for item in items}
+        if items[0].startswith("[") and len(lengths) > 1:
+            raise InvalidTextError("malformed JSON array", detail="Multidimensional arrays must have sub-arrays with matching dimensions.")
+        raise several_dimensions()
+    return items
