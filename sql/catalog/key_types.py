@@ -1,6 +1,7 @@
 """Checks that the columns of keys and indexes have types whose values can be stored in order."""
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedObjectError
 from dsdb.sql.types.sql_type import SqlType
 
@@ -8,7 +9,7 @@ from dsdb.sql.types.sql_type import SqlType
 def check_key_types(table: TableDescriptor) -> None:
     """Check the columns of all keys of a table.  Raises UndefinedObjectError for JSON, FeatureNotSupportedError for JSONB and arrays."""
     for index in (table.primary, *table.indexes):
-        for type_ in _key_types(table, index):
+        for type_ in (each for own in _key_types(table, index) for each in types_within(own)):
             check_key_type(type_)
             if not type_.definition.has_equality:
                 raise UndefinedObjectError(f'data type {type_} has no default operator class for access method "btree"')
@@ -17,8 +18,8 @@ def check_key_types(table: TableDescriptor) -> None:
 
 
 def check_key_type(type_: SqlType) -> None:
-    """Raise FeatureNotSupportedError for an array or a row, which have no form in keys."""
-    if type_.is_array or type_.is_row:
+    """Raise FeatureNotSupportedError for an array or a row of no named type, which have no form in keys."""
+    if type_.is_array or (type_.is_row and not type_.row_type_id):
         raise _no_key(type_)
 
 

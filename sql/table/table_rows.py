@@ -27,6 +27,7 @@ from dsdb.sql.errors import DatetimeOverflowError, NumericOutOfRangeError, Progr
 from dsdb.sql.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
 from dsdb.sql.ports import ColumnBound, TableScan
 from dsdb.sql.table.key_buckets import KeyBuckets
+from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import KeyColumn, key_codec
@@ -230,7 +231,9 @@ def _key_columns(table: TableDescriptor, parts: Sequence[IndexColumn]) -> tuple[
     types = [table.column_by_id(part.column_id).type for part in parts]
     for type_ in types:
         check_key_type(type_)
-    return tuple([KeyColumn(kind=t.kind, descending=p.descending, nulls_first=p.descending) for t, p in zip(types, parts)])
+    return tuple(
+        [KeyColumn(kind=t.kind, descending=p.descending, nulls_first=p.descending, fields=shape_of(t).parts) for t, p in zip(types, parts)]
+    )
 
 
 def out_of_range(what: str, error: ValueRangeError) -> SqlError:

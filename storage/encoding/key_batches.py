@@ -21,7 +21,9 @@ import pyarrow.compute as pc
 
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding import key_parts
-from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, check_type, has_nul, parts_of, plain_datums
+from dsdb.storage.encoding.composite_codec import ValueShape
+from dsdb.storage.encoding.composite_keys import part_encoder
+from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, arrow_type, check_type, has_nul, parts_of
 from dsdb.storage.errors import KeyFormatError, ValueRangeError
 
 Matrix = npt.NDArray[np.uint8]
@@ -34,6 +36,8 @@ class ColumnShape(NamedTuple):
     descending: bool
     present: bytes
     null: bytes
+    fields: tuple[ValueShape, ...] = ()
+    """Of a ROW."""
 
 
 def encode_batch(shapes: Sequence[ColumnShape], columns: Sequence[pa.Array], prefix: bytes) -> list[bytes]:
@@ -91,9 +95,10 @@ def _listed(shape: ColumnShape, column: pa.Array, position: int) -> list[bytes] 
     """Encode a column of variable width."""
     if shape.kind is Kind.TEXT and not has_nul(column):
         return _texts(shape, column)
-    encode = key_parts.ENCODERS[shape.kind]
+    own = ValueShape(shape.kind, shape.fields)
+    encode, layout = part_encoder(own), LayoutColumn(column_id=0, kind=shape.kind, shape=own if shape.kind is Kind.ROW else None)
     rows = []
-    for value in plain_datums(shape.kind, column):
+    for value in array_to_datums(layout, column):
         if value is None:
             rows.append(shape.null)
             continue

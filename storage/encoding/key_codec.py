@@ -24,6 +24,8 @@ import pyarrow as pa
 
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import key_batches, key_parts
+from dsdb.storage.encoding.composite_codec import ValueShape
+from dsdb.storage.encoding.composite_keys import part_decoder, part_encoder
 from dsdb.storage.encoding.row_arrow import LayoutColumn, datums_to_arrow
 from dsdb.storage.errors import KeyFormatError, ValueRangeError
 from dsdb.storage.keys import Span, prefix_end
@@ -38,6 +40,13 @@ class KeyColumn(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     descending: bool = False
     nulls_first: bool = False
     """Whether NULL comes before all values in the order of the bytes."""
+    fields: tuple[ValueShape, ...] = ()
+    """Of a ROW."""
+
+    @property
+    def shape(self) -> ValueShape:
+        """Its kind with its fields."""
+        return ValueShape(self.kind, self.fields)
 
 
 class Bound(NamedTuple):
@@ -53,9 +62,11 @@ class KeyCodec:
     def __init__(self, columns: Sequence[KeyColumn]) -> None:
         self.columns = tuple(columns)
         self._nulls = [NULL_FIRST if column.nulls_first else NULL_LAST for column in self.columns]
-        self._decoders = [key_parts.DECODERS[column.kind] for column in self.columns]
+        self._encoders = [part_encoder(column.shape) for column in self.columns]
+        self._decoders = [part_decoder(column.shape) for column in self.columns]
         self._shapes = [
-            key_batches.ColumnShape(column.kind, column.descending, PRESENT, null) for column, null in zip(columns, self._nulls)
+            key_batches.ColumnShape(column.kind, column.descending, PRESENT, null, column.fields)
+            for column, null in zip(columns, self._nulls)
         ]
         self._is_decoded_at_once = key_batches.DECODED_AT_ONCE.issuperset(column.kind for column in self.columns)
         self._directions = [column.descending for column in self.columns]
@@ -86,7 +97,7 @@ class KeyCodec:
                 continue
             column = self.columns[position]
             try:
-                body = key_parts.ENCODERS[column.kind](value)
+                body = self._encoders[position](value)
             except key_parts.REFUSALS as error:
                 raise ValueRangeError(f"key column {position + 1} cannot hold {value!r} as {column.kind.name}") from error
             parts.append(PRESENT)
@@ -207,7 +218,7 @@ def _compile_encoder(columns: tuple[KeyColumn, ...], define: Callable[[Sequence[
             arguments += ["2", argument]
         else:
             close_pack()
-            scope[f"body{position}"] = key_parts.ENCODERS[column.kind]
+            scope[f"body{position}"] = part_encoder(column.shape)
             terms.append(f"PRESENT + body{position}(v{position})" + (".translate(COMPLEMENT)" if column.descending else ""))
     close_pack()
     names = "".join(f"v{position}, " for position in range(len(columns)))

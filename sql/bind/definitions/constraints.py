@@ -401,9 +401,9 @@ def check_key_types(name: str, columns: Sequence[ColumnDescriptor], parent_colum
 
 
 def _base_of(type_: SqlType) -> tuple[TypeName, int]:
-    """Return the name of a type, or of its elements, and the id if that is an enum."""
+    """Return the name of a type, or of its elements, and the id if that is an enum or a type of rows."""
     base = type_.element or type_
-    return base.name, 0 if base.labels is None else base.labels.type_id
+    return base.name, base.row_type_id if base.labels is None else base.labels.type_id
 
 
 class _ReferenceOptions:

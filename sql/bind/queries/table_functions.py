@@ -2,7 +2,7 @@
 
     FROM generate_series(1, 5) WITH ORDINALITY     ─▶  (SELECT c1 AS c3, c2 AS c4 FROM (SELECT SERIES(1, 5, 1) AS c1, ORDINALITY() AS c2))
     FROM t, unnest(t.tags)                         ─▶  (SELECT *, c5 AS c6 FROM (SELECT *, UNNEST(tags) AS c5 FROM t))
-    FROM jsonb_to_recordset($1) AS r(a int)        ─▶  (SELECT CAST(c1 ->> 'a' AS int) AS c2 FROM (SELECT UNPACK(ELEMENTS($1)) AS c1))
+    FROM jsonb_to_recordset($1) AS r(a int)        ─▶  (SELECT (c1).a AS c2 FROM (SELECT UNNEST(ROWS_OF_JSON(…$1…)) AS c1))
 
 Not here: the columns of each function (`dsdb.sql.bind.scalars.set_functions`), and the SELECTs with their calls (`expansion`).
 """
@@ -25,7 +25,8 @@ from dsdb.sql.bind.routines.calls import Resolved, call_node, resolve_function
 from dsdb.sql.bind.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.calls import is_built_in
-from dsdb.sql.bind.scalars.coerce import cast, coerce
+from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.row_values import field_of
@@ -33,13 +34,12 @@ from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, UNNEST, Columns, 
 from dsdb.sql.bind.scalars.type_names import type_from
 from dsdb.sql.catalog.pg_catalog import CALLABLE_TABLES, PG_CATALOG
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlSyntaxError
+from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BIGINT, INT, JSON, JSONB, RECORD, TEXT, UNKNOWN, SqlType, row_of
+from dsdb.sql.types.sql_type import BIGINT, INT, RECORD, UNKNOWN, SqlType, row_of
 
-_RECORDS = frozenset(
-    {f"{code}_{name}" for code in ("json", "jsonb") for name in ("to_record", "to_recordset", "populate_record", "populate_recordset")}
-)
-"""The functions whose columns are named by their alias, with their types, or by a table: jsonb_populate_record(NULL::t, …)."""
+_TO_RECORDS = frozenset({name.replace("populate", "to") for name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS)})
+"""The functions that read JSON as the columns that their alias defines."""
 
 
 def named_table(node: exp.Expr) -> exp.Table | None:
@@ -63,14 +63,13 @@ def as_table(node: exp.Unnest, lateral: exp.Expr | None = None) -> exp.Table:
 class _Function(NamedTuple):
     """A bound call in FROM.
 
-    is_set: its values have set-returning calls.  is_row: it gives rows, even if they have one column.  source: see `_item`.
+    is_set: its values have set-returning calls.  is_row: it gives rows, even if they have one column.
     """
 
     name: str
     values: Columns
     is_set: bool
     is_row: bool = False
-    source: exp.Expr | None = None
     row_type: SqlType | None = None
     """The type of its rows, if that has a name."""
     query: BoundQuery | None = None
@@ -108,7 +107,7 @@ def bind_table_function(state: QueryState, node: exp.Expr, environment: Environm
         relation = Relation(alias=relation_name, columns=columns, row_type=first.row_type)
     if first.query is not None:
         return _inlined_item(state, relation, first.query)
-    return _item(state, relation, [value for _, value in values], first.source)
+    return _item(state, relation, [value for _, value in values])
 
 
 def _inlined_item(state: QueryState, relation: Relation, query: BoundQuery) -> FromItem:
@@ -149,18 +148,49 @@ def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Fu
     arguments = resolve_function(function, binder, is_built_in) if isinstance(function, exp.Anonymous) else function.expressions
     if isinstance(arguments, Resolved):
         return _of_user(arguments, node, binder, is_alone=is_alone)._replace(name=name)
-    if name in _RECORDS:
-        values, source = _records(binder.state, with_clauses(node, this=function.copy()), binder.query_scope)
-        return _Function(name, values, source is None, is_row=True, source=source)
+    if name in _TO_RECORDS or (name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS) and _definitions(node)):
+        return _of_json(name, list(map(binder.bind, arguments)), node, binder.state)
     if name in SET_FUNCTIONS:
         found = _Function(name, set_columns(name, arguments, binder.bind, position_of(function)), is_set=True)
     else:
         found = _Function(name, [("", binder.bind(function))], is_set=False)
+    if any(type_of(value).is_row for _, value in found.values):
+        return _with_fields(found, node, binder.state)
     if type_of(found.values[0][1]) == UNKNOWN:
         raise FeatureNotSupportedError(f"this use of function {name} in FROM is not supported", position=position_of(node))
     if _definitions(node):
         raise _needless_definitions(node, "a function with OUT parameters" if len(found.values) > 1 else None)
     return found
+
+
+def _of_json(name: str, arguments: list[exp.Expr], node: exp.Expr, state: QueryState) -> _Function:
+    """Bind a call that makes rows of JSON, and has a list of their columns."""
+    defined = row_of(*zip(*_defined_columns(state, node)))
+    if name in _TO_RECORDS:
+        arguments.insert(0, constant(None, defined))
+    elif arguments and type_of(arguments[0]).is_row and not type_of(arguments[0]).row_type_id:
+        arguments[0] = coerce(arguments[0], defined, CastContext.ASSIGNMENT)
+    found = populated(name, arguments, position_of(node))
+    is_set = type_of(found).is_array
+    return _with_fields(_Function(name, SET_FUNCTIONS[UNNEST](UNNEST, [found], None) if is_set else [("", found)], is_set), node, state)
+
+
+def _with_fields(function: _Function, node: exp.Expr, state: QueryState) -> _Function:
+    """Replace the rows that a built-in function gives by their fields."""
+    values = function.values
+    if not function.is_set:
+        # As the only item of an array, the row is computed once for all its fields.
+        values = SET_FUNCTIONS[UNNEST](UNNEST, [make_call("ARRAY", [values[0][1]], None)], None)
+    type_ = type_of(values[0][1])
+    if _definitions(node) and (type_.row_type_id or len(values) > 1):
+        raise _needless_definitions(node, "a function returning a named composite type")
+    if _definitions(node) or any(type_of(value) == RECORD for _, value in values):
+        values = [("", coerce(values[0][1], row_of(*zip(*_defined_columns(state, node))), CastContext.ASSIGNMENT))]
+    columns: Columns = []
+    for name, value in values:
+        fields = type_of(value).fields
+        columns += [(name, value)] if fields is None else [(own, field_of(value.copy(), at)) for at, own in enumerate(fields.names)]
+    return _Function(function.name, columns, is_set=True, is_row=True, row_type=type_ if type_.row_type_id else None)
 
 
 def _of_user(resolved: Resolved, node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Function:
@@ -204,8 +234,6 @@ def _needless_definitions(node: exp.Expr, kind: str | None) -> SqlSyntaxError:
 
 def _as_set(function: _Function, position: int | None) -> _Function:
     """Let a function that returns no set give NULLs after the first row of ROWS FROM."""
-    if function.source is not None:
-        raise FeatureNotSupportedError(f"{function.name} is not supported beside other functions in ROWS FROM", position=position)
     if function.is_set:
         return function
     [(_, one)] = SET_FUNCTIONS["generate_series"]("generate_series", [constant(1, INT), constant(1, INT)], position)
@@ -224,8 +252,8 @@ def _columns(state: QueryState, values: Columns, names: Sequence[str], relation:
     return tuple([RelationColumn(name=name, engine_name=state.engine_name(), type=type_) for name, type_ in zip(names, types)])
 
 
-def _item(state: QueryState, relation: Relation, values: Sequence[exp.Expr], source: exp.Expr | None) -> FromItem:
-    """Return the item of a function.  source: the item that the values are computed from, if they call no set-returning function."""
+def _item(state: QueryState, relation: Relation, values: Sequence[exp.Expr]) -> FromItem:
+    """Return the item of a function."""
     expansions = Expansions(state)
     outputs = [as_output(expansions.without_calls(value), found.engine_name) for value, found in zip(values, relation.columns)]
 
@@ -233,50 +261,7 @@ def _item(state: QueryState, relation: Relation, values: Sequence[exp.Expr], sou
         rows = expansions.over(left.tree, left.joins, is_outer=is_outer)
         return exp.Select(expressions=[exp.Star(), *[output.copy() for output in outputs]], from_=exp.From(this=rows))
 
-    source = expansions.over(None) if expansions.levels else source
+    source = expansions.over(None) if expansions.levels else None
     tree = exp.Select(expressions=outputs, from_=None if source is None else exp.From(this=source)).subquery(state.query_name(), copy=False)
     repetition = repeat if expansions.levels else None
     return FromItem(tree=tree, joins=[], relations=(relation,), visible=relation.columns, filterable=(), repetition=repetition)
-
-
-def _records(state: QueryState, node: exp.Expr, scope: QueryScope) -> tuple[Columns, exp.Expr | None]:
-    """Bind one of _RECORDS.  Return its columns, and the item that gives its only record."""
-    function, arguments = str(node.this.this), list(node.this.expressions)
-    if "_populate_" in function and arguments:
-        fields = _fields_of_table(state, arguments.pop(0), function)
-    else:
-        fields = _defined_columns(state, node)
-    if len(arguments) != 1:
-        raise FeatureNotSupportedError(f"this form of {function} is not supported", position=position_of(node))
-    code = function.partition("_")[0]
-    value, source = coerce(state.scalar(arguments[0], scope, Clause.FUNCTION), JSONB if code == "jsonb" else JSON), None
-    if function.endswith("set"):
-        [(_, record)] = SET_FUNCTIONS[name := f"{code}_array_elements"](name, [value], position_of(node))
-    else:
-        record = column(state.engine_name(), type_of(value), nullable=True, ordinal=0)
-        source = exp.Select(expressions=[as_output(value, record.name)]).subquery(state.query_name(), copy=False)
-    return [(name, _member(record.copy(), name, type_)) for name, type_ in fields], source
-
-
-def _member(record: exp.Expr, name: str, type_: SqlType) -> exp.Expr:
-    """Bind the member of a JSON object as a value of a type."""
-    operands = [make_call("AS_RECORD", [record], None), constant(name, TEXT)]
-    member = make_call("->" if type_.is_json or type_.is_array else "->>", operands, None)
-    if type_.is_json:
-        member = make_call("AS_JSON", [make_call("nullif", [cast(member, TEXT, explicit=True), constant("null", TEXT)], None)], None)
-    if type_.element is not None:
-        member = make_call("ARRAY_TEXT" if type_.element.is_json else "FLAT_ARRAY_TEXT", [member], None)
-    return member if type_of(member) == type_ else cast(member, type_, explicit=False)
-
-
-def _fields_of_table(state: QueryState, row: exp.Expr, function: str) -> list[tuple[str, SqlType]]:
-    """Return the columns of the table that NULL::table names, with their types."""
-    kind = row.args["to"].args.get("kind") if isinstance(row, exp.Cast) and isinstance(row.this, exp.Null) else None
-    if not isinstance(kind, exp.Identifier | exp.Dot):
-        message = f"{function} takes NULL as the type of a table first, as in {function}(NULL::t, …)"
-        raise FeatureNotSupportedError(message, position=position_of(row))
-    if kind.name == "record":
-        raise FeatureNotSupportedError(f"{function} of the type record is not supported", hint="Use json_to_record or json_to_recordset.")
-    name, schema = (kind.expression, kind.this) if isinstance(kind, exp.Dot) else (kind, None)
-    table = state.table(exp.Table(this=name.copy(), db=None if schema is None else schema.copy()))
-    return [(column.name, column.type) for column in table.columns if not column.hidden]

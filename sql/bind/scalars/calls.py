@@ -27,6 +27,7 @@ from dsdb.sql.bind.scalars.coerce import (
 from dsdb.sql.bind.scalars.derived_calls import DERIVED_CALLS
 from dsdb.sql.bind.scalars.evaluate import is_fixed
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, JSON_CALLS, aggregate_pieces, distinct_aggregate
+from dsdb.sql.bind.scalars.json_records import RECORD_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.operators import negated, row_of
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
@@ -233,6 +234,9 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     **dict.fromkeys(_SETTINGS, _bind_setting),
     **DERIVED_CALLS,
     **JSON_CALLS,
+    **dict.fromkeys(
+        RECORD_FUNCTIONS, lambda node, arguments, binder: populated(node.name, list(map(binder.bind, arguments)), position_of(node))
+    ),
     **dict.fromkeys(SET_FUNCTIONS, bind_set_call),
 }
 

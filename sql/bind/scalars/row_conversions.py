@@ -7,7 +7,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.row_values import items_of_row
 from dsdb.sql.errors import DatatypeMismatchError
-from dsdb.sql.types.sql_type import RECORD, SqlType, TypeName, row_of
+from dsdb.sql.types.sql_type import RECORD, RowFields, SqlType, TypeName, row_of
 
 
 def common_row_type(left: SqlType, right: SqlType, common: Callable[[SqlType, SqlType], SqlType]) -> SqlType | None:
@@ -40,13 +40,17 @@ def with_open_fields(row: exp.Expr) -> SqlType:
 
 def check_comparable(left: exp.Expr, right: exp.Expr, position: int | None) -> None:
     """Check that two bound rows have fields of the same types.  Raises DatatypeMismatchError."""
-    ours, theirs = with_open_fields(left).fields, with_open_fields(right).fields
+    _check_fields(with_open_fields(left).fields, with_open_fields(right).fields, position)
+
+
+def _check_fields(ours: RowFields | None, theirs: RowFields | None, position: int | None) -> None:
     if ours is None or theirs is None:
         return
     for number, (one, other) in enumerate(zip(ours.types, theirs.types), start=1):
         if TypeName.UNKNOWN not in (one.name, other.name) and str(one.plain) != str(other.plain) and not (one.is_row and other.is_row):
             message = f"cannot compare dissimilar column types {one.plain} and {other.plain} at record column {number}"
             raise DatatypeMismatchError(message, position=position)
+        _check_fields((one.element or one).fields, (other.element or other).fields, position)
     if len(ours.types) != len(theirs.types):
         raise DatatypeMismatchError("cannot compare record types with different numbers of columns", position=position)
 

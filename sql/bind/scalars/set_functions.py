@@ -16,6 +16,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call, constant, constant_of, is_constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, is_unknown
+from dsdb.sql.bind.scalars.json_records import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.operators import negated
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.row_values import make_row
@@ -298,5 +299,6 @@ SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] =
     "regexp_split_to_table": partial(_of_text, "regexp_split_to_array"),
     "string_to_table": partial(_of_text, "string_to_array"),
     "regexp_matches": partial(_of_text, "ALL_MATCHES"),
+    **dict.fromkeys(RECORD_SET_FUNCTIONS, lambda name, arguments, position: [("", _items(populated(name, arguments, position)))]),
     **{f"{code}_{kind}": _of_json for kind in _JSON_PARTS for code in ("json", "jsonb")},
 }

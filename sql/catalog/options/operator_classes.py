@@ -42,6 +42,7 @@ _CLASSES = """
     10028 btree name_ops 19 t
     3125 btree numeric_ops 1700 t
     1981 btree oid_ops 26 t
+    10034 btree record_ops 2249 t
     3126 btree text_ops 25 t
     4217 btree text_pattern_ops 25 f
     10038 btree time_ops 1083 t
@@ -52,6 +53,7 @@ _CLASSES = """
     10044 btree varchar_ops 25 f
     4218 btree varchar_pattern_ops 25 f
     10001 hash array_ops 2277 t
+    10035 hash record_ops 2249 t
     10048 hash bool_ops 16 t
     10005 hash bpchar_ops 1042 t
     10058 hash bpchar_pattern_ops 1042 f

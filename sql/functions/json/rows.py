@@ -13,10 +13,9 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.errors import InvalidParameterError, InvalidTextError
+from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.json.access import as_text, elements, members
 from dsdb.sql.functions.registry import define
-from dsdb.sql.types.array_format import several_dimensions, text_of_json
 
 
 def _packed(rows: Any) -> str:
@@ -48,39 +47,12 @@ def _keys(name: str, text: str) -> str:
     return _packed(list(found))
 
 
-def _array_text(text: str | None) -> str | None:
-    """Return the text form of SQL's array for a JSON array, or for a JSON string with that text."""
-    shown = None if text is None else as_text(text)
-    return None if shown is None else text_of_json(shown)
-
-
-def _flat_array_text(text: str | None) -> str | None:
-    """Do the same for items that are no JSON values, so that an array among them would be another dimension."""
-    items = [] if text is None else elements(text) or []
-    if any(item.startswith("[") for item in items):
-        lengths = {None if (inner := elements(item)) is None else len(inner) for item in items}
-        if items[0].startswith("[") and len(lengths) > 1:
-            raise InvalidTextError("malformed JSON array", detail="Multidimensional arrays must have sub-arrays with matching dimensions.")
-        raise several_dimensions()
-    return _array_text(text)
-
-
-def _record(text: str) -> str:
-    """Return a JSON value whose members become the columns of a row."""
-    if _kind(text) != "object":
-        raise InvalidParameterError(f"cannot make a record of {'an array' if _kind(text) == 'array' else 'a scalar'}")
-    return text
-
-
 def _same(text: str) -> str:
     return text
 
 
 def _define() -> None:
     for code in ("json", "jsonb"):
-        define(f"ARRAY_TEXT({code}) -> text", engine="{udf}", evaluate=_array_text, strict=False)
-        define(f"FLAT_ARRAY_TEXT({code}) -> text", engine="{udf}", evaluate=_flat_array_text, strict=False)
-        define(f"AS_RECORD({code}) -> {code}", engine="(CASE WHEN starts_with({0}, chr(123)) THEN {0} ELSE {udf} END)", evaluate=_record)
         define(f"ELEMENTS({code}) -> text", engine="{udf}", evaluate=partial(_elements, _same))
         define(f"ELEMENT_TEXTS({code}) -> text", engine="{udf}", evaluate=partial(_elements, as_text))
         define(f"MEMBERS({code}) -> text", engine="{udf}", evaluate=partial(_members, _same, f"{code}_each"))

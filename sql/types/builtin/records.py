@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 from dsdb.sql.names import quoted_name
-from dsdb.sql.types.record_format import row_function, row_reader, row_writer
-from dsdb.sql.types.sql_type import Conversion, SqlType, TypeDefinition, TypeName, define_types
+from dsdb.sql.types.record_format import row_function, row_reader, row_writer, shape_of
+from dsdb.sql.types.sql_type import Conversion, RowFields, SqlType, TypeDefinition, TypeName, define_types
 from dsdb.sql.types.text_format import text_reader, text_writer
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.composite_codec import encode_composite
@@ -17,7 +17,6 @@ from dsdb.storage.encoding.composite_codec import encode_composite
 class _Record(TypeDefinition):
     kind = Kind.ROW
     engine = "BLOB"
-    key_hint = "Index its fields, such as ((c).f)."
     is_pseudo = is_generic = True
 
     def describe(self, type_: SqlType) -> str:
@@ -30,15 +29,22 @@ class _Record(TypeDefinition):
         return row_writer(type_, text_writer)
 
     def sort_key(self, type_: SqlType) -> Conversion | None:
-        return row_function(
-            type_, lambda field: field.definition.sort_key(field), lambda _, keys: tuple([(key is None, key) for key in keys])
-        )
+        return row_function(type_, lambda field: field.definition.sort_key(field), _described_key if type_.fields is None else _key)
 
     def loader(self, type_: SqlType) -> Conversion | None:
         return row_function(type_, _field_loader, lambda _, items: tuple(items))
 
     def engine_constant(self, value: Any, type_: SqlType) -> str:
         return f"unhex('{encode_composite(value).hex()}')"
+
+
+def _key(_: RowFields, keys: list[Any]) -> tuple[Any, ...]:
+    return tuple([(key is None, key) for key in keys])
+
+
+def _described_key(fields: RowFields, keys: list[Any]) -> tuple[Any, ...]:
+    """Return the key of a value of RECORD.  Other values may have other types in a field, so their shapes decide first."""
+    return tuple([(True,) if key is None else (False, encode_composite(shape_of(type_)), key) for type_, key in zip(fields.types, keys)])
 
 
 def _field_loader(type_: SqlType) -> Conversion | None:

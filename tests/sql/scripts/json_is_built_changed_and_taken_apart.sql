@@ -176,7 +176,7 @@ SELECT 1
 
 SELECT * FROM jsonb_populate_record(NULL::nobody, '{}');
 ---
-42P01 relation "nobody" does not exist
+42704 type "nobody" does not exist
 
 SELECT * FROM json_to_record('{"a": ["x y", null]}') AS r (a TEXT[]);
 ---

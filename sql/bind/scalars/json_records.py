@@ -1,0 +1,64 @@
+"""Binds the functions that make rows of JSON: json_populate_record and json_populate_recordset, with their JSONB forms.
+
+json_to_record and json_to_recordset in FROM are the same, for a NULL of the row that their list of columns defines.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import mark, type_of
+from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
+from dsdb.sql.bind.scalars.row_values import make_row
+from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_parser
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, UndefinedFunctionError
+from dsdb.sql.functions.json.access import elements, members
+from dsdb.sql.functions.rows.from_json import json_reader, object_members
+from dsdb.sql.types.sql_type import JSON, JSONB, SqlType, array_of
+
+RECORD_FUNCTIONS = ("json_populate_record", "jsonb_populate_record")
+RECORD_SET_FUNCTIONS = ("json_populate_recordset", "jsonb_populate_recordset")
+
+
+def populated(name: str, arguments: Sequence[exp.Expr], position: int | None) -> exp.Expr:
+    """Make the row of such a call, or the array of its rows, from its bound arguments.  Raises SqlErrors."""
+    document = JSONB if name.startswith("jsonb") else JSON
+    if len(arguments) != 2 or not (is_unknown(arguments[1]) or type_of(arguments[1]) == document):
+        types = ", ".join([str(type_of(argument)) for argument in arguments])
+        raise UndefinedFunctionError(f"function {name}({types}) does not exist", hint=f"It takes a row and {document}.", position=position)
+    type_ = type_of(arguments[0])
+    if not type_.is_row:
+        raise DatatypeMismatchError(f"first argument of {name} must be a row type", position=position)
+    if type_.fields is None:
+        hint = "Provide a non-null record argument, or call the function in the FROM clause using a column definition list."
+        raise FeatureNotSupportedError(f"could not determine row type for result of {name}", hint=hint, position=position)
+    result = array_of(type_) if name.endswith("set") else type_
+    return mark(formatted_call("ROWS_OF_JSON", make_row([arguments[0], coerce(arguments[1], document)]), result), result)
+
+
+def _populating(given: SqlType, result: SqlType) -> Callable[[Any], Any]:
+    """Return the function of the pair of a row, which gives the fields that the JSON lacks, and the JSON."""
+    assert given.fields is not None, given
+    read, name = json_reader(result.element or result, text_parser), f"{given.fields.types[1]}_populate_recordset"
+
+    def one(pair: Any) -> Any:
+        base, text = pair
+        if text is None:
+            return base
+        object_members(text, "populate_composite")
+        return read(text, base)
+
+    def several(pair: Any) -> Any:
+        base, text = pair
+        items = [] if text is None else elements(text)
+        if items is None:
+            raise InvalidParameterError(f"cannot call {name} on {'a scalar' if members(text) is None else 'an object'}")
+        if not all(item.startswith("{") for item in items):
+            raise InvalidParameterError(f"argument of {name} must be an array of objects")
+        return tuple([read(item, base) for item in items])
+
+    return several if result.is_array else one
+
+
+define_formatted("ROWS_OF_JSON", _populating)
