@@ -21,7 +21,7 @@ import dsdb
 from dsdb.cli.dump import dump, load
 from dsdb.driver.connection import Connection
 from dsdb.jobs import job_loop
-from dsdb.node.embedded import EmbeddedNode
+from dsdb.node.embedded import open_embedded
 
 SCHEMA = """
 CREATE TYPE mood AS ENUM ('sad', 'well');
@@ -39,14 +39,15 @@ TEXTS = "SELECT x::text FROM {} x ORDER BY n"
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedNode]:
-    with EmbeddedNode(str(tmp_path_factory.mktemp("store"))) as started:
-        yield started
+def url() -> Iterator[str]:
+    node = open_embedded(None)
+    yield f"root@127.0.0.1:{node.address[1]}/defaultdb"
+    node.close()
 
 
 @pytest.fixture(scope="module")
-def connection(node: EmbeddedNode) -> Iterator[Connection]:
-    with dsdb.connect(node.url, autocommit=True) as opened:
+def connection(url: str) -> Iterator[Connection]:
+    with dsdb.connect(f"dsdb://{url}", autocommit=True) as opened:
         opened.execute(SCHEMA)
         yield opened
 
@@ -77,8 +78,8 @@ def test_files_keep_all_values(connection: Connection, tmp_path: Path, name: str
 
 
 @pytest.mark.parametrize("binary", [False, True])
-def test_psycopg_registers_composite_types(connection: Connection, node: EmbeddedNode, binary: bool) -> None:
-    with psycopg.connect(node.postgres_url, autocommit=True) as client:
+def test_psycopg_registers_composite_types(connection: Connection, url: str, binary: bool) -> None:
+    with psycopg.connect(f"postgresql://{url}", autocommit=True) as client:
         info = CompositeInfo.fetch(client, "price")
         assert info is not None
         register_composite(info, client)
@@ -91,9 +92,9 @@ def test_psycopg_registers_composite_types(connection: Connection, node: Embedde
         assert client.execute("SELECT ROW(1, NULL::text)", binary=binary).fetchall() == [((1 if binary else "1", None),)]
 
 
-def test_asyncpg_learns_nested_types(connection: Connection, node: EmbeddedNode) -> None:
+def test_asyncpg_learns_nested_types(connection: Connection, url: str) -> None:
     async def main() -> None:
-        client = await asyncpg.connect(node.postgres_url)
+        client = await asyncpg.connect(f"postgresql://{url}")
         row = await client.fetchval("SELECT t FROM t WHERE n = 1")
         assert (row["item"]["id"], row["item"]["older"][0]["amount"], row["item"]["mood"]) == (ID, 2, "well")
         assert await client.fetchval("SELECT n FROM t WHERE item = $1::item", row["item"]) == 1
@@ -118,7 +119,7 @@ def test_backups_and_dumps_keep_types_and_values(connection: Connection, tmp_pat
 def test_changefeeds_send_objects_and_texts(connection: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(job_loop, "INTERVAL_S", 0.05)
     for form in ("jsonl", "parquet"):
-        connection.execute(f"CREATE CHANGEFEED {form} FOR TABLE t INTO '{tmp_path}' WITH (format '{form}')".replace("' W", f"/{form}' W"))
+        connection.execute(f"CREATE CHANGEFEED {form} FOR TABLE t INTO '{tmp_path}/{form}' WITH (format '{form}')")
     until = time.monotonic() + 60
     while len(files := sorted([*tmp_path.glob("*/*.jsonl"), *tmp_path.glob("*/*.parquet")])) < 2:
         assert time.monotonic() < until
