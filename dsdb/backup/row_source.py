@@ -21,7 +21,6 @@ from dsdb.backup.chain import Files, Rows
 from dsdb.backup.manifest import IS_DELETED, KEY, WRITTEN_AT, SavedColumn, TableFile
 from dsdb.backup.table_files import read_rows
 from dsdb.driver.files.client_columns import given_type
-from dsdb.driver.files.row_columns import as_texts
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import types_within, with_each_type
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -29,6 +28,7 @@ from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.execute.dml.whole_rows import ColumnConverter
 from dsdb.sql.rows.arrow_input import columns_of, convert_batch
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
+from dsdb.sql.rows.row_structs import as_texts
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType

@@ -3,7 +3,7 @@
 an enum              int64, the numbers of its labels   ─▶  dictionary of its labels, in their order; pandas: an ordered categorical
     an array of an enum  lists of int64                     ─▶  lists of strings
 a computed DECIMAL   text                               ─▶  decimal128 (`computed_decimals`)
-a row                binary                             ─▶  struct (`row_columns`)
+a row                binary                             ─▶  struct (`dsdb.sql.rows.row_structs`)
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -28,7 +28,7 @@ def for_clients(
     """
     import pyarrow as pa
 
-    from dsdb.driver.files.row_columns import as_structs, as_texts
+    from dsdb.sql.rows.row_structs import as_structs, as_texts
 
     schema, batches = with_decimals(columns, schema, batches)
     converters: dict[int, Callable[[pa.Array], pa.Array]] = {}

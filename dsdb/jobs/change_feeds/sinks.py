@@ -15,7 +15,6 @@ from typing import Any, Protocol
 
 import pyarrow as pa
 
-from dsdb.driver.files.row_columns import as_texts
 from dsdb.jobs.change_feeds.http_sink import HttpSink
 from dsdb.jobs.change_feeds.kafka_sink import KafkaSink
 from dsdb.jobs.change_feeds.rounds import NO_ROUND, RefusedError, Round, SinkError
@@ -23,6 +22,7 @@ from dsdb.protocol.messages import Column
 from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.execute.changes import feed_commands
+from dsdb.sql.rows.row_structs import as_texts
 
 FILE_BYTES = 64 << 20
 """Arrow bytes of one file.  A larger round becomes several files."""
