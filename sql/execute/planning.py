@@ -165,7 +165,7 @@ class StatementPlanner:
         count = statement.parameters
         if len(types) > count:
             raise IndeterminateTypeError(f"could not determine data type of parameter ${count + 1}")
-        declared = [*types, *[UNKNOWN] * (count - len(types))]
+        declared = [*[_with_fields(type_, catalog) for type_ in types], *[UNKNOWN] * (count - len(types))]
         key: object = (statement.text, statement.start, *declared, catalog.version, _context_of(session, ()))
         size = TREE_BYTES_PER_CHAR * len(statement.text)
         if statement.literals is not None:
@@ -379,3 +379,12 @@ def _plan_of_session(command: SessionCommand, binder: StatementBinder) -> Plan:
             return ClosePlan(command)
         case _:
             assert_never(command)
+
+
+def _with_fields(declared: SqlType, catalog: Catalog) -> SqlType:
+    """Return the type of rows that a client has declared by its oid, or UNKNOWN if there is none; other types as they are."""
+    if not (declared.element or declared).row_type_id:
+        return declared
+    found = catalog.present_type(declared)
+    fields = (found.element or found).fields
+    return found if fields is not None and fields.name and (found.element or found).domain is None else UNKNOWN

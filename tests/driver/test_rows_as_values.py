@@ -29,8 +29,8 @@ CREATE TYPE price AS (amount numeric(8,2), currency text);
 CREATE TYPE item AS (name text, price price, older price[], mood mood, id uuid, at timestamptz, span interval, doc jsonb, data bytea);
 CREATE TABLE t (n int PRIMARY KEY, item item, prices price[]);
 INSERT INTO t VALUES
-    (1, ('a "b", (c)', (1.5, 'EUR'), '{"(2,)",NULL}', 'well', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', '2024-05-01 12:00Z', '1 day', '"x"', 'ab'),
-     '{"(3,USD)"}'),
+    (1, ('a "b", (c)', (1.5, 'EUR'), '{"(2,)",NULL}', 'well', 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', '2024-05-01 12:00Z',
+     '1 day', '"x"', 'ab'), '{"(3,USD)"}'),
     (2, '("",,,,,,,"{""k"": [1.50]}",)', '{}'), (3, NULL, NULL)
 """
 ID, AT = uuid.UUID("a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"), datetime.datetime(2024, 5, 1, 12, tzinfo=datetime.UTC)
@@ -97,7 +97,7 @@ def test_asyncpg_learns_nested_types(connection: Connection, url: str) -> None:
         client = await asyncpg.connect(f"postgresql://{url}")
         row = await client.fetchval("SELECT t FROM t WHERE n = 1")
         assert (row["item"]["id"], row["item"]["older"][0]["amount"], row["item"]["mood"]) == (ID, 2, "well")
-        assert await client.fetchval("SELECT n FROM t WHERE item = $1::item", row["item"]) == 1
+        assert await client.fetchval("SELECT n FROM t WHERE prices = $1", [(3, "USD")]) == 1
         await client.close()
 
     asyncio.run(main())

@@ -36,13 +36,14 @@ VALUES: dict[str, Sequence[str]] = {
     "bytea": ("\\x", "\\x00", "\\x61ff", "abc"),
     "jsonb": ('{"k": 1}', '{"k": "a", "m": [1, 2]}', "{}", "[1]", '"12"', '{"k": null}'),
     "int[]": ("{}", "{1}", "{1,2,3}", "{2,NULL}"),
+    "row": ("(1,a)", "(1,)", "(,)", '(2,"a,b")', '(,"")', "(7,ab)"),
     "timestamp[]": ("{}", "{2020-03-01}"),
     "timestamptz[]": ("{}", "{2020-03-01}", '{"2020-02-29 20:30+00",NULL}'),
 }
 """For each class of types, values as text."""
 _EXPRESSIONS: dict[str, Sequence[tuple[str, str]]] = {
     "int": (("int", "{} % 5"), ("int", "({} / 2 + 1)"), ("int", "coalesce({}, 0)"), ("text", "length({})"), ("bool", "{}::int"),
-            ("int[]", "cardinality({})"), ("int[]", "{}[1]"), ("date", "({} - DATE '2020-01-01')")),
+            ("row", "({}).n"), ("int[]", "cardinality({})"), ("int[]", "{}[1]"), ("date", "({} - DATE '2020-01-01')")),
     "numeric": (("numeric", "({} + 1)"), ("numeric", "round({}, 1)"), ("int", "({} * 0.5)"), ("timestamptz", "extract(hour FROM {})")),
     "float": (("float", "({} / 2)"), ("int", "{}::float8")),
     "text": (("text", "lower({})"), ("text", "({} || 'x')"), ("text", "left({}, 2)"), ("int", "{}::text"), ("jsonb", "({} ->> 'k')"),
@@ -127,6 +128,8 @@ class Draw:
         if self.schema.enums and self.chance(0.15):
             enum = self.pick(self.schema.enums)
             return Column(name, self.name(enum), enum.labels)
+        if self.schema.of_kind("c") and self.chance(0.15):
+            return Column(name, self.name(self.relation("c")), is_row=True)
         return Column(name, self.pick(TYPES))
 
     def role(self) -> str:
@@ -149,7 +152,7 @@ class Draw:
             return text
         if column.sort == "timestamptz[]" and self.chance(0.3):
             return "'{2020-03-01}'::timestamp[]::timestamptz[]"
-        if column.sort == "enum" and self.chance(0.3):
+        if column.sort == "row" or (column.sort == "enum" and self.chance(0.3)):
             return f"{literal(text)}::{column.type}"
         return f"$q${text}$q$" if self.chance(0.05) else literal(text)
 

@@ -34,6 +34,7 @@ SELECT json_build_object(
           'number', attnum, 'version', a.xmin::text, 'name', attname, 'type', format_type(atttypid, atttypmod),
           'is_required', attnotnull, 'is_generated', attgenerated <> '', 'identity', attidentity,
           'default', coalesce((SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE (adrelid, adnum) = (c.oid, attnum)), ''),
+          'is_row', EXISTS (SELECT FROM pg_type WHERE oid = atttypid AND typtype = 'c'),
           'is_key', EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND attnum = ANY (indkey)),
           'is_unique', EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique AND indnkeyatts = 1 AND indkey[0] = attnum),
           'labels', ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = atttypid ORDER BY enumsortorder))
@@ -67,6 +68,7 @@ class Column(msgspec.Struct, frozen=True):
     is_generated: bool = False
     is_key: bool = False
     is_unique: bool = False
+    is_row: bool = False
 
     def __str__(self) -> str:
         return quoted(self.name)
@@ -75,7 +77,7 @@ class Column(msgspec.Struct, frozen=True):
     def sort(self) -> str:
         """The class of its type, whose members have the same values and operators: int, text, enum, …"""
         bare = re.sub(r"\(.*\)", "", self.type)
-        return "enum" if self.labels else _CLASSES.get(bare, bare)
+        return "row" if self.is_row else "enum" if self.labels else _CLASSES.get(bare, bare)
 
     @property
     def is_counter(self) -> bool:
@@ -108,7 +110,7 @@ class Relation(Named, frozen=True):
     file: int
     """Changes whenever PostgreSQL writes the table again."""
     kind: str
-    """As in pg_class: r table, v view, m materialized view, i index, S sequence."""
+    """As in pg_class: r table, v view, m materialized view, i index, S sequence, c composite type."""
     is_counter: bool
     columns: tuple[Column, ...]
     constraints: tuple[str, ...]

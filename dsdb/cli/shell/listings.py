@@ -25,7 +25,7 @@ SELECT n.nspname AS schema_name, t.typname AS type_name, e.labels
 FROM pg_catalog.pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
 LEFT JOIN (SELECT enumtypid, string_agg(enumlabel, ', ' ORDER BY enumsortorder) AS labels FROM pg_catalog.pg_enum GROUP BY enumtypid) e
     ON e.enumtypid = t.oid
-WHERE t.typcategory <> 'A'"""
+WHERE t.typcategory <> 'A' AND (t.typrelid = 0 OR t.typrelid IN (SELECT oid FROM pg_catalog.pg_class WHERE relkind = 'c'))"""
 _ROLES = """
 SELECT r.rolname AS role_name, concat_ws(', ',
     CASE WHEN r.rolsuper THEN 'superuser' END, CASE WHEN r.rolcreaterole THEN 'creates roles' END,

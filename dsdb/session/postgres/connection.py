@@ -370,7 +370,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             raise SqlSyntaxError("cannot insert multiple commands into a prepared statement")
         prepared = Prepared(message.text, found[0] if found else None, message.types)
         self._check_not_failed(prepared)
-        if name or (self._inbox and not isinstance(self._inbox[0], Bind | Describe)):
+        if name or prepared.has_rows or (self._inbox and not isinstance(self._inbox[0], Bind | Describe)):
             await self._described(prepared)
         elif prepared.is_planned:
             # Running it finds the same errors, without planning it twice.
@@ -388,7 +388,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _described(self, prepared: Prepared) -> None:
         """Find the types of a statement's parameters, and its columns."""
         if prepared.described is None and isinstance(prepared.statement, ParsedStatement):
-            prepared.described = await self.session.executor.describe(self._state, prepared.statement, prepared.declared)
+            prepared.describe(await self.session.executor.describe(self._state, prepared.statement, prepared.declared))
 
     async def _bind(self, message: Bind) -> None:
         if message.portal and (message.portal in self._portals or message.portal in self._state.cursors):

@@ -9,6 +9,7 @@ from sqlglot import exp
 
 from dsdb.protocol.postgres.values import sql_type
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
+from dsdb.sql.catalog.object_ids import declared_row_type
 from dsdb.sql.errors import DuplicatePreparedStatementError, ProgramLimitError, UndefinedPreparedStatementError
 from dsdb.sql.execute.prepared.prepare import PREPARED_MAX
 from dsdb.sql.execute.session_state import SessionState
@@ -32,7 +33,9 @@ class Prepared:
         self.text = text
         self.statement = statement
         self.type_ids = type_ids
-        self.declared = tuple(map(sql_type, type_ids))
+        self.declared = tuple([declared_row_type(oid) or sql_type(oid) for oid in type_ids])
+        self.has_rows = any((type_.element or type_).is_row for type_ in self.declared)
+        """Whether only its description has the fields of some declared types."""
         self.parameters = statement.parameters if isinstance(statement, ParsedStatement) else len(type_ids)
         """Their number."""
         self.types = self.declared + (UNKNOWN,) * (self.parameters - len(type_ids))
@@ -40,6 +43,12 @@ class Prepared:
         self.described: PreparedStatement | None = None
         self.was_told = False
         """Whether the client has got the description."""
+
+    def describe(self, described: PreparedStatement) -> None:
+        """Keep its description."""
+        self.described = described
+        if self.has_rows:
+            self.types = tuple([found if (own.element or own).is_row else own for own, found in zip(self.types, described.types)])
 
     @property
     def is_planned(self) -> bool:

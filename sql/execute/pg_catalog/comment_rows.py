@@ -6,6 +6,7 @@ from typing import TypeAlias
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, policy_oid, role_oid, row_constraint_oids, schema_oid
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
+from dsdb.sql.execute.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.pg_catalog.extension_rows import extensions
 from dsdb.sql.execute.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted, relation_oid
@@ -88,6 +89,8 @@ def column_comment(shown: Shown, oid: int, number: int) -> str | None:
     """Return col_description().  Number 0 stands for the relation."""
     if number == 0:
         return object_comment(shown, oid, "pg_class")
+    for composite in composites(shown, {"oid": (oid,)}, "oid"):
+        return dict(composite.comments).get(composite.names[number - 1]) if 0 < number <= len(composite.names) else None
     found = shown.relation(oid)
     columns = [column for column in found.columns if not column.hidden] if isinstance(found, TableDescriptor) else []
     return columns[number - 1].comment if 0 < number <= len(columns) else None

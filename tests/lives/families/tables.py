@@ -8,7 +8,7 @@ from tests.lives.schema import Column, quoted
 
 TABLES_MAX = 6
 INDEX_NAMES = ("i", "j", "k", "My Index", "l", "m")
-KEY_SORTS = ("int", "text", "numeric", "date", "timestamptz", "timestamp", "uuid", "enum", "bool", "bytea", "float")
+KEY_SORTS = ("int", "text", "numeric", "date", "timestamptz", "timestamp", "uuid", "enum", "row", "bool", "bytea", "float")
 _ACTIONS = ("CASCADE", "CASCADE", "SET NULL", "RESTRICT", "NO ACTION")
 OBJECT_WORDS = {"r": "TABLE", "v": "VIEW", "m": "MATERIALIZED VIEW", "i": "INDEX", "S": "SEQUENCE"}
 
@@ -68,7 +68,7 @@ def create_table(draw: Draw) -> Iterator[Steps]:
     for _ in range(draw.random.randint(2, 5)):
         column = draw.new_column(columns)
         parts.append(column_definition(draw, column, columns))
-        columns.append(Column(column.name, column.type, column.labels, is_generated="STORED" in parts[-1]))
+        columns.append(Column(column.name, column.type, column.labels, is_row=column.is_row, is_generated="STORED" in parts[-1]))
     if draw.chance(0.08):
         parts.append("n serial")
     if not has_id and keyable(columns) and draw.chance(0.6):

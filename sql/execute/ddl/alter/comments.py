@@ -12,13 +12,18 @@ from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import UndefinedColumnError, UndefinedObjectError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.execute.ddl.alter.indexes import named_index
 from dsdb.sql.execute.ddl.table_change import TableChange, TableChangePlan
+from dsdb.sql.execute.objects.composites.statements import plan_attribute_comment
+from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.parse.table_statements import CommentStatement
 
 _replace = msgspec.structs.replace
 
 
-def plan_comment(statement: CommentStatement, binder: StatementBinder) -> TableChangePlan:
+def plan_comment(statement: CommentStatement, binder: StatementBinder) -> TableChangePlan | DdlPlan:
     """Plan COMMENT ON."""
+    is_type = statement.kind == "COLUMN" and binder.names.relation(statement.name) is None and binder.names.type(statement.name) is not None
+    if is_type and statement.part is not None:
+        return plan_attribute_comment(statement.name, statement.part, statement.text, binder)
 
     async def edit(editor: CatalogEditor) -> TableChange:
         if statement.kind == "INDEX":

@@ -1,4 +1,4 @@
-"""CREATE TYPE … AS (…), and ALTER TYPE of its attributes.
+"""CREATE TYPE … AS (…), and ALTER TYPE and COMMENT ON of its attributes.
 
 Not here: DROP, RENAME TO, OWNER TO and the other statements that all kinds of objects share (`dsdb.sql.execute.objects.kinds`).
 """
@@ -79,6 +79,20 @@ class CompositePlan(DdlPlan):
             keeps_values = all(change.verb in ("ADD", "RENAME") for change in changes)
             follow_row_change(old.defined_type, new.defined_type, "type", editor, self._session, keeps_values=keeps_values)
         return tuple(notices)
+
+
+def plan_attribute_comment(parts: Sequence[str], name: str, text: str | None, binder: StatementBinder) -> DdlPlan:
+    """Plan COMMENT ON COLUMN for an attribute."""
+
+    async def edit(editor: CatalogEditor) -> tuple[Notice, ...]:
+        found = find_composite(parts, names_of(editor.catalog, binder.session))
+        if name not in found.names:
+            raise UndefinedColumnError(f'column "{name}" of relation "{found.name}" does not exist')
+        comments = [each for each in found.comments if each[0] != name] + ([] if text is None else [(name, text)])
+        editor.put(_replace(found, comments=tuple(comments)))
+        return ()
+
+    return DdlPlan("COMMENT", lambda execution: edit)
 
 
 def find_composite(parts: Sequence[str], names: Names) -> CompositeDescriptor:

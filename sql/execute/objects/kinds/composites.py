@@ -37,16 +37,18 @@ class Composite(MemberType[CompositeDescriptor]):
 
 
 class Attribute(CatalogObject):
-    """An attribute of a composite type.  Only those of named types are listed, because others need nothing."""
+    """An attribute of a composite type.  Only those with a named type or a comment are listed."""
 
     def __init__(self, composite: Composite, number: int) -> None:
         self.composite, self.number = composite, number
         self.place, self.stored_in, self.name = composite.place, composite.stored_in, composite.held.names[number - 1]
+        self.comment = dict(composite.held.comments).get(self.name)
 
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List those of all composite types."""
-        return [cls(each, at) for each in Composite.every(place) for at, type_ in enumerate(each.held.types, start=1) if id_of_type(type_)]
+        found = [(cls(each, at), type_) for each in Composite.every(place) for at, type_ in enumerate(each.held.types, start=1)]
+        return [attribute for attribute, type_ in found if id_of_type(type_) or attribute.comment is not None]
 
     @property
     def key(self) -> tuple[object, ...]:
@@ -63,9 +65,15 @@ class Attribute(CatalogObject):
         """Its name, and that of its type."""
         return f"column {quoted_name(self.name)} of composite {self.composite.description}"
 
+    def written(self, *, for_grant: bool = False) -> str:
+        """Return it as COMMENT ON has it."""
+        return f"COLUMN {self.composite.named(is_qualified=bool(self.composite.schema_id))}.{quoted_name(self.name)}"
+
     def needs(self) -> Iterator[Need]:
         """Yield its composite type and its own."""
-        return iter((Need(self.composite.object_id, INTERNAL), Need(id_of_type(self.composite.held.types[self.number - 1]))))
+        yield Need(self.composite.object_id, INTERNAL)
+        if own := id_of_type(self.composite.held.types[self.number - 1]):
+            yield Need(own)
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it.  Raises FeatureNotSupportedError if a table stores values of the composite type."""
