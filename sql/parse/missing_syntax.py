@@ -103,6 +103,12 @@ def with_values_in_parentheses(tokens: list[Token]) -> list[Token]:
     return kept
 
 
+FOREIGN_TYPES = frozenset(
+    {TokenType[word] for word in ("DATETIME", "GEOGRAPHY", "GEOMETRY", "IMAGE", "LIST", "MAP", "OBJECT", "STRUCT", "VARIANT", "VECTOR")}
+)
+"""Types of other databases, whose names a user's type or table may have."""
+
+
 def with_bit_types(tokens: list[Token]) -> list[Token]:
     """Name the types BIT and BIT VARYING so that sqlglot takes a length after `::` too, and OID and its like so that it takes []."""
     kept: list[Token] = []

@@ -34,6 +34,7 @@ from dsdb.sql.parse.constraint_words import SetConstraints, without_default_word
 from dsdb.sql.parse.copy_statement import CopyStatement, parse_copy
 from dsdb.sql.parse.feed_statements import FeedStatement, parse_feed
 from dsdb.sql.parse.missing_syntax import (
+    FOREIGN_TYPES,
     mark_catalog_calls,
     with_argument_names,
     with_array_brackets,
@@ -460,7 +461,7 @@ def _mark_names(tokens: list[Token]) -> list[Token]:
         else:
             is_called = index + 1 < len(tokens) and tokens[index + 1].token_type is TokenType.L_PAREN
             is_known = is_called and keyword(token) in _KNOWN_CALLS and tokens[index - 1].token_type is not TokenType.FETCH
-            is_hidden = is_known or (kind is TokenType.VAR and text.startswith(NAME_MARK))
+            is_hidden = is_known or kind in FOREIGN_TYPES or (kind is TokenType.VAR and text.startswith(NAME_MARK))
             kind, text = TokenType.VAR, text.lower() if is_hidden else text
         if is_hidden:
             marked[index] = Token(kind, NAME_MARK + text, token.line, token.col, token.start, token.end)

@@ -4,6 +4,7 @@ Not here: the nodes that they make (`row_values`); comparisons between two writt
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from sqlglot import exp
 
@@ -60,6 +61,8 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> e
     found = binder.scope.row_of(parts)
     if found is None:
         return None
+    if (notes := current_notes()) is not None:
+        notes.rows.add(position)
 
     def bound(each: ScopeColumn) -> exp.Expr:
         return column(each.engine_name, each.type, nullable=each.nullable, ordinal=each.ordinal, position=position)
@@ -77,6 +80,8 @@ def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
         return binder.bind(named)
     if isinstance(schema, exp.Identifier) or isinstance(named, exp.Func):
         raise FeatureNotSupportedError(f"{node.sql(dialect='postgres')} is not supported", position=position_of(node))
+    if _PLACE not in node.meta and (own := _column_of_table(node, binder)) is not None:
+        return own
     row = binder.bind(schema)
     if isinstance(named, exp.Star) and type_of(row).is_row:
         return row
@@ -88,6 +93,22 @@ def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
     if called is None:
         raise no_such_field(type_of(row), "*" if isinstance(named, exp.Star) else named.name, position_of(node))
     return called
+
+
+def _column_of_table(node: exp.Expr, binder: Binder) -> exp.Expr | None:
+    """Bind `(t).a` as the column `t.a`, which a stored query follows when it is renamed; None for other fields."""
+    row, position = node.this.unnest(), position_of(node)
+    if not isinstance(row, exp.Column) or len(row.parts) != 1 or isinstance(node.expression, exp.Star):
+        return None
+    with suppress(UndefinedColumnError):
+        binder.scope.resolve((row.name,), None)
+        return None
+    if binder.scope.row_of((row.name,)) is None:
+        return None
+    with suppress(UndefinedColumnError):
+        found = binder.scope.resolve((row.name, node.name), node.meta["start"] + 1 if "start" in node.meta else position)
+        return column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal, position=position)
+    return None
 
 
 def call_on_row(name: str, row: exp.Expr, binder: Binder) -> exp.Expr | None:

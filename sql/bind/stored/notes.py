@@ -23,6 +23,8 @@ class Notes:
         """Engine names of all these columns."""
         self.routines: dict[int, RoutineDescriptor] = {}
         """The user's function that a call means."""
+        self.rows: set[int | None] = set()
+        """The names that stand for the whole row of a table."""
         self.fields: dict[int, tuple[str, ...]] = {}
         """The fields that `(row).*` stands for."""
         self.grouped_tables: set[int] = set()

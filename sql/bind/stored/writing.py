@@ -36,7 +36,7 @@ from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.texts import OID_END
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
-from dsdb.sql.errors import SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, SqlType, TypeName
@@ -89,11 +89,14 @@ def resolved(
         elif only_enums or keeps_qualifiers:
             continue
         elif id(node) in own:
+            _refuse_whole_row(node, position, notes)
             node.replace(exp.Column(this=node.this))
         elif isinstance(node, exp.Column | exp.Star):
             _put_columns(node, position, notes)
         elif isinstance(node, exp.Dot) and position in notes.fields:
             _put_fields(node, notes.fields[position])
+        elif isinstance(node, exp.Dot):
+            _put_columns(node, position, notes)
         elif isinstance(node, exp.Table) and position in tables:
             node.set("catalog", None)
             node.set("db", identifier(names.schema_of(tables[position].table)))
@@ -117,6 +120,12 @@ def stored_text(tree: exp.Expr, names: Names, *, has_ids: bool, is_query: bool =
 def without_path(names: Names) -> Names:
     """Return the names of the same database without a search_path, so that each object needs its schema."""
     return Names(names.catalog, names.database_id, names.database, ())
+
+
+def _refuse_whole_row(node: exp.Expr, position: int, notes: Notes) -> None:
+    """Refuse the row of a table in its own definition, where each new column would change it.  Released versions took it for JSON."""
+    if position in notes.rows and not (isinstance(node.parent, exp.Anonymous) and "json" in node.parent.name):
+        raise FeatureNotSupportedError("the definition of a table cannot use its whole row", hint="Name the columns, as in ROW(a, b).")
 
 
 def _put_type(literal: exp.Expr, type_: SqlType, names: Names, now: int | None) -> None:
@@ -186,7 +195,7 @@ def _put_columns(node: exp.Expr, position: int, notes: Notes) -> None:
         items = node.parent.expressions
         node.parent.set("expressions", [*items[: node.index], *columns, *items[node.index + 1 :]])
     else:
-        columns[0].this.set("quoted", node.this.args.get("quoted"))
+        columns[0].this.set("quoted", (node.expression if isinstance(node, exp.Dot) else node.this).args.get("quoted"))
         node.replace(columns[0])
 
 

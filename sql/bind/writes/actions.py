@@ -96,7 +96,7 @@ class WriteBinder:
 
     def update(self, nodes: Sequence[exp.Expr], scope: QueryScope) -> Action:
         """Bind SET, and check the right to change its columns."""
-        pairs = assignments(nodes, self.relation)
+        pairs = assignments(nodes, self.relation, lambda row: self.state.scalar(row, scope, Clause.UPDATE))
         values: dict[int, int] = {}
         numbered: list[Numbered] = []
         for position, node in pairs:

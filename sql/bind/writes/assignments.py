@@ -4,13 +4,14 @@ SET a = 1, (b, c) = (2, DEFAULT)  ─▶  (position of a, 1), (position of b, 2)
 SET a[1] = 5, c.f = 6             ─▶  (position of a, a with that item), (position of c, c with that field); see `parts`
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import is_literal, type_of
 from dsdb.sql.bind.queries.scope import RelationColumn
 from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.writes.parts import Step, split_target, with_part
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
@@ -53,7 +54,7 @@ def generated_always(column: ColumnDescriptor, what: str) -> GeneratedAlwaysErro
     return GeneratedAlwaysError(f'cannot {what} column "{column.name}"', detail=detail)
 
 
-def assignments(nodes: Sequence[exp.Expr], target: WrittenRelation) -> list[tuple[int, exp.Expr]]:
+def assignments(nodes: Sequence[exp.Expr], target: WrittenRelation, bind: Callable[[exp.Expr], exp.Expr]) -> list[tuple[int, exp.Expr]]:
     """Return (position, expression) for each column in SET.  Raises UndefinedColumnError; SqlSyntaxError for a column that is set twice."""
     pairs: list[tuple[RelationColumn, exp.Expr]] = []
     changed: dict[RelationColumn, exp.Expr] = {}
@@ -66,7 +67,7 @@ def assignments(nodes: Sequence[exp.Expr], target: WrittenRelation) -> list[tupl
         if isinstance(node.this, exp.Tuple | exp.Paren):
             names = list(node.this.expressions) or [node.this.this]
             row = node.expression
-            values = _values_of(row, len(names))
+            values = _values_of(row, len(names), bind)
             if len(names) != len(values):
                 raise SqlSyntaxError("number of columns does not match number of values", position=position_of(node))
         for (named, steps), value in zip(map(split_target, names), values):
@@ -91,9 +92,9 @@ def assign_part(old: exp.Expr, column: RelationColumn, steps: Sequence[Step], va
     return with_part(old, column.name, column.type, steps, value)
 
 
-def _values_of(row: exp.Expr, count: int) -> list[exp.Expr]:
+def _values_of(row: exp.Expr, count: int, bind: Callable[[exp.Expr], exp.Expr]) -> list[exp.Expr]:
     if isinstance(row, exp.Tuple) or (isinstance(row, exp.Anonymous) and row.name == "row"):
-        return list(row.expressions)
+        return without_stars(row.expressions, bind)
     return [row.this] if isinstance(row, exp.Paren) else _columns_of(row, count)
 
 
