@@ -8,14 +8,14 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import mark, type_of
+from dsdb.sql.bind.bound import constant, mark, type_of
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_parser
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, UndefinedFunctionError
 from dsdb.sql.functions.json.access import elements, members
 from dsdb.sql.functions.rows.from_json import json_reader, object_members
-from dsdb.sql.types.sql_type import JSON, JSONB, SqlType, array_of
+from dsdb.sql.types.sql_type import JSON, JSONB, TEXT, SqlType, array_of
 
 RECORD_FUNCTIONS = ("json_populate_record", "jsonb_populate_record")
 RECORD_SET_FUNCTIONS = ("json_populate_recordset", "jsonb_populate_recordset")
@@ -34,23 +34,23 @@ def populated(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
         hint = "Provide a non-null record argument, or call the function in the FROM clause using a column definition list."
         raise FeatureNotSupportedError(f"could not determine row type for result of {name}", hint=hint, position=position)
     result = array_of(type_) if name.endswith("set") else type_
-    return mark(formatted_call("ROWS_OF_JSON", make_row([arguments[0], coerce(arguments[1], document)]), result), result)
+    given = make_row([arguments[0], coerce(arguments[1], document), constant(name, TEXT)])
+    return mark(formatted_call("ROWS_OF_JSON", given, result), result)
 
 
-def _populating(given: SqlType, result: SqlType) -> Callable[[Any], Any]:
-    """Return the function of the pair of a row, which gives the fields that the JSON lacks, and the JSON."""
-    assert given.fields is not None, given
-    read, name = json_reader(result.element or result, text_parser), f"{given.fields.types[1]}_populate_recordset"
+def _populating(_: SqlType, result: SqlType) -> Callable[[Any], Any]:
+    """Return the function of (the row that gives the fields which the JSON lacks, the JSON, the name of the call)."""
+    read = json_reader(result.element or result, text_parser)
 
-    def one(pair: Any) -> Any:
-        base, text = pair
+    def one(given: Any) -> Any:
+        base, text, _ = given
         if text is None:
             return base
         object_members(text, "populate_composite")
         return read(text, base)
 
-    def several(pair: Any) -> Any:
-        base, text = pair
+    def several(given: Any) -> Any:
+        base, text, name = given
         items = [] if text is None else elements(text)
         if items is None:
             raise InvalidParameterError(f"cannot call {name} on {'a scalar' if members(text) is None else 'an object'}")

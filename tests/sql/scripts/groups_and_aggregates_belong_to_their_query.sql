@@ -161,7 +161,7 @@ SELECT 1
 
 SELECT * FROM jsonb_to_recordset('[1]') r(a int);
 ---
-22023 cannot make a record of a scalar
+22023 argument of jsonb_to_recordset must be an array of objects
 
 SELECT json_build_object(ARRAY[1], 2);
 ---

@@ -1,0 +1,57 @@
+# A name that only other databases have for a type is free.
+CREATE TYPE vector AS (x int, y int);
+---
+CREATE TYPE
+
+CREATE TABLE t (id int PRIMARY KEY, v vector);
+---
+CREATE TABLE
+
+INSERT INTO t VALUES (1, '(1,2)'::vector);
+---
+INSERT 0 1
+
+INSERT INTO t VALUES (1, (3, 4)) ON CONFLICT (id) DO UPDATE SET (id, v) = ROW(excluded.*) WHERE t.* IS DISTINCT FROM excluded.* RETURNING t;
+---
+t
+(1,"(3,4)")
+INSERT 0 1
+
+CREATE VIEW ids AS SELECT (t).id, (t).v.y FROM t;
+---
+CREATE VIEW
+
+ALTER TABLE t RENAME COLUMN id TO key;
+---
+ALTER TABLE
+
+SELECT * FROM ids;
+---
+id | y
+1 | 4
+SELECT 1
+
+ALTER TABLE t ADD CHECK (t IS NOT NULL);
+---
+0A000 the definition of a table cannot use its whole row
+hint: Name the columns, as in ROW(a, b).
+
+CREATE INDEX ON t ((t.*));
+---
+42703 column "*" does not exist
+
+CREATE POLICY p ON t USING (t IS NOT NULL);
+---
+0A000 the definition of a table cannot use its whole row
+hint: Name the columns, as in ROW(a, b).
+
+MERGE INTO t USING (VALUES (1), (2)) s(i) ON key = i WHEN MATCHED THEN UPDATE SET v.y = 0 WHEN NOT MATCHED THEN INSERT (key, v.x) VALUES (i, 9);
+---
+MERGE 2
+
+SELECT * FROM t ORDER BY key;
+---
+key | v
+1 | (3,0)
+2 | (9,)
+SELECT 2
