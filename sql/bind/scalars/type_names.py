@@ -6,7 +6,7 @@ from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 
 from dsdb.sql.catalog.kinds.named_types import named_type
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, UndefinedObjectError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.word_reader import TYPE_MARK
 from dsdb.sql.types.sql_type import (
@@ -73,7 +73,11 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
         return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
     name = _shown(node).lower().removeprefix(TYPE_MARK)
     if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in qualified.find_all(exp.Identifier)])) is not None:
-        return found
+        if arguments and found.row_type_id:
+            raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)
+        # A table that is called `trigger` or `oid` does not hide the built-in type.
+        if not (found.row_type_id and name.strip('"') in _BY_WORD):
+            return found
     if (definition := _BY_WORD.get(word := name.split("(")[0]) or _BY_WORD.get(word.strip('"'))) is not None:
         return _with_arguments(definition, arguments, position)
     if isinstance(qualified, exp.Identifier) and qualified.quoted and (built_in := _built_in(qualified.name, node)) is not None:

@@ -55,3 +55,21 @@ key | v
 1 | (3,0)
 2 | (9,)
 SELECT 2
+
+CREATE TABLE regclass (a int);
+---
+CREATE TABLE
+
+CREATE TABLE macaddr (a int);
+---
+CREATE TABLE
+
+SELECT 't'::regclass, '08002b010203'::macaddr, '(1)'::public.macaddr;
+---
+regclass | macaddr | macaddr
+t | 08:00:2b:01:02:03 | (1)
+SELECT 1
+
+SELECT '(1,2)'::vector(2);
+---
+42601 type modifier is not allowed for type "vector"
