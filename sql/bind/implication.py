@@ -19,6 +19,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import column, constant_of, is_constant, type_of
 from dsdb.sql.bind.queries.group_by import is_same
+from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.errors import SqlError
@@ -92,7 +93,8 @@ def _passes(known: _Comparison, condition: exp.Expr) -> bool:
     for found in tested.find_all(exp.Column):
         if found.name != "x" or not (found.parent is None or isinstance(found.parent, _COMPARED)):
             return False
-    if not is_evaluable(tested):
+    # The answer must hold for every run and every row.
+    if not is_evaluable(tested) or any(isinstance(node, exp.Parameter) or is_volatile(node) for node in tested.walk()):
         return False
     try:
         test = compile_scalar(tested, {"x": 0})

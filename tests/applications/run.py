@@ -31,7 +31,6 @@ LACKING = {
     "langgraph_checkpoints": "arrays of several dimensions",
     "pg_dump_restore": "what pg_dump queries, functions, triggers",
     "pgvector_search": "the extension vector",
-    "procrastinate_queue": "functions, triggers",
 }
 """Scripts that need a feature which dsdb lacks, with the feature."""
 WITH_POSTGRES_MODE = frozenset({"django_workers", "optuna_study", "pgbench_default"})

@@ -368,3 +368,19 @@ Aggregate  (cost=459.82..459.82 rows=1)
         Filter: (age > 48)
 Executor: rows on the gateway, or the engine beyond a cost of 2003
 EXPLAIN
+
+# The predicate of an index decides no condition that depends on a parameter, or on chance.
+CREATE TABLE tasks (id int PRIMARY KEY, state text, queue text);
+CREATE INDEX ON tasks (queue) WHERE state = 'new';
+INSERT INTO tasks SELECT g, CASE WHEN g <= 60 THEN 'new' END, 'q' FROM generate_series(1, 600) g;
+PREPARE next_tasks (text) AS
+SELECT count(*) BETWEEN 1 AND 59 FROM tasks WHERE state = 'new' AND queue = 'q' AND ($1 IS NULL OR queue = $1) AND random() < 0.5;
+EXECUTE next_tasks (NULL);
+---
+CREATE TABLE
+CREATE INDEX
+INSERT 0 600
+PREPARE
+?column?
+t
+SELECT 1
