@@ -4,6 +4,7 @@ The node runs in its own thread and listens on the loopback address.  A process 
 directory share the node, which stops when the last one closes.
 
 Invariants:
+- On Linux other users of the machine cannot connect.  They could run Python as this process's user.
 - Opening a directory that another process has open is an error.
 - When the process exits, every node stops within EXIT_S.  The node changes one setting of the process: it raises the limit of open files.
 - If a node stops or has ended on its own, the next connection to its directory waits for its end and starts a new one.
@@ -124,7 +125,7 @@ class EmbeddedNode:
 
     async def _main(self) -> None:
         install_poller()
-        config = NodeConfig(store=self._directory, listen=Address("127.0.0.1", 0), http=None, python=PythonConfig())
+        config = NodeConfig(store=self._directory, listen=Address("127.0.0.1", 0), http=None, python=PythonConfig(), is_private=True)
         self._token = trio.lowlevel.current_trio_token()
         self._node = node = Node(config)
         if self._is_stopping:

@@ -62,6 +62,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     transactions: TxnLimits = TxnLimits()
     python: PythonConfig | None = None
     """None: the node runs no functions in Python."""
+    is_private: bool = False
+    """Whether it serves only its own user of the machine, where the system tells it.  It must listen at 127.0.0.1."""
 
 
 class StartError(Exception):

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import random
+import sys
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
@@ -128,7 +129,7 @@ def main() -> None:
     from dsdb.cli.main import main as run
 
     with small_sizes():
-        run(prog_name="dsdb")
+        run([*sys.argv[1:], *["--python"] * (sys.argv[1:2] == ["start"])], prog_name="dsdb")
 
 
 if __name__ == "__main__":
