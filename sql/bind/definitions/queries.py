@@ -3,7 +3,7 @@
 SELECT * FROM t    ─▶  SELECT t.a, t.b FROM public.t    references: t = table 57 with columns 1 (a), 2 (b)
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from typing import NamedTuple
 
 import msgspec
@@ -71,7 +71,7 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
 
     def bind(each: exp.Expr) -> Mapping[int, NamedTable]:
         state, _ = bind_alone(each, scope, binder)
-        _check_sources(state, "a view" if scope is None else "a policy")
+        check_sources(state, "a view" if scope is None else "a policy")
         return state.named
 
     with binder.formats():
@@ -82,7 +82,12 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
         mark_stored_calls(stored)
         with noting() as notes:
             state, bound = bind_alone(stored, scope, binder)
-    used, references = used_columns(state, bound) | notes.used, list[ViewReference]()
+    return StoredQuery(text, references_in(stored, state, used_columns(state, bound) | notes.used, binder), bound)
+
+
+def references_in(stored: exp.Expr, state: QueryState, used: Set[str], binder: StatementBinder) -> tuple[ViewReference, ...]:
+    """Return the references of a stored text that has been bound.  used: engine names.  Raises InsufficientPrivilegeError."""
+    references: list[ViewReference] = []
     for node in named_tables(stored):
         table, ids = msgspec.structs.astuple(state.named[position_of(node) or 0])
         if not is_virtual(table):
@@ -92,10 +97,11 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
         needed = [number for engine_name, number in ids.items() if engine_name in used or number in listed]
         columns = tuple([(number, table.column_by_id(number).name) for number in needed])
         references.append(ViewReference(table_id=table.table_id, schema=node.db, name=table.name, columns=columns))
-    return StoredQuery(text, tuple(references), bound)
+    return tuple(references)
 
 
-def _check_sources(state: QueryState, what: str) -> None:
+def check_sources(state: QueryState, what: str) -> None:
+    """Check that a query can be stored.  Raises FeatureNotSupportedError."""
     for source in state.sources:
         if is_given(source.table):
             raise FeatureNotSupportedError(f"{what} cannot read a table that the client sends")

@@ -68,11 +68,7 @@ def result_text(routine: RoutineDescriptor, names: Names) -> str | None:
 
 def standard_body_text(routine: RoutineDescriptor, names: Names) -> str | None:
     """Return RETURN … or BEGIN ATOMIC … END; None if the body is a string."""
-    if not routine.is_standard_body:
-        return None
-    if routine.is_return_body:
-        return f"RETURN {routine.body.removeprefix('SELECT ')}"
-    return f"BEGIN ATOMIC\n {routine.body};\nEND" if routine.body else "BEGIN ATOMIC\nEND"
+    return Display(names, Style.POSTGRES).body(routine) if routine.is_standard_body else None
 
 
 def create_routine_text(routine: RoutineDescriptor, names: Names, *, is_for_dump: bool = False) -> str:

@@ -30,7 +30,7 @@ def inlined_query(state: QueryState, resolved: Resolved) -> BoundQuery | None:
     routine = resolved.call.routine
     if not routine.returns_set or routine.volatility == "v" or routine.is_strict or routine.result == VOID or state.is_definition:
         return None
-    body = simple_query(routine) if all(map(is_plain, resolved.arguments)) else None
+    body = simple_query(routine, state.names) if all(map(is_plain, resolved.arguments)) else None
     if body is None:
         return None
     outside, sources, reads, depth = state.row_access, len(state.sources), len(state.reads), state.view_depth

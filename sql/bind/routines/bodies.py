@@ -6,6 +6,8 @@ f(a int, r pair)      $1, a, f.a        r.x, f.r.x: a field        r.*: all fiel
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from sqlglot import exp
+
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.functions.casts import CastContext, cast_context
@@ -34,6 +36,11 @@ def input_named(call: RoutineCall, name: Sequence[str]) -> InputName | None:
             field = type_.fields.names.index(rest[0])
             return InputName(places[first], field, type_.fields.types[field])
     return None
+
+
+def is_star_of_input(node: exp.Column) -> bool:
+    """Tell whether a name that `input_named` knows is `input.*`, and not the columns of a table."""
+    return node.is_star and all(each.alias_or_name != node.table for each in node.root().find_all(exp.Table, exp.Subquery))
 
 
 class ResultForm(NamedTuple):

@@ -19,7 +19,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import Marks, balanced, call_of, constant, mark, nullable_of, type_of
 from dsdb.sql.bind.rewriting import is_effect, is_volatile
 from dsdb.sql.bind.routines.arguments import standing_for
-from dsdb.sql.bind.routines.bodies import input_named, result_form
+from dsdb.sql.bind.routines.bodies import input_named, is_star_of_input, result_form
 from dsdb.sql.bind.routines.calls import Resolved, call_node
 from dsdb.sql.bind.routines.computed_calls import IS_FIXED
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn
@@ -28,12 +28,14 @@ from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
 from dsdb.sql.bind.scalars.variables import VARIABLE
+from dsdb.sql.bind.stored.reading import body_statements, with_present_types
 from dsdb.sql.catalog.code.indexed_routines import fixed_names
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError, UndefinedColumnError, UndefinedParameterError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.parse.parser import parse_general
 from dsdb.sql.parse.writes.parts import writes_in
 from dsdb.sql.types.sql_type import BOOL, TEXT, VOID, SqlType
 
@@ -70,7 +72,7 @@ class _NoColumns:
 def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) -> exp.Expr:
     """Bind a resolved call in an expression: as its body if that is a simple expression, else as a node that is awaited."""
     routine = resolved.call.routine
-    query = None if routine.returns_set else simple_query(routine)
+    query = None if routine.returns_set else simple_query(routine, binder.context.names)
     if isinstance(query, exp.Select) and _is_expression(query) and resolved.call.result != VOID:
         with suppress(SqlError), inlining(routine):
             if (value := _bound_expression(query.expressions[0].unalias(), resolved, binder)) is not None:
@@ -80,20 +82,21 @@ def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) 
     return node
 
 
-def simple_query(routine: RoutineDescriptor) -> exp.Expr | None:
+def simple_query(routine: RoutineDescriptor, names: Names | None) -> exp.Expr | None:
     """Return the parsed body of a function that may be inlined here, which the caller must not change; None for other functions."""
     if routine.language != "sql" or routine.is_security_definer or routine.settings or len(routine.body) > BODY_CHARS_MAX:
         return None
     around = _inlined.get()
     if around is not None and (routine.routine_id in around.ids or len(around.ids) >= DEPTH_MAX or around.count >= CALLS_MAX):
         return None
-    return _only_query(routine.body)
+    tree = _only_query(routine.body, routine.references if routine.is_standard_body else None)
+    return None if tree is None else with_present_types(tree, names)
 
 
 @lru_cache(1_024)
-def _only_query(body: str) -> exp.Expr | None:
+def _only_query(body: str, references: tuple[ViewReference, ...] | None) -> exp.Expr | None:
     try:
-        statements = parse_general(body)
+        statements = body_statements(body, references)
     except SqlError:
         return None
     tree = statements[0].tree if len(statements) == 1 and statements[0].as_of is None else None
@@ -125,7 +128,7 @@ def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[i
     types = [type_ for each, type_ in zip(resolved.call.routine.arguments, resolved.call.types) if each.is_input]
     for node in list(root.find_all(exp.Column, exp.Parameter)):
         name = [part.name for part in node.parts] if isinstance(node, exp.Column) else [f"${node.name}"]
-        found = None if name[-1] == "*" else input_named(resolved.call, name)
+        found = None if isinstance(node, exp.Column) and node.is_star and not is_star_of_input(node) else input_named(resolved.call, name)
         if found is None and isinstance(node, exp.Parameter):
             raise UndefinedParameterError(f"there is no parameter {name[0]}")
         if found is None:
@@ -135,8 +138,11 @@ def with_arguments(body: exp.Expr, resolved: Resolved) -> tuple[exp.Expr, list[i
         value = value if found.field is None else field_of(value, found.field)
         if isinstance(node, exp.Parameter):
             node.replace(standing_for(value))
+        elif node.is_star:
+            uses[found.place] += 1
+            node.replace(exp.Dot(this=exp.Paren(this=standing_for(value)), expression=exp.Star()))
         else:
-            node._meta = Marks({VARIABLE: (value, "use_column")})
+            node._meta = Marks(node._meta or (), **{VARIABLE: (value, "use_column")})
     return root.this.pop(), uses
 
 

@@ -13,6 +13,7 @@ from sqlglot import exp
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.special_syntax import cast_to
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement, position_of
@@ -92,6 +93,8 @@ def bind_variable(node: exp.Column, binder: Binder) -> exp.Expr | None:
             detail = "It could refer to either a PL/pgSQL variable or a table column."
             raise AmbiguousColumnError(f'column reference "{".".join(parts)}" is ambiguous', detail=detail, position=position_of(node))
     if isinstance(number, exp.Expr):
+        if (notes := current_notes()) is not None:
+            notes.variables.add(position_of(node))
         return number.copy()
     return parameter_node(number, binder.context.parameters.get(number), binder.context.parameters)
 

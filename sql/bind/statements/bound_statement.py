@@ -26,6 +26,7 @@ from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.named_objects import check_named_objects
+from dsdb.sql.bind.stored.reading import with_present_types
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, IndeterminateTypeError, UndefinedPreparedStatementError
 from dsdb.sql.functions.casts import CastContext
@@ -104,6 +105,8 @@ def bind_statement(statement: ParsedStatement, binder: StatementBinder) -> Bound
 
 
 def _bind_tree(statement: ParsedStatement, tree: exp.Expr, binder: StatementBinder) -> BoundStatement:
+    if (present := with_present_types(tree, binder.names)) is not tree:
+        statement, tree = msgspec.structs.replace(statement, tree=present), present
     if writes_in(tree):
         if statement.as_of is not None:
             raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a statement that changes rows")
@@ -147,8 +150,9 @@ def result_columns(statement: ParsedStatement, binder: StatementBinder) -> tuple
     tree = statement.tree
     if not isinstance(tree, (exp.Query, exp.Values, *WRITES)):
         return None
-    columns = (binder.bind_writing(statement) if writes_in(tree) else binder.bind_query(tree)).columns
-    return columns if not isinstance(tree, WRITES) or tree.args.get("returning") else None
+    bound = _bind_tree(statement, tree, binder)
+    assert isinstance(bound, WholeQuery), statement
+    return bound.columns if not isinstance(tree, WRITES) or tree.args.get("returning") else None
 
 
 def bind_argument(node: exp.Expr, number: int, type_: SqlType, binder: StatementBinder) -> exp.Expr:

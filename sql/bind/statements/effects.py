@@ -37,7 +37,7 @@ from dsdb.sql.parse.transfer.backup_statements import BackupStatement, RestoreSt
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.parse.transfer.schedule_statements import ChangeScheduleStatement, CreateScheduleStatement
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
-from dsdb.sql.parse.writes.parts import WRITES, writes_in
+from dsdb.sql.parse.writes.parts import WRITES, target_of, writes_in
 
 ROW_STATEMENTS = frozenset({exp.Select, exp.Insert, exp.Update, exp.Delete, exp.Merge})
 """The most frequent kinds of statements.  One look-up in this set spares them the checks for all others."""
@@ -163,7 +163,7 @@ def check_reads_only(statement: ParsedStatement, session: Session) -> None:
         check_reads_only(tree.query, session)
     name = catalog_change(statement)
     for write in writes_in(tree):
-        target = write.this.this if isinstance(write.this, exp.Schema) else write.this
+        target = target_of(write)
         if not isinstance(target, exp.Table) or not session.is_temporary(table_parts(target)):
             name = tree.key.upper() if isinstance(tree, WRITES) else "SELECT"
     if name is None and isinstance(tree, CopyStatement) and not session.is_temporary(tree.table):

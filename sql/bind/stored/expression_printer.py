@@ -109,7 +109,7 @@ _KEYWORD_CALLS = frozenset(
     {"coalesce", "nullif", "greatest", "least", "row", "grouping", "current_timestamp", "localtimestamp", "localtime"}
 )
 """Calls that are keywords, so that quotes would change their meaning."""
-_KEYWORD_VALUES = frozenset({"user", "current_role"})
+_KEYWORD_VALUES = frozenset({"user", "current_role", "default"})
 """Keywords that the parser takes for columns."""
 
 
@@ -311,6 +311,8 @@ class ExpressionPrinter:
                 return Printed(f"{left}.{(self.text if isinstance(node.expression, exp.Func) else self.name)(node.expression)}")
             case exp.Anonymous():
                 return Printed(self._call(node))
+            case exp.Parameter():
+                return Printed(f"${node.name}")
             case exp.Kwarg():
                 return Printed(f"{quoted_name(node.name)} => {self.text(node.expression)}")
             case exp.Variadic():

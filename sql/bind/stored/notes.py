@@ -25,6 +25,8 @@ class Notes:
         """The user's function that a call means."""
         self.rows: set[int | None] = set()
         """The names that stand for the whole row of a table."""
+        self.variables: set[int | None] = set()
+        """The names that stand for arguments of a routine."""
         self.fields: dict[int, tuple[str, ...]] = {}
         """The fields that `(row).*` stands for."""
         self.grouped_tables: set[int] = set()

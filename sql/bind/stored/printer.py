@@ -16,6 +16,7 @@ from sqlglot import exp
 from dsdb.sql.bind.stored.expression_printer import ExpressionPrinter, Level, Style, without_parentheses
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.parser import parse_expression, parse_stored
+from dsdb.sql.parse.writes.parts import IS_OVERRIDING, target_of
 
 _QUANTIFIERS = {None: "", True: "ALL ", False: "DISTINCT "}
 """The word after GROUP BY, by sqlglot's value for it."""
@@ -105,6 +106,8 @@ class _Printer(ExpressionPrinter):
                 text += f"{self.body(node.this).lstrip()}{self._line(0)}{word}{self._line(1)}{self.body(node.expression).lstrip()}"
             case exp.Values():
                 text += f"VALUES {self._rows(node)}"
+            case exp.Insert() | exp.Update() | exp.Delete() | exp.Merge():
+                return text + self._write(node)
             case _:
                 text += f"({self.query(node.this)})"
         return text + self._ending(node)
@@ -149,7 +152,19 @@ class _Printer(ExpressionPrinter):
         return ", ".join([f"({self.listed(row.expressions if isinstance(row, exp.Tuple) else [row])})" for row in node.expressions])
 
     def _ending(self, node: exp.Expr) -> str:
-        """Print ORDER BY, OFFSET and LIMIT."""
+        """Print ORDER BY, OFFSET, LIMIT and the locking clauses."""
+        return self._limits(node) + "".join([f"{self._line(1)}{self._lock(each)}" for each in node.args.get("locks") or ()])
+
+    def _lock(self, node: exp.Expr) -> str:
+        tables = f" OF {', '.join(map(self._source, node.expressions))}" if node.expressions else ""
+        words = {(True, False): "UPDATE", (True, True): "NO KEY UPDATE", (False, False): "SHARE", (False, True): "KEY SHARE"}
+        return (
+            f"FOR {words[bool(node.args.get('update')), bool(node.args.get('key'))]}"
+            + tables
+            + {True: " NOWAIT", False: " SKIP LOCKED", None: ""}[node.args.get("wait")]
+        )
+
+    def _limits(self, node: exp.Expr) -> str:
         order, limit, offset = (node.args.get(name) for name in ("order", "limit", "offset"))
         text = "" if order is None else f"{self._line(2)}{self.text(order)}"
         skipped = "" if offset is None else f"{self._line(1)}OFFSET {self.operand(offset.expression)}"
@@ -158,6 +173,54 @@ class _Printer(ExpressionPrinter):
             end = "WITH TIES" if options is not None and options.args.get("with_ties") else "ONLY"
             return f"{text}{skipped}{self._line(1)}FETCH FIRST {'' if count is None else self.operand(count, Level.ATOM) + ' '}ROWS {end}"
         return text + skipped + ("" if limit is None else f"{self._line(1)}LIMIT {self.operand(limit.expression)}")
+
+    # ---- Writes ----
+
+    def _write(self, node: exp.Expr) -> str:
+        args, target = node.args, self._item(target_of(node), is_written=True)
+        match node:
+            case exp.Insert():
+                source = " DEFAULT VALUES" if args.get("default") else f" {self.body(node.expression)}"
+                text = f"INSERT INTO {target}{self._columns(node)}{source}{self._conflict(args.get('conflict'))}"
+            case exp.Update():
+                text = f"UPDATE {target} {self._set(node)}" + (f" FROM {self._item(args['from_'].this)}" if args.get("from_") else "")
+            case exp.Delete():
+                text = f"DELETE FROM {target}" + (f" USING {', '.join(map(self._item, args['using']))}" if args.get("using") else "")
+            case _:
+                whens = "".join(map(self._when, args["whens"].expressions))
+                text = f"MERGE INTO {target} USING {self._item(args['using'])} ON {self.text(args['on'])}{whens}"
+        returned = ", ".join(map(self._output, args["returning"].expressions)) if args.get("returning") else ""
+        return text + self._where(args.get("where")) + (returned and f"{self._line(2)}RETURNING {returned}")
+
+    def _columns(self, insert: exp.Expr) -> str:
+        listed = insert.this.expressions if isinstance(insert.this, exp.Schema | exp.Tuple) else []
+        names = ", ".join([self.name(each) if isinstance(each, exp.Identifier) else self.text(each) for each in listed])
+        return (names and f" ({names})") + " OVERRIDING SYSTEM VALUE" * bool(insert.meta.get(IS_OVERRIDING))
+
+    def _set(self, node: exp.Expr) -> str:
+        return "SET " + ", ".join([f"{self.text(each.this)} = {self.operand(each.expression)}" for each in node.expressions])
+
+    def _where(self, clause: exp.Expr | None) -> str:
+        return f"{self._line(2)}WHERE {self.text(clause.this)}" if clause else ""
+
+    def _conflict(self, node: exp.Expr | None) -> str:
+        if not node:
+            return ""
+        args = node.args
+        keys = ", ".join([self.operand(key.this, Level.ATOM) for key in args.get("conflict_keys") or ()])
+        target = f" ON CONSTRAINT {self.name(args['constraint'])}" if args.get("constraint") else keys and f"({keys})"
+        action = f"DO UPDATE {self._set(node)}" if node.expressions else "DO NOTHING"
+        return f" ON CONFLICT{target}{self._where(args.get('index_predicate'))} {action}{self._where(args.get('where'))}"
+
+    def _when(self, node: exp.Expr) -> str:
+        then, condition = node.args["then"], node.args.get("condition")
+        if isinstance(then, exp.Insert):
+            values = then.expression.expressions
+            action = f"INSERT{self._columns(then)} " + (f"VALUES ({self.listed(values)})" if values else "DEFAULT VALUES")
+        else:
+            action = f"UPDATE {self._set(then)}" if isinstance(then, exp.Update) else then.name.upper()
+        head = f"WHEN {'' if node.args.get('matched') else 'NOT '}MATCHED{' BY SOURCE' if node.args.get('source') else ''}"
+        return f"{self._line(4)}{head}{f' AND {self.text(condition)}' if condition else ''} THEN {action}"
 
     # ---- FROM ----
 
@@ -180,8 +243,8 @@ class _Printer(ExpressionPrinter):
             text = f"({text})" if self.style is Style.POSTGRES else text
         return before + text
 
-    def _item(self, node: exp.Expr) -> str:
-        """Print an item of FROM with the joins that are nested in it."""
+    def _item(self, node: exp.Expr, *, is_written: bool = False) -> str:
+        """Print an item of FROM with the joins that are nested in it.  is_written: its alias needs AS."""
         if node.args.get("joins"):
             alone = node.copy()
             alone.set("joins", None)
@@ -192,7 +255,7 @@ class _Printer(ExpressionPrinter):
         if alias is not None:
             # The parser takes the last name of an alias of unnest() for that of the row numbers.
             more = [numbers] if isinstance(numbers, exp.Identifier) else []
-            text += f"{' AS ' if self.style is Style.PLAIN or not alias.name else ' '}{self._alias(alias, more)}"
+            text += f"{' AS ' if self.style is Style.PLAIN or is_written or not alias.name else ' '}{self._alias(alias, more)}"
         if (sample := node.args.get("sample")) is not None:
             text += f" TABLESAMPLE {sample.args['method'].name.lower()} ({self.text(sample.args['percent'])})"
         return text

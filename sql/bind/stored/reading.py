@@ -23,9 +23,12 @@ from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
-from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.parse.parser import ParsedStatement, parse_expression, parse_general
+from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.types.enum_labels import EnumLabels
 
+_HAS_IDS = "has ids"
+"""Mark of a statement of a standard body."""
 _PLACE = "place"
 """Mark of a table in a parsed text: the place of its reference."""
 
@@ -49,6 +52,28 @@ def marked_tree(text: str, use: Use, references: Sequence[ViewReference]) -> exp
 def default_tree(text: str, names: Names) -> exp.Expr:
     """Return the tree of the default of a routine's argument."""
     tree = marked_tree(text, Use.DEFAULT, ())
+    resolve_types(tree, stored_types(None, names))
+    return tree
+
+
+def body_statements(body: str, references: Sequence[ViewReference] | None) -> list[ParsedStatement]:
+    """Parse the body of a routine in SQL.  references: of a standard body, whose trees then need `with_present_types`; else None."""
+    if references is None:
+        return parse_general(body)
+    statements, left = parse_general(with_stored_escapes(body)), iter(references)
+    for tree in [statement.tree for statement in statements if isinstance(statement.tree, exp.Expr)]:
+        for node in named_tables(tree):
+            node._meta = Marks({REFERENCE: next(left)})
+        mark_stored_calls(tree)
+        tree.meta[_HAS_IDS] = True
+    return statements
+
+
+def with_present_types(tree: exp.Expr, names: Names | None) -> exp.Expr:
+    """Return a statement of a standard body with types in the place of their ids; any other tree as it is."""
+    if not tree._meta or _HAS_IDS not in tree._meta:
+        return tree
+    tree = tree.copy()
     resolve_types(tree, stored_types(None, names))
     return tree
 

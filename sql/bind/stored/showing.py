@@ -23,10 +23,21 @@ from dsdb.sql.bind.stored.expression_printer import Level, Style
 from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, resolve_types, stored_types, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, query_text
-from dsdb.sql.bind.stored.reading import marked_tree, own_columns, policy_condition, stored_tree, trigger_condition, view_query
+from dsdb.sql.bind.stored.reading import (
+    body_statements,
+    marked_tree,
+    own_columns,
+    policy_condition,
+    stored_tree,
+    trigger_condition,
+    view_query,
+    with_present_types,
+)
 from dsdb.sql.bind.stored.routine_names import put_routine_names
 from dsdb.sql.bind.stored.writing import identifier
+from dsdb.sql.bind.stored.written_tables import put_written_names
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import NEW, OLD, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -37,6 +48,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.parser import parse_expression
+from dsdb.sql.parse.writes.parts import WRITES
 from dsdb.sql.types.sql_type import TIMESTAMPTZ, SqlType
 from dsdb.sql.types.time_format import CLOCK_WORDS
 
@@ -110,6 +122,17 @@ class Display(NamedTuple):
         tree = self._named(view_query(view, self.names), None)
         return query_text(tree if self.style is Style.PLAIN else _with_output_names(tree, view), self.style)
 
+    def body(self, routine: RoutineDescriptor) -> str:
+        """Show a standard body: RETURN … or BEGIN ATOMIC … END."""
+        trees = [each.tree for each in body_statements(routine.body, routine.references) if isinstance(each.tree, exp.Expr)]
+        for at, tree in enumerate(trees):
+            tree = with_present_types(tree, self.names)
+            put_written_names(tree, self.names)
+            trees[at] = _with_argument_names(self._named(tree, None), routine)
+        if routine.is_return_body:
+            return f"RETURN {expression_text(trees[0].expressions[0].unalias(), self.style)}"
+        return "BEGIN ATOMIC\n" + "".join([f" {query_text(tree, self.style).lstrip()};\n" for tree in trees]) + "END"
+
     def _named(self, tree: exp.Expr, table: TableDescriptor | None) -> exp.Expr:
         """Prepare a tree for the printer.  table: the one whose row an expression has; None for a query."""
         root = exp.Paren(this=tree)
@@ -130,6 +153,16 @@ class Display(NamedTuple):
         put_type_names(tree, self.names)
         _Tables(tree, self.names).put_names()
         return tree
+
+
+def _with_argument_names(tree: exp.Expr, routine: RoutineDescriptor) -> exp.Expr:
+    """Put the names of a routine's arguments in the place of `$1` and its like; with the routine's name if there are columns too."""
+    items = [each.alias_or_name for each in tree.find_all(exp.Table, exp.TableAlias)]
+    for node in [] if routine.name in items else list(tree.find_all(exp.Parameter)):
+        name = routine.inputs[int(node.name) - 1].name
+        if name and node.find_ancestor(exp.Order, exp.Group, exp.Distinct) is None:
+            node.replace(_column(routine.name, name) if items else exp.Column(this=identifier(name)))
+    return tree
 
 
 def _column_types(tree: exp.Expr, table: TableDescriptor | None, names: Names) -> dict[tuple[str, ...], SqlType]:
@@ -161,7 +194,7 @@ class _Tables:
     def __init__(self, tree: exp.Expr, names: Names) -> None:
         self._tree = tree
         self._names = names
-        self._own = set() if isinstance(tree, exp.Query | exp.Values) else set(map(id, own_columns(tree)))
+        self._own = set() if isinstance(tree, (exp.Query, exp.Values, *WRITES)) else set(map(id, own_columns(tree)))
         self._columns = [node for node in tree.find_all(exp.Column) if id(node) not in self._own]
         self._bare = self._bare_names(tree)
         self._ctes = {cte.alias for cte in tree.find_all(exp.CTE)}

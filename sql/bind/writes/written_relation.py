@@ -22,7 +22,7 @@ from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.select import bind_outputs
-from dsdb.sql.bind.queries.state import Clause, QueryState, refuse_clauses
+from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, refuse_clauses
 from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
 from dsdb.sql.bind.rewriting import column_names, with_columns
 from dsdb.sql.bind.scalars.coerce import coerce
@@ -76,8 +76,15 @@ class WrittenRelation:
         """From the table upwards."""
         self.computed: dict[str, exp.Expr] = {}
         """The expressions of the views' other columns, by engine name."""
-        self.named = find_relation([part.name for part in node.parts], state.names, verb, position=self._position)
+        reference = reference_of(node)
+        referenced = None if reference is None else state.catalog.table_by_id(reference.table_id)
+        self.named = referenced or find_relation([part.name for part in node.parts], state.names, verb, position=self._position)
         columns, alias = self._open(self.named), node.alias
+        if state.is_definition:
+            ids = {found.engine_name: each.column_id for found, each in zip(columns, self.named.columns)}
+            state.named[self._position or 0] = NamedTable(self.named, ids)
+        if reference is not None:
+            columns, alias = as_referenced(columns, self.named, reference), alias or reference.name
         qualifier = () if alias else (state.database, schema_name(state.catalog, self.named))
         self.relation = Relation(alias=alias or self.named.name, columns=columns, qualifier=qualifier, row_type=self.named)
         self.table = self.source.table

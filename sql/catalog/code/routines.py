@@ -13,6 +13,7 @@ import msgspec
 
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import id_of_type
+from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.types.sql_type import SqlType
 
@@ -70,8 +71,8 @@ class RoutineDescriptor(Member, frozen=True, kw_only=True):
     returns_set: bool = False
     is_procedure: bool = False
     is_standard_body: bool = False
-    """Whether the body was written as `RETURN …` or `BEGIN ATOMIC … END`, not as a string.  `body` then has its statements, separated by
-    semicolons, with SELECT for RETURN."""
+    """Whether the body was written as `RETURN …` or `BEGIN ATOMIC … END`, not as a string.  `body` then has the stored texts of its
+    statements, separated by semicolons, with SELECT for RETURN."""
     is_return_body: bool = False
     """Whether it was written as `RETURN …`."""
     volatility: str = "v"
@@ -86,6 +87,13 @@ class RoutineDescriptor(Member, frozen=True, kw_only=True):
     settings: tuple[tuple[str, str], ...] = ()
     """Those of its SET clauses."""
     grants: tuple[Grant, ...] = (Grant(PUBLIC_ID, Right.EXECUTE),)
+    references: tuple[ViewReference, ...] = ()
+    """The tables of a standard body, in the order of its text."""
+
+    @property
+    def table_references(self) -> tuple[ViewReference, ...]:
+        """See `Member.table_references`."""
+        return self.references
 
     @property
     def noun(self) -> str:
@@ -108,10 +116,10 @@ class RoutineDescriptor(Member, frozen=True, kw_only=True):
         return f"{self.name}({','.join(str(argument.type) for argument in self.inputs)})"
 
     def with_texts(self, changed: Callable[[str], str]) -> Self:
-        """Return it with each default replaced by the result of a function."""
+        """Return it with each default, and a standard body, replaced by the result of a function."""
         replace = msgspec.structs.replace
         arguments = [each if each.default is None else replace(each, default=changed(each.default)) for each in self.arguments]
-        return replace(self, arguments=tuple(arguments))
+        return replace(self, arguments=tuple(arguments), body=changed(self.body) if self.is_standard_body else self.body)
 
     def takes(self, types: Sequence[SqlType], *, with_outputs: bool = False) -> bool:
         """Tell whether these are the types of its inputs, or of all its arguments."""

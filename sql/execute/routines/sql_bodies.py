@@ -6,17 +6,20 @@ Not here: the bodies that are inlined, and never run by themselves (`dsdb.sql.bi
 from collections.abc import Sequence
 from typing import Any
 
+import msgspec
+
 from dsdb.sql.bind.routines.bodies import InputName, ResultForm, input_named, result_form
 from dsdb.sql.bind.routines.polymorphism import is_polymorphic
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import result_columns
+from dsdb.sql.bind.stored.reading import body_statements
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.routines.frame import Frame
-from dsdb.sql.execute.routines.nested import NestedStatement, nested_statements
+from dsdb.sql.execute.routines.nested import NestedStatement, nested_statement
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.parse.transaction_statements import TransactionStatement
@@ -41,8 +44,14 @@ class _Step:
 
 
 def _steps(call: RoutineCall) -> list[_Step]:
-    statements = nested_statements(call.routine.body, is_variable=lambda name: input_named(call, name) is not None, conflict="use_column")
-    return [_Step(statement, call) for statement in statements]
+    references = call.routine.references if call.routine.is_standard_body else None
+    steps = []
+    for parsed in body_statements(call.routine.body, references):
+        statement = nested_statement(parsed, lambda name: input_named(call, name) is not None, "use_column")
+        # With other references, the same text means other tables.
+        parsed = msgspec.structs.replace(statement.parsed, key=(statement.parsed.key, references))
+        steps.append(_Step(msgspec.structs.replace(statement, parsed=parsed), call))
+    return steps
 
 
 def _context(routine: RoutineDescriptor) -> str:

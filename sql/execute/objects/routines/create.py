@@ -11,6 +11,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.bind.definitions.routines import bind_signature, find_routine, named_type
+from dsdb.sql.bind.definitions.standard_bodies import with_stored_body
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import DEFAULT_ROWS, LANGUAGE_OIDS, RoutineDescriptor, type_key
@@ -79,6 +80,7 @@ class CreateRoutinePlan(DdlPlan):
         )
         assert isinstance(session, SessionState), "statements run in sessions"
         new = _with_options(new, statement.options, session, binder.access)
+        new = with_stored_body(new, binder) if new.is_standard_body else new
         old = next(filter(new.clashes_with, editor.catalog.routines(new.database_id, new.schema_id, new.name)), None)
         if old is None:
             new = _replace(new, routine_id=await editor.new_id())

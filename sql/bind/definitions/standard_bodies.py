@@ -1,0 +1,132 @@
+"""Stores a body that is written as RETURN or BEGIN ATOMIC: resolved, as the query of a view is, so that it follows renames.
+
+    f(a int) BEGIN ATOMIC UPDATE t SET b = a WHERE g(c); END
+        ─▶  UPDATE public.t SET b = $1 WHERE pg_proc."58".g(t.c)          references: t = table 57 with columns 2 (b), 3 (c)
+
+Not here: reading it (`dsdb.sql.bind.stored.reading`), and showing it (`dsdb.sql.bind.stored.showing`).
+"""
+
+from collections.abc import Mapping
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.definitions.queries import check_sources, references_in
+from dsdb.sql.bind.queries.query import bind_query
+from dsdb.sql.bind.queries.state import Environment, NamedTable, QueryState
+from dsdb.sql.bind.queries.whole_query import query_state
+from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.routines.bodies import input_named, is_star_of_input
+from dsdb.sql.bind.routines.calls import Resolved
+from dsdb.sql.bind.routines.inlining import with_arguments
+from dsdb.sql.bind.scalars.binder import parameter_node
+from dsdb.sql.bind.scalars.type_names import type_node
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.stored.notes import noting
+from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
+from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.bind.stored.routine_names import mark_stored_calls
+from dsdb.sql.bind.stored.writing import identifier, resolved, stored_text
+from dsdb.sql.bind.writes.statement import bind_writing
+from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
+from dsdb.sql.parse.parser import ParsedStatement, parse_general, position_of
+from dsdb.sql.parse.writes.parts import WRITES, target_of, writes_in
+from dsdb.sql.types.sql_type import REGCLASS
+
+_SEQUENCE_CALLS = ("nextval", "setval", "currval")
+
+
+def with_stored_body(routine: RoutineDescriptor, binder: StatementBinder) -> RoutineDescriptor:
+    """Return a new routine with the stored form of its standard body.  Raises SqlErrors."""
+    body = _Body(routine, binder)
+    try:
+        with binder.formats():
+            stored = [body.stored(statement) for statement in parse_general(routine.body)]
+    except SqlError as error:
+        error.position = None  # it is one in another text
+        raise
+    references = tuple([reference for _, own in stored for reference in own])
+    for table in [binder.catalog.table_by_id(reference.table_id) for reference in references]:
+        if table is not None and table.schema_id == binder.catalog.temporary_schema_id != routine.schema_id:
+            raise FeatureNotSupportedError(
+                f'an unquoted body cannot use temporary table "{table.name}"', hint="Write the body as a string."
+            )
+    return msgspec.structs.replace(routine, body=";\n".join([text for text, _ in stored]), references=references)
+
+
+class _Body:
+    """Binds the statements of one body."""
+
+    def __init__(self, routine: RoutineDescriptor, binder: StatementBinder) -> None:
+        self._binder = binder
+        self._call = RoutineCall(routine, tuple([argument.type for argument in routine.arguments]), routine.result)
+
+    def stored(self, statement: ParsedStatement) -> tuple[str, tuple[ViewReference, ...]]:
+        """Return the text of a statement, and its references."""
+        tree, names = statement.tree, self._binder.names
+        if not isinstance(tree, (exp.Query, exp.Values, *WRITES)) or statement.as_of is not None:
+            raise FeatureNotSupportedError(f"{statement.text.split()[0].upper()} is not yet supported in unquoted SQL function body")
+        for call in tree.find_all(exp.Anonymous):
+            if call.name in _SEQUENCE_CALLS and call.expressions and (name := call.expressions[0]).is_string:
+                name.replace(exp.Cast(this=name.copy(), to=type_node(REGCLASS)))
+        tree = resolved(self._with_parameters(tree), self._named_tables, names, self._binder.session.now, is_query=True)
+        for conflict in tree.find_all(exp.OnConflict):
+            for part in filter(None, [*(conflict.args.get("conflict_keys") or ()), conflict.args.get("index_predicate")]):
+                for column in part.find_all(exp.Column):
+                    column.set("table", None)
+        text = stored_text(tree, names, has_ids=True, is_query=True)
+        tree = parse_query(text)
+        resolve_types(tree, stored_types(None, names))
+        mark_stored_calls(tree)
+        with noting() as notes:
+            state, used = self._bind(tree)
+        return text, references_in(tree, state, used | notes.used | _written_columns(tree, state), self._binder)
+
+    def _bind(self, tree: exp.Expr) -> tuple[QueryState, set[str]]:
+        """Bind a statement without rights and policies.  Also return the engine names of the columns that it reads."""
+        binder = self._binder.as_root()
+        context = binder.context.within("this clause")
+        context.access = None
+        state = query_state(binder.catalog, binder.database.database_id, context)
+        state.is_definition = True
+        inputs = enumerate(self._call.routine.inputs, start=1)
+        tree, _ = with_arguments(
+            tree, Resolved(self._call, [parameter_node(at, each.type.base, context.parameters) for at, each in inputs])
+        )
+        bound = (
+            bind_writing(ParsedStatement(text="", tree=tree), state, binder) if writes_in(tree) else bind_query(state, tree, Environment())
+        )
+        check_sources(state, "an unquoted body")
+        return state, column_names([bound.tree, *[condition for source in state.sources for condition in source.filters]])
+
+    def _named_tables(self, tree: exp.Expr) -> Mapping[int, NamedTable]:
+        return self._bind(tree)[0].named
+
+    def _with_parameters(self, tree: exp.Expr) -> exp.Expr:
+        """Replace the names that stand for arguments by `$1` and its like."""
+        with noting() as notes:
+            self._bind(tree)
+        for node in list(tree.find_all(exp.Column)):
+            found = input_named(self._call, [part.name for part in node.parts])
+            if found is None or not (position_of(node) in notes.variables or is_star_of_input(node)):
+                continue
+            value: exp.Expr = exp.Parameter(this=exp.Literal.number(found.place + 1))
+            if found.field is not None or node.is_star:
+                value = exp.Dot(this=exp.Paren(this=value), expression=node.this.copy())
+            is_output = isinstance(node.parent, exp.Select | exp.Returning) and node.arg_key == "expressions" and not node.is_star
+            node.replace(exp.Alias(this=value, alias=identifier(node.name)) if is_output else value)
+        return tree
+
+
+def _written_columns(tree: exp.Expr, state: QueryState) -> set[str]:
+    """Return the engine names of the columns of written tables that a statement may name, or fills without a list."""
+    found: set[str] = set()
+    for write in writes_in(tree):
+        table, ids = msgspec.structs.astuple(state.named[position_of(target_of(write)) or 0])
+        names = {each.name for each in write.find_all(exp.Identifier)}
+        takes_all = any(not isinstance(each.this, exp.Schema | exp.Tuple) for each in write.find_all(exp.Insert))
+        columns = {name: table.column_by_id(number) for name, number in ids.items()}
+        found.update(name for name, column in columns.items() if not column.hidden and (takes_all or column.name in names))
+    return found
