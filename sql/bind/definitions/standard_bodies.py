@@ -22,6 +22,7 @@ from dsdb.sql.bind.routines.inlining import with_arguments
 from dsdb.sql.bind.scalars.binder import parameter_node
 from dsdb.sql.bind.scalars.type_names import type_node
 from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
 from dsdb.sql.bind.stored.printer import parse_query
@@ -67,7 +68,8 @@ class _Body:
         """Return the text of a statement, and its references."""
         tree, names = statement.tree, self._binder.names
         if not isinstance(tree, (exp.Query, exp.Values, *WRITES)) or statement.as_of is not None:
-            raise FeatureNotSupportedError(f"{statement.text.split()[0].upper()} is not yet supported in unquoted SQL function body")
+            words = catalog_change(statement) or statement.text.split()[0].upper()
+            raise FeatureNotSupportedError(f"{words} is not yet supported in unquoted SQL function body")
         for call in tree.find_all(exp.Anonymous):
             if call.name in _SEQUENCE_CALLS and call.expressions and (name := call.expressions[0]).is_string:
                 name.replace(exp.Cast(this=name.copy(), to=type_node(REGCLASS)))
@@ -90,7 +92,7 @@ class _Body:
         context = binder.context.within("this clause")
         context.access = None
         state = query_state(binder.catalog, binder.database.database_id, context)
-        state.is_definition = True
+        state.is_definition = state.is_body = True
         inputs = enumerate(self._call.routine.inputs, start=1)
         tree, _ = with_arguments(
             tree, Resolved(self._call, [parameter_node(at, each.type.base, context.parameters) for at, each in inputs])

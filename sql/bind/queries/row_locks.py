@@ -43,7 +43,7 @@ def lock_words(lock: exp.Expr) -> str:
 def bind_locks(state: QueryState, select: exp.Select, body: exp.Select, scope: QueryScope) -> None:
     """Add the locking clauses of a parsed SELECT to its bound `body`.  Raises SqlErrors."""
     locks: list[exp.Expr] = select.args["locks"]
-    if state.is_definition or current_notes() is not None:
+    if (state.is_definition or current_notes() is not None) and not state.is_body:
         raise FeatureNotSupportedError(f"{lock_words(locks[0])} is not supported in a stored query", position=position_of(select))
     for lock in locks:
         names = {found.engine_name for of in lock.expressions for found in _relation(of, lock_words(lock), scope).columns}

@@ -133,6 +133,8 @@ class QueryState:
         """Ids of the tables whose policies are being bound, each within the one before."""
         self.is_definition = False
         """Whether the query is only stored, so that a materialised view in it needs no rows."""
+        self.is_body = False
+        """Whether that is a statement of a routine, which may lock rows."""
         self.computed: list[exp.Expr] | None = None
         """The values that are computed before the plan runs (`computed_values`); None if nobody would compute them."""
         self.view_depth = 0
