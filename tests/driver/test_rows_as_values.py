@@ -126,3 +126,10 @@ def test_changefeeds_send_objects_and_texts(connection: Connection, tmp_path: Pa
         time.sleep(0.02)
     assert json.loads(files[0].read_text().splitlines()[0])["prices"] == [{"amount": 3, "currency": "USD"}]
     assert pq.read_table(files[1])["prices"].to_pylist() == ['{"(3.00,USD)"}', "{}", None]
+
+
+def test_an_index_stays_consistent_when_its_type_gets_an_attribute(connection: Connection) -> None:
+    connection.execute("CREATE TYPE spot AS (x int); CREATE TABLE spots (at spot UNIQUE); INSERT INTO spots VALUES (ROW(1))")
+    connection.execute("ALTER TYPE spot ADD ATTRIBUTE y int")
+    assert rows(connection, "SELECT at FROM spots WHERE at = '(1,)'") == [((1, None),)]
+    assert rows(connection, "SHOW CONSISTENCY FROM INDEXES") == []

@@ -30,6 +30,7 @@ from dsdb.sql.ports import Transaction
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.sql.types.text_format import format_text
+from dsdb.storage.encoding.row_codec import codec_for
 from dsdb.storage.keys import Span, key_after
 
 PAGE_ROWS = 1_024
@@ -97,11 +98,14 @@ class _Comparison:
 
     async def _stored(self) -> AsyncGenerator[_Page, None]:
         """Yield the entries of the index."""
-        rest = self._entries.rows.span
+        rows = self._entries.rows
+        rest, has_rows = rows.span, any((column.type.element or column.type).is_row for column in rows.table.columns)
         while not rest.is_empty:
             began = trio.current_time()
             page = await self._txn.scan(rest, limit=PAGE_ROWS)
-            yield [key for key, _ in page], [value for _, value in page]
+            # A composite value is shorter if it was stored before its type got more fields.
+            values = [codec_for(rows.layout).encode(rows.decode(value)) if has_rows else value for _, value in page]
+            yield [key for key, _ in page], values
             await _rest(began)
             rest = Span(key_after(page[-1][0]), rest.end) if len(page) == PAGE_ROWS else Span(rest.end, rest.end)
 

@@ -17,6 +17,7 @@ from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.encoding import key_parts
 from dsdb.storage.encoding.composite_codec import encode_composite
+from dsdb.storage.keys import escape
 
 
 def define_of_rows(signature: str, make: Maker, *, strict: bool = True) -> None:
@@ -68,11 +69,19 @@ def _key(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], bytes]:
 
 def _ordered(key: Any) -> bytes:
     """Return bytes that compare as a result of `comparison_key` does."""
-    if isinstance(key, tuple):
-        return b"".join([b"\x01" + _ordered(part) for part in key]) + b"\x00"
-    if isinstance(key, str | bytes):
-        return key_parts.escape(key.encode() if isinstance(key, str) else key)
-    return b"" if key is None else key_parts.decimal_bytes(Decimal(key))
+    return _ORDERED[type(key)](key)
+
+
+_ORDERED: dict[type, Callable[[Any], bytes]] = {
+    tuple: lambda parts: b"".join([b"\x01" + _ORDERED[type(part)](part) for part in parts]) + b"\x00",
+    type(None): lambda _: b"",
+    bool: {False: b"\x00", True: b"\x01"}.__getitem__,
+    int: lambda value: (value + (1 << 87)).to_bytes(11),  # wide enough for the microseconds of any interval
+    float: lambda value: key_parts.float_bits(value).to_bytes(8),
+    Decimal: key_parts.decimal_bytes,
+    str: key_parts.text_bytes,
+    bytes: escape,
+}
 
 
 def _image(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], bytes]:
