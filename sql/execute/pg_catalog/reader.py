@@ -16,6 +16,7 @@ from dsdb.sql.execute.pg_catalog import definitions
 from dsdb.sql.execute.pg_catalog.access_lists import default_list, listed_rights
 from dsdb.sql.execute.pg_catalog.activity_rows import open_transactions
 from dsdb.sql.execute.pg_catalog.comment_rows import column_comment, object_comment, shared_comment
+from dsdb.sql.execute.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, FunctionEntry
 from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
@@ -94,6 +95,8 @@ def _is_visible(shown: Shown, oid: int) -> bool | None:
     found = shown.relation(oid)
     if found is not None:
         return shown.is_visible(found)
+    for composite in composites(shown, {"oid": (oid,)}, "oid"):
+        return len(shown.names.type_parts(composite.defined_type)) == 1
     index = shown.index(oid)
     if index is None:
         return None

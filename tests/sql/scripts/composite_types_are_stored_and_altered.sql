@@ -177,15 +177,15 @@ named
 t
 SELECT 1
 
-SELECT t.typname, t.typtype, t.typcategory, c.relkind, c.relnatts, t.typarray::regtype, t.typrelid::regclass FROM pg_type t JOIN pg_class c ON c.reltype = t.oid WHERE t.typnamespace = 'public'::regnamespace ORDER BY 1;
+SELECT t.typname, t.typtype, t.typcategory, c.relkind, c.relnatts, pg_table_is_visible(c.oid), t.typarray::regtype, t.typrelid::regclass FROM pg_type t JOIN pg_class c ON c.reltype = t.oid WHERE t.typnamespace = 'public'::regnamespace ORDER BY 1;
 ---
-typname | typtype | typcategory | relkind | relnatts | typarray | typrelid
-item | c | C | c | 5 | item[] | item
-money_of | c | C | c | 2 | money_of[] | money_of
-names | c | C | v | 4 | names[] | names
-nothing | c | C | c | 0 | nothing[] | nothing
-orders | c | C | r | 3 | orders[] | orders
-whole | c | C | v | 1 | whole[] | whole
+typname | typtype | typcategory | relkind | relnatts | pg_table_is_visible | typarray | typrelid
+item | c | C | c | 5 | t | item[] | item
+money_of | c | C | c | 2 | t | money_of[] | money_of
+names | c | C | v | 4 | t | names[] | names
+nothing | c | C | c | 0 | t | nothing[] | nothing
+orders | c | C | r | 3 | t | orders[] | orders
+whole | c | C | v | 1 | t | whole[] | whole
 SELECT 6
 
 SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 'item'::regclass ORDER BY attnum;
