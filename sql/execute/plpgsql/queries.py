@@ -3,6 +3,7 @@
 Each is parsed when it first runs.  The variables that it names become its parameters.
 """
 
+import re
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
@@ -25,6 +26,7 @@ from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 
 T = TypeVar("T")
 _SELECT = "SELECT "
+_QUERY_WORD = re.compile(r"\b(?:select|from)\b", re.IGNORECASE)
 _INT_DIGITS_MAX = 9
 _CONSTANTS: dict[str, Typed] = {"true": (BOOL, True), "false": (BOOL, False)}
 
@@ -74,7 +76,7 @@ class Prepared(NamedTuple):
 
     statement: NestedStatement | None
     parameters: Sequence[Parameter]
-    line: str
+    line: str | None
     shown: Iterable[tuple[str, Parameter]]
 
     async def run(self, run: Activation, wanted: int) -> Result:
@@ -92,14 +94,15 @@ class Prepared(NamedTuple):
         return f"parameters: {', '.join(texts)}" if texts else None
 
 
-async def _within(run: Activation, line: str, work: Awaitable[T]) -> T:
+async def _within(run: Activation, line: str | None, work: Awaitable[T]) -> T:
     """Do some work with a line in the context of its errors."""
     run.sql = line
     try:
         return await work
     except SqlError as error:
         error.position = None
-        error.add_context(line)
+        if line is not None:
+            error.add_context(line)
         raise
     finally:
         run.sql = None
@@ -108,12 +111,12 @@ async def _within(run: Activation, line: str, work: Awaitable[T]) -> T:
 class Query(Source):
     """A statement that is written in the body."""
 
-    def __init__(self, sql: syntax.Sql, scope: Scope, *, prefix: str = "", line: str | None = None, is_cursor: bool = False) -> None:
-        """prefix: comes before the text; line: for the context of its errors; is_cursor: a client may fetch its rows."""
+    def __init__(self, sql: syntax.Sql, scope: Scope, *, prefix: str = "", is_cursor: bool = False) -> None:
+        """prefix: comes before the text; is_cursor: a client may fetch its rows."""
         self._is_cursor = is_cursor
         self._text = prefix + sql.text
         self._offset = sql.offset - len(prefix)
-        self._line = line or f'SQL statement "{sql.text}"'
+        self._line: str | None = f'SQL statement "{sql.text}"'
         self._scope = scope
         self._statement: NestedStatement | None = None
         self._readers: list[Reader] = []
@@ -156,7 +159,9 @@ class Expression(Query):
     def __init__(self, sql: syntax.Sql, scope: Scope, *, assignment: str | None = None) -> None:
         """assignment: the statement, if this is its right side."""
         line = f'SQL expression "{sql.text}"' if assignment is None else f'PL/pgSQL assignment "{assignment}"'
-        super().__init__(sql, scope, prefix=_SELECT, line=line)
+        super().__init__(sql, scope, prefix=_SELECT)
+        # As in PostgreSQL, the context has no line for an expression without a query.
+        self._line = line if _QUERY_WORD.search(sql.text) else None
         self._written = assignment or sql.text
         self._what = "query" if assignment is None else "assignment source"
         self.nowait: Callable[[Activation], Typed | None] = _direct(sql, scope) or self._evaluate_nowait
