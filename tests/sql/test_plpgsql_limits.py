@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 import trio
 
-from dsdb.sql.errors import OutOfMemoryError, SqlError, StatementTooComplexError
+from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.plpgsql import body
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.session_state import SessionState
@@ -75,6 +75,30 @@ def test_variables_and_sets_count_as_memory(statement: str) -> None:
     with_database(scenario)
 
 
+@pytest.mark.parametrize(
+    "text", ["r record; BEGIN r := ROW(1); LOOP r := ROW(r, r); END LOOP;", "".join(f"v{n} ALIAS FOR found;" for n in range(99)) + "BEGIN"]
+)
+def test_fields_and_names_are_limited(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdb.sql.execute.plpgsql.declarations.NAMES_MAX", 50)
+
+    async def scenario(run: Run, _: Run) -> None:
+        with pytest.raises(ProgramLimitError):
+            await run(f"DO $$ DECLARE {text} END $$")
+
+    with_database(scenario)
+
+
+def test_notices_beyond_their_size_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdb.sql.execute.routines.frame.NOTICE_CHARS_MAX", 2_500)
+
+    async def scenario(run: Run, _: Run) -> None:
+        notices = await run("DO $$ BEGIN FOR i IN 1..9 LOOP RAISE NOTICE '%', repeat('x', 1000); END LOOP; END $$")
+        assert [notice.severity for notice in notices] == ["NOTICE", "NOTICE", "WARNING"]
+
+    with_database(scenario)
+
+
+@pytest.mark.long
 def test_a_loop_reads_more_rows_than_fit_into_memory() -> None:
     async def scenario(run: Run, _: Run) -> None:
         await run("SET statement_memory = '2MB'")

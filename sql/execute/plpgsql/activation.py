@@ -22,6 +22,8 @@ UNCOUNTED_BYTES = 4096
 """A smaller value is not counted."""
 SAMPLED_ITEMS = 32
 """Items whose size is determined, of a long array."""
+BYTES_PER_WORK = 8192
+"""Making so much of a value takes as long as a turn of a loop."""
 SIZED = frozenset({str, bytes, tuple})
 """The classes of values that can be large."""
 
@@ -96,13 +98,14 @@ class Activation:
             error.add_context(self.context())
 
     def count_memory(self, key: object, value: Any) -> None:
-        """Count the new value of a variable or of a field.  Raises OutOfMemoryError."""
+        """Count the memory of the new value of a variable or of a field, and the work of making it.  Raises OutOfMemoryError."""
         size = size_of(value)
         if self._sizes is None:
             if size < UNCOUNTED_BYTES:
                 return
             self._sizes, self._holding = {}, Holding()
         self._sizes[key] = size
+        self.frame.nesting.work += size // BYTES_PER_WORK
         self._holding.cover_or_fail(sum(self._sizes.values()), "the variables of the function need")
 
     def setting(self, name: str) -> str:

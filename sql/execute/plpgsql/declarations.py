@@ -2,7 +2,7 @@
 
 from typing import assert_never
 
-from dsdb.sql.errors import DuplicateAliasError, SqlSyntaxError, UndefinedObjectError
+from dsdb.sql.errors import DuplicateAliasError, ProgramLimitError, SqlSyntaxError, UndefinedObjectError
 from dsdb.sql.execute.plpgsql.activation import Activation, Step, extra_check
 from dsdb.sql.execute.plpgsql.declared_types import declared_type
 from dsdb.sql.execute.plpgsql.queries import Expression, Query
@@ -10,6 +10,9 @@ from dsdb.sql.execute.plpgsql.scopes import CursorQuery, Level, Scope, Variable
 from dsdb.sql.execute.plpgsql.variables import variable_target
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.types.sql_type import REFCURSOR, UNKNOWN
+
+NAMES_MAX = 2_000
+"""Variables in scope at one place.  Finding one takes time for each."""
 
 
 def compile_declarations(declarations: tuple[syntax.Declaration, ...], scope: Scope) -> tuple[list[Step], Scope]:
@@ -53,14 +56,17 @@ def _cursor(declaration: syntax.BoundCursor, scope: Scope) -> Variable:
 
 def _declaring(scope: Scope, name: syntax.Name, variable: Variable) -> Scope:
     unit = scope.unit
-    earlier = next((link for link in scope.links() if link.name == str(name)), None)
+    links, word = list(scope.links()), str(name)
+    if len(links) > NAMES_MAX:
+        raise ProgramLimitError(f"more than {NAMES_MAX} variables are in scope", position=name.offset + 1)
+    earlier = next((link for link in links if link.name == word), None)
     if earlier is not None and earlier.level is scope.level:
         raise SqlSyntaxError(f'duplicate declaration at or near "{name}"', position=name.offset + 1)
     if earlier is not None and unit.is_validating and unit.binder is not None:
         error = DuplicateAliasError(f'variable "{name}" shadows a previously defined variable', position=name.offset + 1)
         if (warning := extra_check(unit.binder.session.settings, "shadowed_variables", error)) is not None:
             unit.warnings.append(warning)
-    return scope.with_name(str(name), variable)
+    return scope.with_name(word, variable)
 
 
 def _initializer(variable: Variable, default: Expression | None, line: int) -> Step:

@@ -23,6 +23,7 @@ from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.types.sql_type import BOOL, TEXT, UNKNOWN
 
 _NOT_OTHERS = (*codes_of("query_canceled"), *codes_of("assert_failure"))
+_STEPS_PER_PAUSE = 10
 _SUBJECT = "__case_subject__"
 _LOOP_TITLES = {
     syntax.OverIntegers: "FOR with integer loop variable",
@@ -37,7 +38,7 @@ def compile_statements(statements: tuple[syntax.Statement, ...], scope: Scope) -
     for statement in statements:
         scope.unit.line = statement.line
         title, step = _compile(statement, scope)
-        steps.append((f" line {statement.line} at {title}", step))
+        steps.append((f" line {statement.line} at {title}", _pausing(step, len(steps))))
 
     async def run_all(run: Activation) -> Jump | None:
         for place, step in steps:
@@ -47,6 +48,16 @@ def compile_statements(statements: tuple[syntax.Statement, ...], scope: Scope) -
         return None
 
     return run_all
+
+
+def _pausing(step: Step, number: int) -> Step:
+    """Return a step of a list.  In a long list, some first let other tasks run."""
+
+    async def pause_first(run: Activation) -> Jump | None:
+        await run.frame.pause()
+        return await step(run)
+
+    return step if (number + 1) % _STEPS_PER_PAUSE else pause_first
 
 
 def _compile(statement: syntax.Statement, scope: Scope) -> tuple[str, Step]:
@@ -102,6 +113,7 @@ def compile_block(block: syntax.Block, scope: Scope) -> Step:
     """Compile a block."""
     level = Level(block.label)
     initializers, inner = compile_declarations(block.declarations, scope.entering(level))
+    initializers = [_pausing(step, number) for number, step in enumerate(initializers)]
     body = compile_statements(block.body, inner)
     if block.handlers:
         body = _with_handlers(body, block.handlers, inner)

@@ -7,6 +7,7 @@ from dsdb.sql.errors import (
     DatatypeMismatchError,
     NullNotAllowedError,
     ObjectNotInStateError,
+    ProgramLimitError,
     SqlSyntaxError,
     UndefinedColumnError,
 )
@@ -16,6 +17,9 @@ from dsdb.sql.execute.plpgsql.scopes import Reference, Scope, Variable
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.types.record_format import described_row, self_describer
 from dsdb.sql.types.sql_type import RECORD, UNKNOWN, RowFields, SqlType
+
+FIELDS_MAX = 5_000
+"""Fields of a record.  A loop could double them with each turn."""
 
 Reader = Callable[[Activation], Typed]
 Target = Callable[[Activation, SqlType, Any], Awaitable[None]]
@@ -89,6 +93,11 @@ def check_assignable(variable: Variable, name: syntax.Name | None = None) -> Non
         raise error
 
 
+def _count_fields(type_: SqlType) -> int:
+    fields = (type_.element or type_).fields
+    return 0 if fields is None else len(fields.types) + sum([_count_fields(each) for each in fields.types if each.fields or each.element])
+
+
 def variable_target(variable: Variable) -> Target:
     """Return the function that assigns a whole variable."""
     slot, declared, is_flexible = variable.slot, variable.type, variable.is_flexible
@@ -101,6 +110,8 @@ def variable_target(variable: Variable) -> Target:
             if value is not None:
                 raise DatatypeMismatchError("cannot assign non-composite value to a record variable")
             type_ = declared if run.frame.trigger is None else run.types[slot]
+        elif is_record and type_ is not run.types[slot] and _count_fields(type_) > FIELDS_MAX:
+            raise ProgramLimitError(f'record "{variable.name}" would have more than {FIELDS_MAX} fields, with those of its nested rows')
         elif not is_flexible and type_ is not declared:
             type_, value = declared, value if type_ == declared else await converted(run, value, type_, declared)
         if type(value) in SIZED:

@@ -33,12 +33,14 @@ from dsdb.storage.datum import Datum
 
 NOTICES_MAX = 100_000
 """Notices of one statement.  They wait in memory until it ends; further ones are dropped."""
+NOTICE_CHARS_MAX = 32 << 20
+"""Characters of these notices."""
 WORK_MAX = 200
 """Other tasks run after so many turns of loops, which take about a millisecond."""
 TURNS_WITH_CATALOG_MAX = 10_000
 """After so many turns of loops a statement releases the catalogue, so that it delays no schema change."""
 
-_TOO_MANY_NOTICES = Notice(f"the statement has sent {NOTICES_MAX} notices, so further ones are dropped", "01000", "WARNING")
+_TOO_MANY_NOTICES = Notice("the statement has sent too many notices, so further ones are dropped", "01000", "WARNING")
 
 
 class TriggerEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -165,9 +167,11 @@ class Frame(msgspec.Struct, eq=False):
 
     def notice(self, notice: Notice) -> None:
         """Send a notice to the client when the outermost statement ends, unless client_min_messages hides it."""
-        notices = self.execution.notices
-        if len(notices) <= NOTICES_MAX and self.execution.session.shows(notice.severity):
-            notices.append(notice if len(notices) < NOTICES_MAX else _TOO_MANY_NOTICES)
+        notices, nesting = self.execution.notices, self.nesting
+        if (notices and notices[-1] is _TOO_MANY_NOTICES) or not self.execution.session.shows(notice.severity):
+            return
+        nesting.notice_chars += sum([len(text or "") for text in (notice.message, notice.detail, notice.hint, notice.context)])
+        notices.append(notice if len(notices) < NOTICES_MAX and nesting.notice_chars <= NOTICE_CHARS_MAX else _TOO_MANY_NOTICES)
 
     async def pause(self) -> None:
         """Count a turn of a loop, and let other tasks run now and then.  *Cancellation*: this is where a loop ends."""

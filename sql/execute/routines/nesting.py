@@ -36,6 +36,7 @@ class Nesting(msgspec.Struct, eq=False):
     subtransactions: int = 0
     trigger_depth: int = 0
     security_definers: int = 0
+    notice_chars: int = 0
     work: int = 0
     """Work since other tasks have last run, in turns of a loop."""
     turns: int = 0

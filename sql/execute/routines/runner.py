@@ -57,6 +57,8 @@ from dsdb.storage.datum import Datum
 
 STATEMENT_WORK = 25
 """The work of a statement, in turns of a loop."""
+PLANNING_WORK = 10
+"""The work of finding or making the plan of an expression."""
 INLINE_ITEMS_MAX = 20_000
 """Items of the arrays of an expression that is evaluated on the event loop.  Printing them takes some 10 ms."""
 ITEMS_PER_WORK = 100
@@ -94,6 +96,7 @@ class NestedStatements:
         self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], context: tuple[object, ...]
     ) -> KnownScalar:
         session = frame.execution.session
+        frame.nesting.work += PLANNING_WORK
         inputs, session.inputs = session.inputs, frame.inputs
         try:
             cached = self._planner.plan(session, statement.parsed, parameters, frame.execution.root.catalog)
