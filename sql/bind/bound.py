@@ -11,6 +11,7 @@
 
 Invariants:
 - Every scalar node of a bound tree has a type.  Only a NULL or quoted literal whose type no context has determined has UNKNOWN.
+- That type is no domain.  A node of a domain has its base type, and the domain as `declared`.
 - A bound tree has no Paren, because `render` prints all parentheses that the engine needs.
 - `copy()` keeps meta.
 
@@ -34,6 +35,12 @@ def type_of(node: exp.Expr) -> SqlType:
     """Return the type of a bound node."""
     type_: SqlType = node.meta["type"]
     return type_
+
+
+def declared_type(node: exp.Expr) -> SqlType:
+    """Return the domain, or the array of one, that a bound node is known to have; else its type."""
+    declared: SqlType | None = node.meta.get("declared")
+    return declared if declared is not None and declared.base == type_of(node) else type_of(node)
 
 
 def nullable_of(node: exp.Expr) -> bool:
@@ -102,6 +109,8 @@ class Marks(dict[str, Any]):
 
 def mark(node: exp.Expr, type_: SqlType, *, nullable: bool = True, **meta: Any) -> exp.Expr:
     """Set the type of a node in place.  Return the node."""
+    if type_.domain is not None or (type_.element is not None and type_.element.domain is not None):
+        meta["declared"], type_ = type_, type_.base
     node._meta = Marks(node._meta or (), type=type_, nullable=nullable, **meta)
     return node
 
@@ -144,6 +153,16 @@ def call(node: exp.Expr, key: str, type_: SqlType, *, nullable: bool, **meta: An
 def session_number() -> exp.Expr:
     """Make the last argument of functions that read the catalogue: the last of the values that follow a statement's parameters."""
     return mark(exp.Parameter(this=exp.Literal.number(0)), BIGINT, nullable=False, parameter=0)
+
+
+TESTED = "tested"
+"""Engine name of the value in a test of a domain.  With a number from 1 on, it names a parameter that the test's node passes in."""
+
+
+def domain_test(node: exp.Expr) -> exp.Expr | None:
+    """Return the test of a node that checks a value or its items (`scalars.domains`); None for other nodes."""
+    test: exp.Expr | None = node.meta.get("test")
+    return test
 
 
 def engine_text(text: str, type_: SqlType) -> exp.Expr:

@@ -18,7 +18,18 @@ from typing import Any
 from sqlglot import exp
 from sqlglot.dialects.dialect import Dialect
 
-from dsdb.sql.bind.bound import call_of, constant, constant_of, decimal_type, is_constant, mark, type_of, vector_function_of
+from dsdb.sql.bind.bound import (
+    TESTED,
+    call_of,
+    constant,
+    constant_of,
+    decimal_type,
+    domain_test,
+    is_constant,
+    mark,
+    type_of,
+    vector_function_of,
+)
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
@@ -26,6 +37,7 @@ from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.decimals import engine_distinct
+from dsdb.sql.functions.domains.checks import TESTED_ITEMS
 from dsdb.sql.functions.sort_keys import engine_sort_key
 from dsdb.sql.types.sql_type import DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 from dsdb.sql.types.text_format import render_constant as render_constant
@@ -204,7 +216,19 @@ def _is_finite(value: Datum) -> bool:
     return not isinstance(value, float) or math.isfinite(value)
 
 
+def _render_tested(node: exp.Expr, test: exp.Expr) -> str:
+    """Print the check of a domain's value, or of an array's items."""
+    value, _, *passed = node.expressions
+    named = {f"{TESTED}{number}": each for number, each in enumerate(passed, start=1)}
+    holds = render(test.transform(lambda part: named[part.name].copy() if isinstance(part, exp.Column) and part.name in named else part))
+    if call_of(node) == TESTED_ITEMS:
+        return f"coalesce(list_bool_and(list_transform({render(value)}, lambda {TESTED}: {holds})), TRUE)"
+    return f"list_transform([{render(value)}], lambda {TESTED}: CASE WHEN {holds} THEN {TESTED} END)[1]"
+
+
 def _render_call(node: exp.Expr, clause: str) -> str:
+    if (test := domain_test(node)) is not None:
+        return _render_tested(node, test)
     if _may_overflow(node):
         return _render_checked(node)
     key = call_of(node)

@@ -70,6 +70,8 @@ def _columns_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
             map(_shows, types_within(known.type), types_within(column.type))
         ):
             return False  # older statements could not read newer values
+        if _validations(known.type) != _validations(column.type):
+            return False  # older statements lack a constraint of its domain
         if known.generated != column.generated and not _has_renamed(old, new):
             return False
         is_guarded = any(check.not_null == column.column_id for check in old.checks)
@@ -79,6 +81,10 @@ def _columns_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
     # Newer statements do not store a removed column.  Older ones would find NULL there, and refuse it when they update the row.
     required = {check.not_null for check in old.checks}
     return all(column.column_id in left or (column.nullable and column.column_id not in required) for column in old.columns)
+
+
+def _validations(type_: SqlType) -> int:
+    return 0 if type_.domain is None else type_.domain.validations
 
 
 def _shows(known: SqlType, newer: SqlType) -> bool:
@@ -120,12 +126,14 @@ def can_repeat(used: TableDescriptor, present: TableDescriptor) -> bool:
         return False
     before = {column.name: column for column in used.columns if not column.hidden}
     pairs = [(before[column.name], column) for column in present.columns if column.name in before and not column.hidden]
-    return all(known.column_id == column.column_id and is_same_type(known.type, column.type) for known, column in pairs)
+    return all(known.column_id == column.column_id and is_same_type(known.type.base, column.type.base) for known, column in pairs)
 
 
 def is_same_type(one: SqlType, other: SqlType) -> bool:
-    """Tell whether two types are the same, or two versions of an enum."""
-    return one == other or (one.labels is not None and other.labels is not None and one.labels.type_id == other.labels.type_id)
+    """Tell whether two types have the same values, or are two versions of an enum."""
+    if _validations(one) != _validations(other):
+        return False
+    return one.base == other.base or (one.labels is not None and other.labels is not None and one.labels.type_id == other.labels.type_id)
 
 
 def _is_absence_right(column: ColumnDescriptor, names: Collection[str]) -> bool:

@@ -18,11 +18,13 @@ import msgspec
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, key_of, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import write_changes
+from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.code.triggers import fire_alike
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of, type_ids_in
@@ -108,6 +110,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
             check_indexed_routines(self.catalog, applied, indexed)
         except DependentObjectsError as error:
             raise SerializationError("could not serialize access: a function of an index was changed meanwhile", hint=_AGAIN) from error
+        _check_domains(self.changes, applied)
         return msgspec.structs.replace(self, catalog=applied)
 
     def write(self, txn: Transaction, catalog: Catalog) -> int:
@@ -208,6 +211,20 @@ def _check_ids(changes: Changes, applied: Catalog) -> None:
             # A constant may have been written as a number that no object has.
             if ids_in(stored.text) & dropped or any(map(is_missing, type_ids_in(stored.text))):
                 message = f'could not serialize access: an object that "{table.name}" uses was dropped at the same time'
+                raise SerializationError(message, hint=_AGAIN)
+
+
+def _check_domains(changes: Changes, applied: Catalog) -> None:
+    """Check that columns have the present versions of their domains: others may have added one that this draft has not validated."""
+    tables = [new for _, new in changes.values() if isinstance(new, TableDescriptor)]
+    for database_id in sorted({old.database_id for old, _ in changes.values() if isinstance(old, DomainDescriptor)}):
+        tables += [each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)]
+    for table in tables:
+        for type_ in [each for column in table.columns for each in types_within(column.type)]:
+            if type_.domain is not None and (
+                applied.member(type_.domain.type_id) is None or applied.present_type(type_).domain != type_.domain
+            ):
+                message = f'could not serialize access: "{table.name}" and its domain {type_} were changed at the same time'
                 raise SerializationError(message, hint=_AGAIN)
 
 

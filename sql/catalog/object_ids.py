@@ -15,6 +15,7 @@ Not here: the oids of PostgreSQL's own objects (`pg_catalog`, `types.type_ids`).
 from collections.abc import Iterable, Sequence
 from zlib import crc32
 
+from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.code.triggers import TRIGGERS_MAX, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -56,7 +57,11 @@ def role_oid(role_id: int) -> int:
 
 
 def type_oid(type_: SqlType) -> int:
-    """Return the oid of a type.  Those of an enum and of its arrays follow from its id."""
+    """Return the oid of a type.  Those of a user's type and of its arrays follow from its id."""
+    if type_.domain is not None:
+        return object_oid(type_.domain.type_id)
+    if type_.element is not None and type_.element.domain is not None:
+        return _ENUM_ARRAYS_FROM + type_.element.domain.type_id
     if type_.element is not None and type_.element.labels is not None:
         return _ENUM_ARRAYS_FROM + type_.element.labels.type_id
     if row_id := (type_.element or type_).row_type_id:
@@ -78,6 +83,11 @@ def declared_row_type(oid: int) -> SqlType | None:
 def type_id_of(oid: int) -> int:
     """Return the id of the user's type or table that `type_oid` has made an oid of; nothing has the id if there is none."""
     return oid % _KIND_OIDS if oid // _KIND_OIDS * _KIND_OIDS in (_ENUM_ARRAYS_FROM, _ROW_TYPES_FROM) else descriptor_id(oid)
+
+
+def domain_check_oids(domain: DomainDescriptor) -> list[tuple[int, DomainCheck]]:
+    """Return the constraints of a domain with their oids."""
+    return list(zip(_oids(domain.type_id, [crc32(check.name.encode()) for check in domain.checks]), domain.checks))
 
 
 def schema_oid(schema_id: int) -> int:

@@ -23,6 +23,7 @@ from dsdb.sql.functions import (
     times,
     to_char,
 )
+from dsdb.sql.functions.domains import checks
 from dsdb.sql.functions.network import macaddr
 from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
 from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
@@ -45,6 +46,7 @@ TABLES = (
     aggregates,
     bit_strings,
     macaddr,
+    checks,
     catalog_functions,
     json,
     arrays,

@@ -12,7 +12,7 @@ from sqlglot import exp
 from sqlglot.dialects.dialect import Dialect
 from sqlglot.tokenizer_core import Token, TokenType
 
-from dsdb.sql.parse.word_reader import TYPE_MARK, keyword, keywords
+from dsdb.sql.parse.word_reader import TYPE_MARK, keyword, keywords, word_set
 
 NULLS_DISTINCT = "nulls_distinct"
 """Name of the storage parameter for NULLS [NOT] DISTINCT."""
@@ -103,8 +103,9 @@ def with_values_in_parentheses(tokens: list[Token]) -> list[Token]:
     return kept
 
 
-FOREIGN_TYPES = frozenset(
-    {TokenType[word] for word in ("DATETIME", "GEOGRAPHY", "GEOMETRY", "IMAGE", "LIST", "MAP", "OBJECT", "STRUCT", "VARIANT", "VECTOR")}
+FOREIGN_TYPES = word_set(
+    "BINARY BLOB BYTE CLOB DATETIME FIXED GEOGRAPHY GEOMETRY IMAGE INT1 INT16 INT32 INT64 LIST LONG LONGTEXT MAP MEDIUMINT MEDIUMTEXT "
+    "NUMBER NVARCHAR OBJECT SHORT STR STRING STRUCT TINYINT TINYTEXT UINT VARBINARY VARCHAR2 VARIANT VECTOR"
 )
 """Types of other databases, whose names a user's type or table may have."""
 

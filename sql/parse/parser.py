@@ -15,6 +15,7 @@ Invariants:
 Not here: which clauses are supported (the binders reject the others).
 """
 
+import re
 from typing import TypeAlias
 
 import msgspec
@@ -47,12 +48,8 @@ from dsdb.sql.parse.missing_syntax import (
     without_read_only,
 )
 from dsdb.sql.parse.object_statements import OBJECT_VERBS, ObjectStatement, parse_object
-from dsdb.sql.parse.objects.common_statements import parse_common
-from dsdb.sql.parse.objects.composite_statements import parse_composite
 from dsdb.sql.parse.objects.definition import Definition
-from dsdb.sql.parse.objects.extension_statements import parse_extension
-from dsdb.sql.parse.objects.routine_statements import parse_routine
-from dsdb.sql.parse.objects.trigger_statements import parse_create_trigger
+from dsdb.sql.parse.objects.statements import parse_definition
 from dsdb.sql.parse.operators.names import join_operators, mark_operators, name_operators
 from dsdb.sql.parse.operators.normal_forms import call_normal_tests, with_normal_forms
 from dsdb.sql.parse.operators.precedence import apply_precedence, join_negated_matches
@@ -273,6 +270,8 @@ def parse_expression(sql: str) -> exp.Expr:
 
 def parse_type(name: str) -> exp.DataType:
     """Parse the name of a type, such as `decimal(10, 2)`.  Raises SqlSyntaxError."""
+    start, quote, rest = name.rpartition('"')
+    name = start + quote + re.sub(r"(?i)(?:\bARRAY ?)?\[ ?\d+ ?\]", "[]", rest)  # the sizes of an array mean nothing
     # sqlglot reserves the word `trigger`.
     cast = parse_expression('CAST(NULL AS "trigger")' if name.lower() == "trigger" else f"CAST(NULL AS {name})")
     if not isinstance(cast, exp.Cast) or not isinstance(cast.to, exp.DataType):
@@ -452,7 +451,7 @@ def _number_parameters(tokens: list[Token]) -> tuple[list[Token], int]:
 
 
 def _mark_names(tokens: list[Token]) -> list[Token]:
-    """Hide from sqlglot the names to which it would give a meaning of its own: functions that it knows, and names in quotes."""
+    """Hide from sqlglot the names to which it would give a meaning of its own: its functions, foreign types, and names in quotes."""
     marked = list(tokens)
     for index, token in enumerate(tokens):
         kind, text = token.token_type, token.text
@@ -461,7 +460,10 @@ def _mark_names(tokens: list[Token]) -> list[Token]:
         else:
             is_called = index + 1 < len(tokens) and tokens[index + 1].token_type is TokenType.L_PAREN
             is_known = is_called and keyword(token) in _KNOWN_CALLS and tokens[index - 1].token_type is not TokenType.FETCH
-            is_hidden = is_known or kind in FOREIGN_TYPES or (kind is TokenType.VAR and text.startswith(NAME_MARK))
+            is_foreign = keyword(token) in FOREIGN_TYPES and all(
+                each.token_type is not TokenType.STRING for each in tokens[index + 1 : index + 2]
+            )
+            is_hidden = is_known or is_foreign or (kind is TokenType.VAR and text.startswith(NAME_MARK))
             kind, text = TokenType.VAR, text.lower() if is_hidden else text
         if is_hidden:
             marked[index] = Token(kind, NAME_MARK + text, token.line, token.col, token.start, token.end)
@@ -490,8 +492,7 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
         return None
     if verb in TRANSACTION_VERBS:
         return parse_transaction(words, verb)
-    definition = parse_extension(words, verb) or parse_common(words, verb, sql) or parse_routine(words, verb, sql)
-    if (definition := definition or parse_composite(words, verb, sql) or parse_create_trigger(words, verb, sql)) is not None:
+    if (definition := parse_definition(words, verb, sql)) is not None:
         return definition
     if (feed := parse_feed(words, verb)) is not None:
         return feed

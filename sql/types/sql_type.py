@@ -117,11 +117,15 @@ class RowFields(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DomainName(msgspec.Struct, frozen=True, array_like=True):
-    """A domain.  Its constraints and its default are in the catalogue."""
+    """A domain.  Its constraints and its default are in the catalogue.
+
+    validations: how often ALTER DOMAIN has checked all stored values.  So a table whose column has the domain changes each time.
+    """
 
     type_id: int
     name: str
     schema_id: int = 0
+    validations: int = 0
 
 
 class SqlType(msgspec.Struct, frozen=True, array_like=True):
@@ -159,6 +163,13 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         if self.element is not None and (element := self.element.base) is not self.element:
             return array_of(element)
         return self if self.domain is None else msgspec.structs.replace(self, domain=None)
+
+    @property
+    def has_domain(self) -> bool:
+        """Return whether the type is a domain, or has one in its items or fields."""
+        if self.domain is not None or self.fields is None:
+            return self.domain is not None or (self.element is not None and self.element.has_domain)
+        return any(field.has_domain for field in self.fields.types)
 
     @property
     def is_pseudo(self) -> bool:
@@ -475,7 +486,7 @@ def row_of(names: Iterable[str], types: Iterable[SqlType]) -> SqlType:
 
 def stored_type(type_: SqlType) -> SqlType:
     """Return the type of a table column that stores a result column's values."""
-    if type_.element is not None:
+    if type_.element is not None and type_.domain is None:
         return array_of(stored_type(type_.element))
     return NUMERIC if type_ == COMPUTED_NUMERIC else plain_type(type_)
 

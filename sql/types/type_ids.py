@@ -50,7 +50,7 @@ def short_name(type_: SqlType) -> str:
 
 def type_modifier(type_: SqlType) -> int:
     """Return the length, precision or digits of a type as PostgreSQL encodes them, -1 for none."""
-    return type_.definition.modifier(type_)
+    return -1 if type_.domain is not None or (type_.element or type_).domain is not None else type_.definition.modifier(type_)
 
 
 def type_text(oid: int, modifier: int | None) -> str:

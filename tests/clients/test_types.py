@@ -1,5 +1,6 @@
 """A type works on every way in and out: both protocols, bulk paths, Arrow, files, backups and dumps."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -29,7 +30,7 @@ def connect(port: int, database: str = "defaultdb") -> Connection:
 
 @pytest.fixture
 def clients(port: int, request: pytest.FixtureRequest) -> Iterator[tuple[Connection, psycopg.Connection]]:
-    name = request.node.name[:40]
+    name = re.sub(r"\W", "_", request.node.name)
     with connect(port) as first:
         first.execute(f"CREATE DATABASE {name}")
     with connect(port, name) as own, psycopg.connect(f"host=127.0.0.1 port={port} user=root dbname={name}", autocommit=True) as other:
@@ -84,3 +85,74 @@ def test_mac_addresses(clients: tuple[Connection, psycopg.Connection], tmp_path:
     with own.clone() as released:
         cursor = released.execute(first)
         assert (cursor.description[0][1], cursor.fetchall()) == (dsdb.STRING, rows)
+
+
+DOMAINS = """
+CREATE SCHEMA app;
+CREATE SEQUENCE numbers;
+CREATE DOMAIN app.positive int CHECK (VALUE > 0);
+CREATE DOMAIN number app.positive NOT NULL DEFAULT nextval('numbers');
+CREATE DOMAIN tag text DEFAULT 'new';
+CREATE FUNCTION is_word(text) RETURNS bool LANGUAGE plpgsql IMMUTABLE AS $$ BEGIN RETURN $1 <> ''; END $$;
+ALTER DOMAIN tag ADD CHECK (is_word(VALUE));
+CREATE TABLE items (id number PRIMARY KEY, amount app.positive, tags tag[], kind tag);
+"""
+
+
+def test_domains(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:
+    own, other = clients
+    own.execute(DOMAINS)
+
+    def copy(amount: int) -> None:
+        with other.cursor().copy("COPY items (amount) FROM STDIN") as rows:
+            rows.write_row((amount,))
+
+    insert = "INSERT INTO items (amount) VALUES (?)"
+    for write in (
+        copy,
+        lambda amount: own.execute(insert, (amount,)),
+        lambda amount: own.cursor().executemany(insert, [(1,), (amount,)]),
+        lambda amount: own.cursor().executemany(insert, [(1,)] * MANY + [(amount,)]),
+        lambda amount: own.cursor().adbc_ingest("items", pa.table({"amount": [amount]}), "append"),
+        lambda amount: other.execute("UPDATE items SET amount = %b WHERE id = 1", (amount,)),
+        lambda amount: other.execute("SELECT %s::app.positive", (amount,)),
+    ):
+        write(1)
+        with pytest.raises((dsdb.IntegrityError, psycopg.IntegrityError), match="positive violates check"):
+            write(0)
+    with pytest.raises(psycopg.IntegrityError) as caught:
+        other.execute("UPDATE items SET tags = %s", (["a", ""],))
+    assert (caught.value.diag.schema_name, caught.value.diag.datatype_name, caught.value.diag.constraint_name) == (
+        "public",
+        "tag",
+        "tag_check",
+    )
+    first = "SELECT * FROM items ORDER BY id LIMIT 1"
+    assert own.execute(first).fetchall() == other.execute(first, binary=True).fetchall() == [(1, 1, None, "new")]
+
+    own.execute("ALTER DOMAIN tag ADD CONSTRAINT known CHECK (VALUE <> 'new') NOT VALID; COMMENT ON CONSTRAINT known ON DOMAIN tag IS 'c'")
+    shown = (
+        "SELECT contypid::regtype::text, pg_get_constraintdef(oid), obj_description(oid) FROM pg_constraint WHERE contypid > 0 ORDER BY 2"
+    )
+    for copied in copies(own, tmp_path):
+        assert copied.execute(shown).fetchall() == own.execute(shown).fetchall()
+        assert copied.execute("INSERT INTO items (kind) VALUES ('old') RETURNING id > 1000").fetchall() == [(True,)]
+        with pytest.raises(dsdb.IntegrityError, match="known"):
+            copied.execute("INSERT INTO items DEFAULT VALUES")
+
+
+@pytest.mark.parametrize(
+    "write", ["INSERT INTO t VALUES (-1)", "CREATE TABLE u AS SELECT (-1)::amount AS n"], ids=["old_table", "new_table"]
+)
+@pytest.mark.parametrize("is_write_first", [True, False], ids=["1", "0"])
+def test_domain_validation_beside_a_writer(clients: tuple[Connection, psycopg.Connection], write: str, is_write_first: bool) -> None:
+    """A value and the constraint that forbids it are never both committed."""
+    own, other = clients
+    own.execute("CREATE DOMAIN amount int; CREATE TABLE t (n amount)")
+    own.execute(f"BEGIN; {write}")
+    other.execute("BEGIN; ALTER DOMAIN amount ADD CHECK (VALUE > 0)")
+    first, second = (own, other) if is_write_first else (other, own)
+    first.execute("COMMIT")
+    with pytest.raises((dsdb.Error, psycopg.Error)) as caught:
+        second.execute("COMMIT")
+    assert caught.value.sqlstate in ("40001", "23514")

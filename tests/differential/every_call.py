@@ -22,7 +22,7 @@ from tests.differential.edge_values import TEXTS, VALUES
 ROWS = 56
 COPIES = 3
 _FEW = ("0", "1", "2", "3", "-1", "-2", "5", "40")
-SQL_TYPES = {code: str(SqlType(name)) for code, name in TYPE_CODES.items() if code != "oid" and not code.startswith("reg")}
+SQL_TYPES = {code: str(SqlType(name)) for code, name in TYPE_CODES.items() if code in (*VALUES, "bpchar", "name")}
 COLUMN_TYPES = {
     "few": "integer",
     **SQL_TYPES,
@@ -160,8 +160,8 @@ def calls() -> Iterator[Case]:
 
 def _calls_of(overload: Overload) -> Iterator[Case]:
     codes = [*overload.arguments] + ([overload.arguments[-1]] * 2 if overload.variadic else [])
-    has_other_types = any(code in ("anyarray", "oid") or code.startswith("reg") or code.endswith("[]") for code in codes)
-    if has_other_types or overload.name.startswith(("enum_", "jsonb_path_", "ROW")) or overload.name in ("array", "ARRAY"):
+    has_other_types = any(code not in (*SQL_TYPES, "any", "each") for code in codes)
+    if has_other_types or overload.name.startswith(("enum_", "jsonb_path_", "ROW", "DOMAIN_")) or overload.name in ("array", "ARRAY"):
         return  # scripts compare functions of arrays, enums, paths and the catalogue with PostgreSQL
     if codes and {"any", "each"} & set(codes):
         for code in COLUMN_TYPES:

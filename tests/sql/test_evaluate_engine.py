@@ -69,6 +69,7 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "timestamptz": st.integers(-20_000 * DAY_MICROSECONDS, 40_000 * DAY_MICROSECONDS),
     "interval": st.tuples(st.integers(-30, 30), st.integers(-40, 40), st.integers(-(10**11), 10**11)),
     "uuid": st.binary(min_size=16, max_size=16),
+    "macaddr": st.binary(min_size=6, max_size=6).map(lambda data: data.hex(":")),
     "bit": st.text("01", max_size=4),
     "varbit": st.text("01", max_size=4),
     "jsonb": (_DOCUMENTS | st.lists(_SCALARS, max_size=2) | _SCALARS).map(jsonb_text),
@@ -81,7 +82,7 @@ TYPES = {
         ("bool", "BOOL"), ("int2", "SMALLINT"), ("int4", "INT"), ("int8", "BIGINT"), ("float4", "REAL"), ("float8", "DOUBLE"),
         ("numeric", "DECIMAL"), ("text", "TEXT"), ("bytea", "BYTEA"), ("date", "DATE"), ("time", "TIME"), ("timestamp", "TIMESTAMP"),
         ("timestamptz", "TIMESTAMPTZ"), ("interval", "INTERVAL"), ("uuid", "UUID"),
-        ("bit", "BIT"), ("varbit", "VARBIT"), ("bpchar", "CHAR"), ("jsonb", "JSONB"),
+        ("bit", "BIT"), ("varbit", "VARBIT"), ("bpchar", "CHAR"), ("jsonb", "JSONB"), ("macaddr", "MACADDR"),
     )
 }  # fmt: skip
 """One column type for each type code."""

@@ -83,4 +83,4 @@ def _table_of_query(name: str, schema: exp.Expr, query: WholeQuery, binder: Stat
     for each, column in zip(names, query.columns):
         check_storable(each, stored_type(column.type))
     types = [TEXT if column.type.name is TypeName.UNKNOWN else stored_type(column.type) for column in query.columns]
-    return table_for_rows(name, list(zip(names, types)), binder)
+    return table_for_rows(name, [(each, query.domains.get(at, types[at])) for at, each in enumerate(names)], binder)

@@ -246,7 +246,8 @@ class _Reader:
         if sequence is not None:
             column.change(identity=IdentityKind(sequence.sequence_id, is_default=True))
             return
-        if not isinstance(node, exp.Null):
+        # NULL overrides the default of a domain.
+        if not isinstance(node, exp.Null) or column.descriptor.type.domain is not None:
             column.descriptor, column.expression = _replace(column.descriptor, default=""), node
 
     def _identity(self, column: _Column, kind: exp.Expr) -> None:
@@ -255,7 +256,7 @@ class _Reader:
             raise SqlSyntaxError("a generated column must be STORED", position=position_of(kind))
         if column.sequence is not None or column.descriptor.default is not None:
             raise SqlSyntaxError(f'both default and identity specified for column "{column.descriptor.name}" of table "{self._name}"')
-        if not column.descriptor.type.is_integer:
+        if not column.descriptor.type.is_integer or column.descriptor.type.domain is not None:
             raise InvalidParameterError("identity column type must be smallint, integer, or bigint")
         column.change(nullable=False)
         if column.descriptor.identity is None:  # released versions let an earlier DEFAULT nextval(…) win
@@ -400,7 +401,7 @@ def bind_default(
     node: exp.Expr | None, table: TableDescriptor, column: ColumnDescriptor, binder: StatementBinder
 ) -> tuple[str | None, IdentityKind | None]:
     """Return `default` and `identity` of a column that gets another default, or none.  Raises SqlErrors."""
-    if node is None or isinstance(node, exp.Null):
+    if node is None or (isinstance(node, exp.Null) and column.type.domain is None):
         return None, None
     if (sequence := binder.sequence_call(node)) is not None:
         return None, IdentityKind(sequence.sequence_id, is_default=True)

@@ -85,7 +85,7 @@ def is_readable_as(old: SqlType, new: SqlType) -> bool:
         return (old.scale or 0) == (new.scale or 0) and old.precision <= new.precision
     if old.name is new.name and old.name in CLOCK_TYPES:
         return new.scale is None or (old.scale is not None and old.scale <= new.scale)
-    return old == new or new.name in WIDER.get(old.name, ())
+    return old.base == new.base or new.name in WIDER.get(old.name, ())
 
 
 def is_assignable(old: SqlType, new: SqlType) -> bool:

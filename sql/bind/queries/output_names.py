@@ -1,6 +1,7 @@
 """Names output columns without an alias, as Postgres does."""
 
 from sqlglot import exp
+from sqlglot.dialects.postgres import Postgres
 
 from dsdb.sql.bind.bound import call_of, type_of
 from dsdb.sql.bind.scalars.type_names import type_from
@@ -44,8 +45,10 @@ def output_name(node: exp.Expr, type_name: TypeName | None) -> str:
 
 def _type_name(node: exp.Expr, type_name: TypeName | None) -> str | None:
     """Return the name that a cast to a parsed type suggests."""
-    if type_name in (TypeName.RECORD, TypeName.ENUM) and isinstance(kind := node.args.get("kind"), exp.Expr):
-        return kind.name
+    if type_name is not None and isinstance(kind := node.args.get("kind"), exp.Expr):
+        is_alias = kind.name.upper() in Postgres.Tokenizer.KEYWORDS and type_name not in (TypeName.RECORD, TypeName.ENUM)
+        if not is_alias:
+            return kind.name
     return None if type_name is None else _CAST_NAMES.get(type_name)
 
 

@@ -53,10 +53,22 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     is_system: bool = False
     row_name: str | None = None
     """Its name in a whole row of a table or view, which has the present columns whatever an alias or a stored query calls them."""
+    declared: SqlType | None = None
+    """The type that it was made with, if that is a domain or an array of one.  `type` then is the base."""
+
+    def __post_init__(self) -> None:
+        if (base := self.type.base) is not self.type:
+            msgspec.structs.force_setattr(self, "declared", self.type)
+            msgspec.structs.force_setattr(self, "type", base)
+
+    @property
+    def declared_type(self) -> SqlType:
+        """Its type with the domain, unless it has been converted since."""
+        return self.declared if self.declared is not None and self.declared.base == self.type else self.type
 
     def scope_column(self) -> ScopeColumn:
         """Return the column in the form that the scalar binder uses."""
-        return ScopeColumn(engine_name=self.engine_name, type=self.type, nullable=self.nullable, ordinal=self.ordinal)
+        return ScopeColumn(engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable, ordinal=self.ordinal)
 
 
 class Relation(msgspec.Struct, frozen=True, kw_only=True):

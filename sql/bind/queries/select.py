@@ -14,7 +14,7 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, constant, is_constant, nullable_of, type_of
+from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, constant, declared_type, is_constant, nullable_of, type_of
 from dsdb.sql.bind.queries.expansion import Expansions, has_set_calls, with_expansions
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
 from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column, is_same
@@ -165,7 +165,9 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
             if not scope.relations:
                 raise SqlSyntaxError("SELECT * with no tables specified is not valid", position=position_of(raw))
             for found in scope.expand_star(star, position_of(raw)):
-                node = column(found.engine_name, found.type, nullable=found.nullable, ordinal=found.ordinal, position=position_of(raw))
+                node = column(
+                    found.engine_name, found.declared_type, nullable=found.nullable, ordinal=found.ordinal, position=position_of(raw)
+                )
                 items.append(_item(state, None, node, found.name))
             continue
         bound = state.scalar(raw.this if isinstance(raw, exp.Alias) else raw, scope, clause)
@@ -174,7 +176,7 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
 
 
 def _item(state: QueryState, raw: exp.Expr | None, bound: exp.Expr, name: str) -> _Item:
-    output = RelationColumn(name=name, engine_name=state.engine_name(), type=type_of(bound), nullable=nullable_of(bound))
+    output = RelationColumn(name=name, engine_name=state.engine_name(), type=declared_type(bound), nullable=nullable_of(bound))
     return _Item(raw=raw, bound=bound, column=output)
 
 

@@ -14,6 +14,7 @@ from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
 from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import BindContext
+from dsdb.sql.bind.scalars.domains import IS_CHECKED
 from dsdb.sql.bind.scalars.variables import KEEPS_OIDS
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.dependencies import record_columns
@@ -21,6 +22,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.functions import OVERLOADS, Volatility
 from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.rows.result_columns import ResultColumn, with_origin
+from dsdb.sql.types.sql_type import SqlType
 
 
 class Effects(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,6 +38,8 @@ class Effects(msgspec.Struct, frozen=True, kw_only=True):
     """The users' functions that it calls, except inlined ones."""
     has_routines: bool = False
     """Whether it calls a user's function, inlined or not."""
+    has_domains: bool = False
+    """Whether it converts a value to a domain."""
 
     @property
     def is_repeatable(self) -> bool:
@@ -53,6 +57,8 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
     effects: Effects = Effects()
     computed: tuple[exp.Expr, ...] = ()
     """The values that it needs as further parameters (`computed_values`)."""
+    domains: Mapping[int, SqlType] = {}
+    """The types of those columns that have a domain, by position."""
 
     @property
     def locks_result(self) -> bool:
@@ -93,7 +99,9 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
         _with_origin(state, result_column(found.name, outputs[place]), outputs[place]) if is_plain else ResultColumn(found.name, found.type)
         for place, found in enumerate(bound.columns)
     )
+    domains = {at: found.declared_type for at, found in enumerate(bound.columns) if found.declared is not None}
     return WholeQuery(
+        domains=domains,
         tree=bound.tree,
         columns=columns,
         sources=tuple(state.sources),
@@ -119,6 +127,7 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
         calls_with_effect=any(call.has_effect and call.volatility is Volatility.VOLATILE for call in calls),
         routines=tuple(filter(None, map(routine_of, nodes))),
         has_routines=bool(state.context.called),
+        has_domains=any(node._meta and IS_CHECKED in node._meta for node in nodes),
     )
 
 

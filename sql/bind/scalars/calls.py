@@ -9,7 +9,7 @@ from contextlib import nullcontext
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant, constant_of, is_constant, mark, nullable_of, type_of
+from dsdb.sql.bind.bound import call_of, constant, constant_of, declared_type, is_constant, mark, nullable_of, type_of
 from dsdb.sql.bind.routines.calls import Resolved, resolve_function
 from dsdb.sql.bind.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.binder import Binder, refuse_unread, rule
@@ -190,7 +190,13 @@ def _bind_typeof(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> e
     if is_unknown(value) and is_constant(value):
         return constant(str(type_of(value)), TEXT)
     # Keep the argument even though its type is known: an aggregate in it changes the number of rows.
-    return make_call("pg_typeof", [value], position_of(node))
+    found = make_call("pg_typeof", [value], position_of(node))
+    if declared_type(value) == type_of(value):
+        return found
+    name = constant(str(declared_type(value)), TEXT)
+    return mark(
+        exp.Case(ifs=[exp.If(this=make_call("starts_with", [found, constant("", TEXT)], None), true=name)], default=name.copy()), TEXT
+    )
 
 
 def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:

@@ -7,7 +7,7 @@ Invariants:
 - Constants are converted during binding, exactly.  The engine never parses their text.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
@@ -21,6 +21,7 @@ from dsdb.sql.bind.bound import (
     converted,
     datum_type,
     decimal_type,
+    declared_type,
     has_value,
     is_constant,
     is_literal,
@@ -30,6 +31,7 @@ from dsdb.sql.bind.bound import (
     type_of,
 )
 from dsdb.sql.bind.literal_parameters import UnfitLiteralError
+from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.row_conversions import common_row_type, has_json, with_open_fields
 from dsdb.sql.bind.scalars.row_values import items_of_row, make_row
 from dsdb.sql.bind.scalars.session_formats import cast_in_zone, escape, rows_in_formats, session_zone, text_parser
@@ -88,6 +90,29 @@ def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.I
     source = type_of(node)
     if source == target:
         return node
+    if target.has_domain:
+        return to_domain(node, target, lambda value, base: _coerce(value, base, context))
+    return _coerce(node, target, context)
+
+
+def to_domain(node: exp.Expr, target: SqlType, convert: Callable[[exp.Expr, SqlType], exp.Expr]) -> exp.Expr:
+    """Convert a node to a type that has domains, and check their constraints.  convert: converts it to the base type."""
+    if declared_type(node) == target:
+        return node
+    base = target.base
+    try:
+        node = convert(node, base)
+    except (CannotCoerceError, DatatypeMismatchError) as error:
+        if base != target:
+            error.message = error.message.replace(f"to {base}", f"to {target}").replace(f"but {base}", f"but {target}")
+        raise
+    return checked(_cast(node, NUMERIC, False) if base == NUMERIC else node, target)
+
+
+def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
+    source = type_of(node)
+    if source == target:
+        return node
     if source.name is TypeName.UNKNOWN:
         note_type(_position(node), target)
         return _determine_type(node, target)
@@ -106,7 +131,7 @@ def coerce(node: exp.Expr, target: SqlType, context: CastContext = CastContext.I
         raise DatatypeMismatchError(
             f"expression is of type {source}, but {target} is needed", hint=f"write CAST(… AS {target})" if needed else None, position=place
         )
-    return cast(node, target, explicit=context is CastContext.EXPLICIT)
+    return _cast_in_formats(node, target, context is CastContext.EXPLICIT)
 
 
 def _coerce_fields(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
@@ -122,8 +147,8 @@ def _coerce_fields(node: exp.Expr, target: SqlType, context: CastContext) -> exp
     if (error := cannot_cast_row(given, target, can_cast)) is not None:
         raise _with_position(error, node)
     if items is None:
-        return cast(node, target, explicit=context is CastContext.EXPLICIT)
-    return make_row([_as_field(item, type_, context) for item, type_ in zip(items, target.fields.types)], target)
+        return _cast_in_formats(node, target, context is CastContext.EXPLICIT)
+    return make_row([_as_field(item, type_.base, context) for item, type_ in zip(items, target.fields.types)], target)
 
 
 def _as_field(item: exp.Expr, type_: SqlType, context: CastContext) -> exp.Expr:
@@ -134,6 +159,12 @@ def _as_field(item: exp.Expr, type_: SqlType, context: CastContext) -> exp.Expr:
 
 def cast(node: exp.Expr, target: SqlType, *, explicit: bool) -> exp.Expr:
     """Cast a node whose type is known.  The cast must exist.  Constants are converted during binding."""
+    if target.has_domain:
+        return to_domain(node, target, lambda value, base: _cast_in_formats(value, base, explicit))
+    return _cast_in_formats(node, target, explicit)
+
+
+def _cast_in_formats(node: exp.Expr, target: SqlType, explicit: bool) -> exp.Expr:
     source = type_of(node)
     if source != source.shown and (target.element or target).is_text:
         return cast(_object_name(node), target, explicit=explicit)
@@ -347,7 +378,7 @@ def common_type(types: Sequence[SqlType], what: str = "UNION") -> SqlType:
 
     Raises: DatatypeMismatchError.
     """
-    known = [type_ for type_ in types if type_.name is not TypeName.UNKNOWN]
+    known = [type_.base for type_ in types if type_.name is not TypeName.UNKNOWN]
     if not known:
         return TEXT
     result = known[0]
@@ -364,6 +395,7 @@ def _without_largest_length(type_: SqlType) -> SqlType:
 
 
 def _common_pair(left: SqlType, right: SqlType, what: str) -> SqlType:
+    left, right = left.base, right.base
     if TypeName.UNKNOWN in (left.name, right.name):  # fields of rows
         return _without_largest_length(right if left.name is TypeName.UNKNOWN else left)
     if left == right:
@@ -426,6 +458,11 @@ def _is_too_long(value: Datum, type_: SqlType) -> bool:
     return (
         len(value) != type_.length if type_.name is TypeName.BIT else type_.name is TypeName.CHAR and len(value.rstrip(" ")) > type_.length
     )
+
+
+def coerce_unchecked(node: exp.Expr, type_: SqlType) -> exp.Expr:
+    """Convert a node as an assignment does, for a caller that checks the constraints of the type's domains itself."""
+    return _coerce(node, type_.base, CastContext.ASSIGNMENT)
 
 
 def coerce_exactly(node: exp.Expr, type_: SqlType) -> exp.Expr:

@@ -16,12 +16,13 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, constant_of, has_value, type_of
+from dsdb.sql.bind.bound import TESTED, call_of, constant_of, domain_test, has_value, type_of
 from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.inlining import Evaluator, column, constant, parameter, row_maker, strict_one, strict_two
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import cast_function, comparison_key
+from dsdb.sql.functions.domains.checks import TESTED_ITEMS
 from dsdb.storage.datum import Datum
 
 COMPUTE = "compute"
@@ -76,6 +77,8 @@ def _compile(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
 def _compile_call(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
     key = call_of(node)
     assert key is not None
+    if (test := domain_test(node)) is not None:
+        return _compile_tested(node, test, columns)
     overload = OVERLOADS[key]
     arguments = arguments_of(node)
     if (compute := node.meta.get(COMPUTE)) is not None:
@@ -99,6 +102,24 @@ def _compile_call(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
         return None if None in values else function(*values)
 
     return strict
+
+
+def _compile_tested(node: exp.Expr, test: exp.Expr, columns: Mapping[str, int]) -> Evaluator:
+    """Compile the check of a domain's value, or of an array's items."""
+    value, _, *passed = node.expressions
+    row_of = row_maker([_compile(each, columns) for each in (value, *passed)])
+    holds = _compile(test, {f"{TESTED}{at or ''}": at for at in range(1 + len(passed))})
+
+    def of_value(row: Sequence[Any], parameters: Sequence[Any]) -> Any:
+        own = row_of(row, parameters)
+        holds(own, parameters)
+        return own[0]
+
+    def of_items(row: Sequence[Any], parameters: Sequence[Any]) -> bool:
+        items, *others = row_of(row, parameters)
+        return all(holds((item, *others), parameters) for item in items or ())
+
+    return of_items if call_of(node) == TESTED_ITEMS else of_value
 
 
 def _compile_connector(node: exp.Expr, columns: Mapping[str, int]) -> Evaluator:

@@ -5,7 +5,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import constant, constant_of, is_constant, is_literal, mark, nullable_of, type_of
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, unify
+from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, to_domain, unify
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import ZONE_FIELDS, zone_field
@@ -69,7 +69,7 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
         and not isinstance(items.expressions[0], exp.Query)
     ):
         # Each item is cast by itself, as in ARRAY[1.5, '-infinity']::real[], so they need no common type.
-        element, position = target.element, position_of(node)
+        element, position = target.element.base, position_of(node)
         return cast_to(
             array_of_items([binder.bind(item) for item in items.expressions], position, lambda item: cast_to(item, element)), target
         )
@@ -78,6 +78,8 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:
     """Convert a bound node as CAST does."""
+    if target.base != target:
+        return to_domain(operand, target, cast_to)
     source = type_of(operand)
     if is_unknown(operand) and "parameter" in operand.meta and not is_literal(operand):
         return coerce(operand, target, CastContext.EXPLICIT)

@@ -54,6 +54,8 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
     position = position_of(node)
     if node.this is exp.DType.ARRAY and len(node.expressions) == 1:
         element = type_from(node.expressions[0], find_type)
+        if element.is_array and element.domain is not None:
+            raise FeatureNotSupportedError(f"arrays of {element}, which is an array itself, are not supported", position=position)
         # The number of dimensions and items means nothing, as in PostgreSQL.
         return element if element.is_array else array_of(element)
     arguments = [int(argument.name) for argument in node.expressions if isinstance(argument, exp.DataTypeParam) and argument.name.isdigit()]
@@ -80,7 +82,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
             return found
     if (definition := _BY_WORD.get(word := name.split("(")[0]) or _BY_WORD.get(word.strip('"'))) is not None:
         return _with_arguments(definition, arguments, position)
-    if isinstance(qualified, exp.Identifier) and qualified.quoted and (built_in := _built_in(qualified.name, node)) is not None:
+    if isinstance(qualified, exp.Identifier) and (built_in := _built_in(qualified.name, node)) is not None:
         return type_from(built_in)
     if kind is exp.DType.USERDEFINED and name[:1] == "_":
         # PostgreSQL's internal names of array types.
@@ -99,7 +101,7 @@ def _with_arguments(definition: TypeDefinition, arguments: list[int], position: 
 
 
 def _built_in(name: str, node: exp.DataType) -> exp.DataType | None:
-    """Return the built-in type that a quoted name spells, such as "INTEGER", with the arguments of a parsed type; or None."""
+    """Return the built-in type that a name spells, such as "INTEGER" or string, with the arguments of a parsed type; or None."""
     kind = Postgres.Tokenizer.KEYWORDS.get(name.upper())
     if kind is None or kind.name not in exp.DType.__members__:
         return None

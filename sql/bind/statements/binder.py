@@ -5,18 +5,20 @@ Invariants:
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from copy import copy
 from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of
+from dsdb.sql.bind.bound import TESTED, type_of
+from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
 from dsdb.sql.bind.routines.computed_calls import with_computed_calls
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import ParameterTypes, coerce, coerce_condition
+from dsdb.sql.bind.scalars.domains import checking_domains
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, Formats, formats_of, in_formats
@@ -26,6 +28,7 @@ from dsdb.sql.bind.stored.reading import stored_tree, view_query
 from dsdb.sql.bind.writes.assignments import assigned
 from dsdb.sql.bind.writes.statement import bind_writing
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.domains import VALUE
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, Right
@@ -207,14 +210,23 @@ class StatementBinder:
             return self.bind_assignment(node, scope, column, use.value)
         return (self.bind_scalar if use is Use.INDEX_KEY else self.bind_condition)(node, scope, use.value)
 
-    def formats(self) -> AbstractContextManager[None]:
-        """Bind with the session's time zone and format of BYTEA, or with those of `in_zone`."""
-        return in_formats(self._fixed_formats or formats_of(self.session.settings))
+    def bind_domain_check(self, text: str, value: SqlType) -> exp.Expr:
+        """Bind the stored text of a domain's constraint, in which the value is the column TESTED of a type."""
+        return self.bind_condition(stored_tree(text, Use.CHECK, None, self.names), value_scope(value), Use.CHECK.value)
+
+    @contextmanager
+    def formats(self) -> Iterator[None]:
+        """Bind with the session's time zone and format of BYTEA, or with those of `in_zone`, and with the constraints of domains."""
+        with in_formats(self._fixed_formats or formats_of(self.session.settings)), checking_domains(self):
+            yield
+
+    def computed(self, bound: exp.Expr) -> exp.Expr:
+        """Return an expression whose calls of users' functions need not be awaited.  Raises FeatureNotSupportedError."""
+        return with_computed_calls(bound, self.catalog, self.session) if self.context.called else bound
 
     def compile(self, bound: exp.Expr, columns: Mapping[str, int]) -> Compiled:
         """Compile a bound expression.  columns: position in the row by engine name.  Raises FeatureNotSupportedError."""
-        if self.context.called:
-            bound = with_computed_calls(bound, self.catalog, self.session)
+        bound = self.computed(bound)
         if not is_evaluable(bound):
             raise FeatureNotSupportedError("this expression is only supported in queries", position=position_of(bound))
         return compile_scalar(bound, columns)
@@ -239,6 +251,12 @@ class StatementBinder:
             context = self.context.within("this clause")
             context.access = None if self.context.access is None else self.context.access.of_role(view.owner_id)
             return bind_whole_query(view_query(view, self.names), self.catalog, self.database.database_id, context)
+
+
+def value_scope(type_: SqlType) -> Scope:
+    """Return the scope of a domain's constraint, which has only the value."""
+    columns = (RelationColumn(name=VALUE, engine_name=TESTED, type=type_),)
+    return QueryScope((Relation(alias="", columns=columns),), columns)
 
 
 def array_text(names: Sequence[str]) -> str:

@@ -113,6 +113,10 @@ _KEYWORD_VALUES = frozenset({"user", "current_role", "default"})
 """Keywords that the parser takes for columns."""
 
 
+IS_DOMAIN_VALUE = "is the value of a domain"
+"""Mark of a column that is printed as VALUE."""
+
+
 def is_keyword_value(node: exp.Expr) -> bool:
     """Tell whether a column node is a keyword, such as USER."""
     return isinstance(node, exp.Column) and len(node.parts) == 1 and node.name in _KEYWORD_VALUES and not node.this.args.get("quoted")
@@ -283,7 +287,8 @@ class ExpressionPrinter:
             return Printed(_WORDS[type(node)])
         match node:
             case exp.Column():
-                return Printed(node.name.upper() if is_keyword_value(node) else ".".join(map(self.name, node.parts)))
+                is_word = is_keyword_value(node) or node.meta.get(IS_DOMAIN_VALUE)
+                return Printed(node.name.upper() if is_word else ".".join(map(self.name, node.parts)))
             case exp.Literal() if not node.is_string:
                 return Printed(node.name)
             case exp.Literal():

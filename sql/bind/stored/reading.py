@@ -33,7 +33,9 @@ _PLACE = "place"
 """Mark of a table in a parsed text: the place of its reference."""
 
 
-def stored_tree(text: str, use: Use, table: TableDescriptor, names: Names | None, references: Sequence[ViewReference] = ()) -> exp.Expr:
+def stored_tree(
+    text: str, use: Use, table: TableDescriptor | None, names: Names | None, references: Sequence[ViewReference] = ()
+) -> exp.Expr:
     """Return the tree of a text of a table.  names: None if only the types of the columns are known.  Raises UndefinedObjectError."""
     tree = marked_tree(text, use, references)
     resolve_types(tree, stored_types(table, names))

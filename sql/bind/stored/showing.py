@@ -19,7 +19,7 @@ from sqlglot import ErrorLevel, exp
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.routines.arguments import call_in
-from dsdb.sql.bind.stored.expression_printer import Level, Style
+from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, Level, Style
 from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, resolve_types, stored_types, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, query_text
@@ -37,6 +37,7 @@ from dsdb.sql.bind.stored.routine_names import put_routine_names
 from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.bind.stored.written_tables import put_written_names
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.domains import VALUE
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import NEW, OLD, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -69,6 +70,13 @@ class Display(NamedTuple):
         tree = marked_tree(text, Use.DEFAULT, ())
         resolve_types(tree, stored_types(None, self.names))
         return expression_text(self._named(tree, None), self.style)
+
+    def of_domain(self, text: str, base: SqlType, level: Level = Level.OR) -> str:
+        """Show the default or a constraint of a domain over a type."""
+        tree = self._named(stored_tree(text, Use.DEFAULT, None, self.names), None, {(VALUE,): base})
+        for column in tree.find_all(exp.Column):
+            column.meta[IS_DOMAIN_VALUE] = column.name == VALUE
+        return expression_text(tree, self.style, level)
 
     def default(self, column: ColumnDescriptor, table: TableDescriptor) -> str | None:
         """Show the DEFAULT of a column, or the sequence of its identity; None if it has neither."""
@@ -133,14 +141,14 @@ class Display(NamedTuple):
             return f"RETURN {expression_text(trees[0].expressions[0].unalias(), self.style)}"
         return "BEGIN ATOMIC\n" + "".join([f" {query_text(tree, self.style).lstrip()};\n" for tree in trees]) + "END"
 
-    def _named(self, tree: exp.Expr, table: TableDescriptor | None) -> exp.Expr:
-        """Prepare a tree for the printer.  table: the one whose row an expression has; None for a query."""
+    def _named(self, tree: exp.Expr, table: TableDescriptor | None, others: dict[tuple[str, ...], SqlType] | None = None) -> exp.Expr:
+        """Prepare a tree for the printer.  table: the one whose row an expression has, if any; others: the types of other names."""
         root = exp.Paren(this=tree)
         put_routine_names(root, self.names)
         tree = root.this.pop()
         if self.style is not Style.PLAIN:
             root = exp.Paren(this=tree)
-            put_implicit_casts(root, _column_types(tree, table, self.names))
+            put_implicit_casts(root, _column_types(tree, table, self.names) | (others or {}))
             tree = root.this.pop()
             for item in [item for select in tree.find_all(exp.Select) for item in select.expressions]:
                 if not isinstance(item, exp.Column | exp.Alias | exp.Star) and (name := output_name(item, None)) != UNNAMED:

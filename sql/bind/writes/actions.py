@@ -25,6 +25,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
 
@@ -44,8 +45,8 @@ class WriteBinder:
         self.state = state
         self.binder = binder
         self.relation = WrittenRelation(state, table, verb, node.key)
-        self.table = self.relation.table
-        self.target = Target(self.table, state.database, schema=schema_name(state.catalog, self.table))
+        self.table = with_domain_defaults(self.relation.table, binder.catalog)
+        self.target = Target(self.relation.table, state.database, schema=schema_name(state.catalog, self.table))
         self.writer = bind_writer(self.target, binder)
         self.scalars: list[exp.Expr] = []
         self.outputs: list[tuple[RelationColumn, exp.Expr]] = []
@@ -143,7 +144,7 @@ class WriteBinder:
             command=command,
             target=self.target,
             writer=self.writer,
-            rules=RowRules(self.target, self.binder),
+            rules=RowRules(self.target, self.binder, {position for action in actions for position in action.assigned}),
             names=names,
             actions=tuple(actions),
             is_returning=bool(self._node.args.get("returning")),

@@ -10,29 +10,33 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import is_literal, type_of
 from dsdb.sql.bind.queries.scope import RelationColumn
-from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.coerce import coerce_unchecked
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.writes.parts import Step, split_target, with_part
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, GeneratedAlwaysError, SqlSyntaxError
-from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import NUMERIC
 
 
 def assigned(bound: exp.Expr, node: exp.Expr | None, column: ColumnDescriptor) -> exp.Expr:
-    """Cast a bound value to the type of the column that gets it.  node: the value as parsed.  Raises DatatypeMismatchError."""
+    """Cast a bound value to the type of the column that gets it.  `RowRules` checks its domains.
+
+    node: the value as parsed.  Raises DatatypeMismatchError.
+    """
     if is_literal(bound) and node is not None and node.is_number and type_of(bound).name is NUMERIC.name and column.type.is_numeric:
         bound = bound.meta["literal"].without_digits(bound)
     try:
-        return coerce(bound, column.type, CastContext.ASSIGNMENT)
+        return coerce_unchecked(bound, column.type)
     except DatatypeMismatchError:
         raise _mismatch(column, type_of(bound).plain, node) from None
 
 
 def _mismatch(column: ColumnDescriptor | RelationColumn, given: object, node: exp.Expr | None) -> DatatypeMismatchError:
-    message = f'column "{column.name}" is of type {column.type.plain} but expression is of type {given}'
+    message = (
+        f'column "{column.name}" is of type {column.type if column.type.domain else column.type.plain} but expression is of type {given}'
+    )
     return DatatypeMismatchError(message, hint="You will need to rewrite or cast the expression.", position=position_of(node))
 
 

@@ -12,9 +12,10 @@ from typing import Protocol
 
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import TESTED
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.scalars.binder import Scope
-from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
@@ -22,6 +23,7 @@ from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, refuse_system
+from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     CheckViolationError,
@@ -44,11 +46,9 @@ SHOWN_CHARS_MAX = 64
 """Characters of each value of a failing row in errors."""
 
 
-class TableBinder(Protocol):
+class TableBinder(DomainBinder, Protocol):
     """Binds the expressions that tables store, for a statement (implemented by `StatementBinder`)."""
 
-    catalog: Catalog
-    names: Names
     access: Access
 
     @property
@@ -175,9 +175,18 @@ def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: boo
 
 
 class RowRules:
-    """The generated columns, NOT NULL and CHECK constraints of a table, compiled."""
+    """The generated columns, NOT NULL and CHECK constraints of a table, and the constraints of its columns' domains, compiled.
 
-    def __init__(self, target: Target, binder: TableBinder) -> None:
+    assigned: positions of the columns that get new values, whose domains are checked; None for all.
+    """
+
+    def __init__(self, target: Target, binder: TableBinder, assigned: Collection[int] | None = None) -> None:
+        self._domains = tuple(
+            binder.compile(test, {TESTED: position})
+            for position, column in enumerate(target.table.columns)
+            if column.type.has_domain and not column.hidden and (assigned is None or position in assigned or column.generated is not None)
+            if (test := bind_test(column.type, binder)) is not None
+        )
         self._table = target.table
         self._shown = _readable(target.table, binder)
         becoming = {check.not_null for check in target.table.checks}
@@ -192,7 +201,7 @@ class RowRules:
             for check in target.table.checks
             if check.not_null is None
         )
-
+        self.has_conditions = bool(self._checks or self._domains)
         self.generated = tuple(
             (position, bind_generated(column, target, binder))
             for position, column in enumerate(target.table.columns)
@@ -216,7 +225,7 @@ class RowRules:
 
     def check_rows(self, rows: Sequence[Row], parameters: Sequence[Datum]) -> None:
         """Do for many rows what `check` does."""
-        required, has_conditions = self._required, bool(self._checks)
+        required, has_conditions = self._required, self.has_conditions
         for row in rows:
             if has_conditions:
                 self.check(row, parameters)
@@ -233,6 +242,8 @@ class RowRules:
 
     def check(self, row: Sequence[Datum], parameters: Sequence[Datum]) -> None:
         """Check a row.  Raises NotNullViolationError, CheckViolationError."""
+        for test in self._domains:
+            test(row, parameters)
         for position in self._required:
             if row[position] is None:
                 column = self._table.columns[position]
@@ -276,7 +287,8 @@ def bind_generated(column: ColumnDescriptor, target: Target, binder: TableBinder
 
 
 def bind_default(target: Target, column: ColumnDescriptor, binder: TableBinder) -> exp.Expr | None:
-    """Bind a column's DEFAULT; None if it has none."""
+    """Bind a column's DEFAULT, or that of its domain; None if it has none."""
+    column = with_domain_default(column, binder.catalog)
     return None if column.default is None else binder.bind_stored(column.default, Use.DEFAULT, target.table, QueryScope((), ()), column)
 
 

@@ -16,6 +16,7 @@ from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, check_default, check_write, find_written
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import (
     DuplicateColumnError,
@@ -56,7 +57,7 @@ class CopyPlan:
         check_write(binder, self._target, Right.INSERT, positions)
         for position, column in enumerate(table.columns):
             if position not in positions:
-                check_default(binder, column)
+                check_default(binder, with_domain_default(column, binder.catalog))
         types = [given for _, given in stream.columns]
         self._into = CopyTarget(self._target, binder)
         self._whole = WholeRows(self._target, positions, types, binder, binder.sequence, is_exact=True, allows=self._into.allows)

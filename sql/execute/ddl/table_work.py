@@ -32,6 +32,7 @@ from dsdb.sql.table.references import ChangedKeys
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.table.violations import unique_violation
 from dsdb.sql.types.sql_type import BIGINT
+from dsdb.storage.datum import Datum
 from dsdb.storage.keys import Span, key_after
 
 PART_ROWS_MIN, PART_ROWS_MAX = 64, 1_000
@@ -143,15 +144,20 @@ class TableWork:
     async def _validate_check(self, name: str) -> None:
         """Check all rows against one constraint.  Others may be NOT VALID."""
         only = tuple([check for check in self._table.checks if check.name == name])
-        rules = RowRules(Target(msgspec.structs.replace(self._table, version=0, checks=only), self._binder.database.name), self._binder)
+        rules = RowRules(Target(msgspec.structs.replace(self._table, version=0, checks=only), self._binder.database.name), self._binder, ())
+
+        try:
+            await self.check_rows(rules.check)
+        except SqlError as error:
+            raise error_of_old_row(error) from error
+
+    async def check_rows(self, check: Callable[[Row, Sequence[Datum]], object]) -> None:
+        """Call a function with each row of the table, and the statement's values."""
 
         async def validate(txn: Transaction, rows: Sequence[Row]) -> None:
             for part in slices(rows, len(self._table.columns)):
-                try:
-                    for row in part:
-                        rules.check(row, self._parts.values)
-                except SqlError as error:
-                    raise error_of_old_row(error) from error
+                for row in part:
+                    check(row, self._parts.values)
                 await pause(part)
 
         await self._each_part(validate)

@@ -230,7 +230,7 @@ class _Action:
         self._binder = binder
         target = Target(reference.child, binder.database.name)
         self._writer = bind_writer(target, binder)
-        self._rules = RowRules(target, binder)
+        self._rules = RowRules(target, binder, reference.child_positions)
         pairs = zip(reference.child_positions, reference.parent_positions)
         self._casts = {ours: assignment(reference.parent.columns[theirs].type, reference.child.columns[ours]) for ours, theirs in pairs}
         self._defaults: dict[int, Compiled | None] = {}

@@ -7,7 +7,7 @@ Invariants:
 - COPY changes no value (`exact_casts`).  INSERT … SELECT rounds as PostgreSQL does.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, NoReturn
 
 import pyarrow as pa
@@ -18,6 +18,7 @@ from dsdb.sql.bind.scalars.session_formats import assignment_function, text_pars
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_default, bind_generated
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
 from dsdb.sql.errors import DatatypeMismatchError, InsufficientPrivilegeError, InvalidDataError, NotNullViolationError, SqlError, concerning
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.operators.steps import Step, projecting
@@ -93,7 +94,7 @@ class ColumnConverter:
 
     def _in_bulk(self, array: pa.Array) -> pa.Array | None:
         """Convert the array at once; None if its values must be converted one by one."""
-        given, wanted = self._given, self._column.type
+        given, wanted = self._given, self._column.type.base
         is_text = (given.is_text and given.name is not TypeName.CHAR) or given.name is TypeName.UNKNOWN
         try:
             if is_text and wanted.name in (TypeName.TEXT, TypeName.VARCHAR):
@@ -157,14 +158,15 @@ class WholeRows:
         *,
         is_exact: bool = False,
         allows: Callable[[Sequence[Row], Execution], Awaitable[list[bool]]] | None = None,
+        assigned: Collection[int] | None = None,
     ) -> None:
         """positions, given: position in the table, and type, of each column of the batches; is_exact: refuse to round.
 
-        allows: tests rows against the policies for INSERT.  Raises SqlErrors.
+        allows: tests rows against the policies for INSERT; assigned: as in `RowRules`.  Raises SqlErrors.
         """
         self._target = target
         self._positions = positions
-        columns = target.table.columns
+        columns = with_domain_defaults(target.table, binder.catalog).columns
         self._converters = [ColumnConverter(type_, columns[at], is_exact=is_exact) for at, type_ in zip(positions, given)]
         absent = [(at, column) for at, column in enumerate(columns) if at not in positions]
         defaults = [(at, bind_default(target, column, binder)) for at, column in absent if column.identity is None]
@@ -178,7 +180,8 @@ class WholeRows:
             if column.identity is not None
         ]
         self._allows = allows
-        self._rules = RowRules(target, binder) if target.table.checks or allows is not None else None
+        rules = RowRules(target, binder, assigned)
+        self._rules = rules if rules.has_conditions or allows is not None else None
         self._required = [at for at, column in enumerate(columns) if not column.nullable]
         self._layouts = [layout_column(0, column.type) for column in columns]
         self._schema = pa.schema([pa.field(f"c{at}", row_arrow.arrow_type(layout)) for at, layout in enumerate(self._layouts)])

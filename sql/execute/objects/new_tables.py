@@ -106,7 +106,7 @@ async def fill_table(table_id: int, found: pa.Table, query: QueryPlan, binder: S
     binder = binder.for_catalog(execution.catalog)
     target = Target(table, execution.session.database)
     types = [stored_type(column.type) for column in query.columns]
-    whole = WholeRows(target, target.visible_positions(), types, binder, binder.sequence)
+    whole = WholeRows(target, target.visible_positions(), types, binder, binder.sequence, assigned=())
     await write_new(found, whole, bind_writer(target, binder), execution)
     execution.note_changed(table, found.num_rows)
     count: int = found.num_rows

@@ -7,6 +7,7 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.execute.objects.common_plans import plan_alter, plan_comment, plan_drop
 from dsdb.sql.execute.objects.composites.statements import CompositePlan
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
+from dsdb.sql.execute.objects.domains import DomainPlan
 from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type
 from dsdb.sql.execute.objects.extensions import plan_extension
 from dsdb.sql.execute.objects.routines.create import CreateRoutinePlan, plan_alter_routine
@@ -30,6 +31,7 @@ from dsdb.sql.parse.object_statements import (
 from dsdb.sql.parse.objects.common_statements import AlterObject, CommentOnObject, DropObjects
 from dsdb.sql.parse.objects.composite_statements import CompositeStatement
 from dsdb.sql.parse.objects.definition import Definition
+from dsdb.sql.parse.objects.domain_statements import DomainStatement
 from dsdb.sql.parse.objects.extension_statements import ExtensionStatement
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
 from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
@@ -39,6 +41,7 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     AlterObject: plan_alter,
     CommentOnObject: plan_comment,
     CompositeStatement: CompositePlan,
+    DomainStatement: DomainPlan,
     CreateRoutineStatement: CreateRoutinePlan,
     ExtensionStatement: plan_extension,
     CreateTriggerStatement: plan_create_trigger,

@@ -227,7 +227,7 @@ def _quantified(comparison: exp.Expr, *, decisive: bool) -> Callable[[Sequence[R
     key = comparison_key(type_of(comparison.this)) or comparison_key(type_of(comparison.expression)) or (lambda value: value)
     is_hashed = isinstance(comparison, exp.EQ if decisive else exp.NEQ)
 
-    def test_of(rows: Sequence[Row]) -> Callable[[Any], bool | None]:
+    def bind_test(rows: Sequence[Row]) -> Callable[[Any], bool | None]:
         items = [row[0] for row in rows if row[0] is not None]
         otherwise = None if len(items) < len(rows) else not decisive
         known = set(map(key, items)) if is_hashed else ()
@@ -240,4 +240,4 @@ def _quantified(comparison: exp.Expr, *, decisive: bool) -> Callable[[Sequence[R
 
         return test
 
-    return test_of
+    return bind_test

@@ -54,7 +54,7 @@ def _names() -> Iterator[tuple[int, str]]:
         yield entry.receiver, f"{entry.name}{between}recv"
         yield entry.sender, f"{entry.name}{between}send"
     yield from ((ARRAY_RECEIVER, "array_recv"), (ARRAY_SENDER, "array_send"))
-    yield from ((ARRAY_READER, "array_in"), (ARRAY_WRITER, "array_out"), (2_597, "domain_in"), (3_834, "range_in"))
+    yield from ((ARRAY_READER, "array_in"), (ARRAY_WRITER, "array_out"), (2_597, "domain_in"), (2_598, "domain_recv"), (3_834, "range_in"))
     yield from zip(ENUM_FUNCTIONS, ("enum_in", "enum_out", "enum_recv", "enum_send"))
 
 

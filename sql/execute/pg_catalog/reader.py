@@ -17,6 +17,7 @@ from dsdb.sql.execute.pg_catalog.access_lists import default_list, listed_rights
 from dsdb.sql.execute.pg_catalog.activity_rows import open_transactions
 from dsdb.sql.execute.pg_catalog.comment_rows import column_comment, object_comment, shared_comment
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
+from dsdb.sql.execute.pg_catalog.domain_rows import domain_check_definition
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, FunctionEntry
 from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
@@ -71,7 +72,9 @@ def _constraint(shown: Shown, oid: int, is_pretty: bool = False) -> str | None:
     if found is not None:
         return definitions.row_constraint(shown, *found, is_pretty)
     index = shown.index(oid)
-    return constraint_definition(shown, oid) if index is None or not index.is_constraint else definitions.key_constraint(shown, index)
+    if index is None or not index.is_constraint:
+        return constraint_definition(shown, oid) or domain_check_definition(shown, oid, is_pretty=is_pretty)
+    return definitions.key_constraint(shown, index)
 
 
 def _view(shown: Shown, view: int | str, pretty: bool | int = False) -> str | None:

@@ -33,6 +33,7 @@ from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.pg_catalog.access_lists import shown_list
 from dsdb.sql.execute.pg_catalog.composite_rows import composite_class, composites
+from dsdb.sql.execute.pg_catalog.domain_rows import domain_constraint_rows
 from dsdb.sql.execute.pg_catalog.shown import Index, Shown, Wanted, attribute_numbers, relation_oid
 from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
 from dsdb.sql.types.sql_type import SqlType
@@ -247,6 +248,8 @@ def _index(found: Index, display: Display) -> Fields:
 def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
     """Yield pg_constraint."""
     kinds = wanted.get("contype", _CONSTRAINT_KINDS)
+    if "c" in kinds and 0 in wanted.get("conrelid", (0,)):
+        yield from domain_constraint_rows(shown)
     for table in _constrained(shown, wanted):
         common: Fields = {
             "connamespace": shown.schema_oid(table),

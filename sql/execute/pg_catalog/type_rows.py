@@ -7,6 +7,7 @@ from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, OPERATOR_CLAS
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
+from dsdb.sql.execute.pg_catalog.domain_rows import domain_fields, domains
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions.casts import CastContext, cast_context
@@ -34,6 +35,7 @@ def type_rows(shown: Shown, wanted: Wanted) -> Rows:
         own: Fields = {"oid": array, "typname": f"_{labels.name}", "typelem": oid}
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
     yield from _row_types(shown, wanted)
+    yield from _domain_types(shown)
     for entry in TYPE_ENTRIES:
         yield _type(entry) | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
         if entry.array:
@@ -56,6 +58,19 @@ def _row_types(shown: Shown, wanted: Wanted) -> Rows:
         place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
         yield row | place | {"oid": oid, "typname": held.name, "typarray": array, "typrelid": object_oid(type_.row_type_id)}
         yield rows | place | {"oid": array, "typname": f"_{held.name}", "typelem": oid}
+
+
+def _domain_types(shown: Shown) -> Rows:
+    """Yield the domains, with their arrays."""
+    for domain in domains(shown):
+        type_, base = domain.defined_type, domain.defined_type.base
+        oid, array = type_oid(type_), type_oid(array_of(type_))
+        place: Fields = {"typnamespace": schema_oid(domain.schema_id), "typowner": role_oid(domain.owner_id)}
+        category = "A" if base.is_array else "E" if base.labels is not None else "C" if base.is_row else entry_of(base).category
+        own: Fields = {"oid": oid, "typname": domain.name, "typarray": array, "typcategory": category}
+        yield _type(entry_of(base)) | place | own | domain_fields(shown, domain)
+        own = {"oid": array, "typname": f"_{domain.name}", "typelem": oid, "typtype": "b", "typcategory": "A"}
+        yield _type(array_entry(entry_of(base))) | place | own
 
 
 def _type(entry: TypeEntry) -> Fields:

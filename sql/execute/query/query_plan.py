@@ -70,7 +70,7 @@ class QueryPlan:
         self.has_effects = not query.effects.is_repeatable
         self.is_locking = query.effects.locks
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
-        self.is_reading |= query.effects.has_routines or EXPORT_SNAPSHOT in calls
+        self.is_reading |= query.effects.has_routines or query.effects.has_domains or EXPORT_SNAPSHOT in calls
         self._trees: dict[tuple[str, bool, bool], CompiledTree] = {}
         """By the setting `executor`, and by whether they use indexes and read the past."""
 

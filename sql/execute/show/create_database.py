@@ -186,6 +186,7 @@ class _Writer:
                 needs = [each, self._order.graph.by_id[parent_id]] if parent_id else [each]
                 yield _made("constraint", each, text, needs)
                 checks += [_made("validation", each, validation, needs)] if validation is not None else []
+        yield from (_made("constraint", each, text, [each]) for each in self._objects for text in each.later_statements())
         yield from self._comments()
         for each, table, _ in forms:
             yield from (_made("policy", each, text, [each], roles) for text, roles in policy_texts(table, catalog))

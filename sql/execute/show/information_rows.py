@@ -8,6 +8,7 @@ Invariants:
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
+from dsdb.sql.bind.definitions.domains import check_text
 from dsdb.sql.bind.definitions.trigger_text import action_text
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.statements.session import current_database, names_of
@@ -15,6 +16,7 @@ from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.bind.writes.simple_views import writable_columns
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.triggers import TRUNCATE, replaces_writes
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -34,6 +36,7 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.rights import EVERY_RIGHT, role_ids
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
+from dsdb.sql.catalog.stored.domain_defaults import domains_of
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.sequences.show_sequences import owner_of, type_of_sequence
 from dsdb.sql.execute.services import Execution
@@ -150,12 +153,15 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
             continue
         writable = writable_columns(table, shown.catalog)
         for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
-            shown_type, place, short = _type_names(shown, column.type)
+            domain = next(iter(domains_of(column.type, shown.catalog)), None)
+            shown_type, place, short = _type_names(shown, column.type if domain is None else domain.base)
+            is_nullable = column.nullable and (domain is None or not domain.is_required)
             generated = None if column.generated is None else shown.display.expression(column.generated, table)
             yield (
-                *(*shown.place(table), column.name, position, _default(column, table, shown), _yes(column.nullable)),
+                *(*shown.place(table), column.name, position, _default(column, table, shown), _yes(is_nullable)),
                 *(shown_type, *_sizes(column.type)),
-                *(None,) * 9,  # character sets, collations and domains
+                *(None,) * 6,  # character sets and collations
+                *((None,) * 3 if domain is None else _domain_place(shown, domain)),
                 *(shown.name, place, short, None, None, None, None, str(position), "NO"),
                 *_identity(column, shown.catalog),
                 *("NEVER" if generated is None else "ALWAYS", generated, _yes(writable is not None and writable[position - 1])),
@@ -169,13 +175,37 @@ def _type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
         return "ARRAY" if type_.is_array else str(type_.plain), PG_CATALOG, short_name(type_)
     schema = shown.catalog.schema_by_id(named.schema_id)
     place = PUBLIC_SCHEMA if schema is None else schema.name
-    return ("ARRAY", place, f"_{named.name}") if type_.is_array else ("USER-DEFINED", place, named.name)
+    return ("ARRAY", place, f"_{named.name}") if type_.is_array and type_.domain is None else ("USER-DEFINED", place, named.name)
+
+
+def _domain_place(shown: ShownDatabase, domain: DomainDescriptor, name: str | None = None) -> tuple[str, str, str]:
+    """Return the catalogue, schema and name of a domain, or of one of its constraints."""
+    schema = shown.catalog.schema_by_id(domain.schema_id)
+    return shown.name, PUBLIC_SCHEMA if schema is None else schema.name, name or domain.name
+
+
+def _listed_domains(shown: ShownDatabase) -> list[DomainDescriptor]:
+    return [each for each in shown.catalog.members(shown.database_id) if isinstance(each, DomainDescriptor)]
+
+
+def _domains(shown: ShownDatabase) -> Iterator[Row]:
+    for domain in _listed_domains(shown):
+        (shown_type, place, short), sizes = _type_names(shown, domain.base), _sizes(domain.base)
+        default = None if domain.default is None else shown.display.of_domain(domain.default, domain.base)
+        described = (shown_type, *sizes[:2], *(None,) * 6, *sizes[2:], default)
+        yield (*_domain_place(shown, domain), *described, shown.name, place, short, None, None, None, None, "1")
+
+
+def _domain_constraints(shown: ShownDatabase) -> Iterator[Row]:
+    for domain in _listed_domains(shown):
+        for check in domain.checks:
+            yield (*_domain_place(shown, domain, check.name), *_domain_place(shown, domain), "NO", "NO")
 
 
 def _element_types(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
-            if column.type.element is not None and not table.is_materialized:
+            if column.type.element is not None and column.type.domain is None and not table.is_materialized:
                 shown_type, place, short = _type_names(shown, column.type.element)
                 own = (*shown.place(table), "TABLE", str(position), shown_type)
                 yield (*own, *(None,) * 15, shown.name, place, short, None, None, None, None, f"a{position}")
@@ -306,6 +336,9 @@ def _constraint_table_usage(shown: ShownDatabase) -> Iterator[Row]:
 
 
 def _check_constraints(shown: ShownDatabase) -> Iterator[Row]:
+    for domain in _listed_domains(shown):
+        for each in domain.checks:
+            yield (*_domain_place(shown, domain, each.name), check_text(domain, each, shown.display).removeprefix("CHECK "))
     for table in shown.tables:
         for check in _checks(table):
             clause = shown.display.expression(check.expression, table)
@@ -394,6 +427,8 @@ _TABLES: dict[str, Callable[[ShownDatabase], Iterator[Row]]] = {
     "columns": _columns,
     "constraint_column_usage": _constraint_column_usage,
     "constraint_table_usage": _constraint_table_usage,
+    "domain_constraints": _domain_constraints,
+    "domains": _domains,
     "element_types": _element_types,
     "enabled_roles": _enabled_roles,
     "information_schema_catalog_name": lambda shown: iter([(shown.name,)]),

@@ -13,6 +13,7 @@ from dsdb.sql.bind.definitions.sequences import column_sequence, retyped
 from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.definitions.type_changes import WIDER, bind_conversion, is_assignable, is_cast_of_column, is_readable_as
 from dsdb.sql.bind.definitions.used_columns import columns_in
+from dsdb.sql.bind.scalars.domains import bind_test
 from dsdb.sql.bind.stored.reading import policy_condition
 from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -59,6 +60,8 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     else:
         alteration.replace_column(column, type=new_type, initial=_converted(column, new_type))
     alteration.replace_column(alteration.column(column.name), storage="", compression="")
+    if (using is not None or new_type != column.type) and bind_test(new_type, binder) is not None:
+        alteration.is_rewritten = True
     _retype_sequence(column, new_type, alteration)
     _retype_index_expressions(column, new_type, alteration)
     check_classes(alteration.table)

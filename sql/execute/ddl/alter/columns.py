@@ -9,20 +9,24 @@ Invariants:
 
 import msgspec
 
+from dsdb.sql.bind.bound import TESTED
 from dsdb.sql.bind.definitions.constraints import Constraint, add_constraint, primary_key_name, repeats_key
 from dsdb.sql.bind.definitions.expressions import is_volatile
 from dsdb.sql.bind.definitions.sequences import column_sequence
 from dsdb.sql.bind.definitions.tables import TableDefinition, bind_default, read_addition
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, uses_column
 from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.scalars.domains import bind_test
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
 from dsdb.sql.catalog.sequence_owners import owning_column
+from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import (
     DependentObjectsError,
     DuplicateColumnError,
     InvalidTableDefinitionError,
+    SqlError,
     SqlSyntaxError,
 )
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
@@ -83,17 +87,22 @@ def _not_validated(new: TableDescriptor, old: TableDescriptor) -> TableDescripto
 
 
 def _with_initial(column: ColumnDescriptor, alteration: Alteration) -> ColumnDescriptor:
-    """Return a new column with its value for older rows."""
-    if column.identity is not None or column.generated is not None:
-        return _replace(column, is_filling=True)
-    if column.default is None:
-        return column
+    """Return a new column with its value for older rows.  The table is rewritten if that may violate a domain, which checks each row."""
     binder = alteration.binder
-    bound = binder.bind_stored(column.default, Use.DEFAULT, alteration.table, QueryScope((), ()), column)
-    compute = binder.compile(bound, {})
-    if is_volatile(bound):
+    filled, test = with_domain_default(column, binder.catalog), bind_test(column.type, binder)
+    bound = (
+        None if filled.default is None else binder.bind_stored(filled.default, Use.DEFAULT, alteration.table, QueryScope((), ()), column)
+    )
+    compute = None if bound is None else binder.compile(bound, {})
+    if filled.identity is not None or column.generated is not None or (bound is not None and is_volatile(bound)):
+        alteration.is_rewritten |= test is not None or filled != column
         return _replace(column, is_filling=True)
-    value = compute((), alteration.execution.parameters)
+    value = None if compute is None else compute((), alteration.execution.parameters)
+    try:
+        if test is not None:
+            binder.compile(test, {TESTED: 0})((value,), alteration.execution.parameters)
+    except SqlError:
+        alteration.is_rewritten = True
     return column if value is None else _replace(column, initial=encode_datum(layout_column(column.column_id, column.type), value))
 
 

@@ -73,7 +73,9 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     assert table is not None, "replaced above"
     binder = binder.for_catalog(execution.catalog).as_root()
     target = Target(_for_old_rows(table, alteration), binder.database.name)
-    whole = WholeRows(target, [new.columns.index(column) for column in copied], types, binder, binder.sequence)
+    kept = {(column.column_id, column.type) for column in old.columns if column.column_id not in values}
+    assigned = [at for at, column in enumerate(new.columns) if (column.column_id, column.type) not in kept]
+    whole = WholeRows(target, [new.columns.index(column) for column in copied], types, binder, binder.sequence, assigned=assigned)
     try:
         await write_new(found, whole, bind_writer(target, binder), execution)
     except SqlError as error:
@@ -104,7 +106,7 @@ def error_of_old_row(error: SqlError) -> SqlError:
     match error:
         case NotNullViolationError() if error.column is not None:
             message, detail = f'column "{error.column}" of relation "{error.table}" contains null values', None
-        case CheckViolationError() if error.constraint is not None:
+        case CheckViolationError() if error.constraint is not None and error.datatype is None:
             message, detail = f'check constraint "{error.constraint}" of relation "{error.table}" is violated by some row', None
         case UniqueViolationError() if error.constraint is not None:
             message = f'could not create unique index "{error.constraint}"'

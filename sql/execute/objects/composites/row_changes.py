@@ -16,11 +16,12 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import contains_type, with_each_type
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
-from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, InvalidTableDefinitionError, SqlError
+from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, InvalidTableDefinitionError, SqlError, UndefinedColumnError
 from dsdb.sql.types.sql_type import SqlType
 
 
@@ -62,6 +63,9 @@ def follow_row_change(old: SqlType, new: SqlType, noun: str, editor: CatalogEdit
             replace_idle(editor, table, with_each_type(table, binder.catalog.present_type))
             editor.excused.add(("table", table.table_id))
     binder = binder.for_catalog(editor.catalog.changed(editor.changes))
+    for domain in binder.catalog.members(binder.database.database_id):
+        if isinstance(domain, DomainDescriptor):
+            _check_domain(domain, what, binder)
     for table in _possible_users(type_id, binder):
         try:
             for stored in texts_of(table):
@@ -69,6 +73,15 @@ def follow_row_change(old: SqlType, new: SqlType, noun: str, editor: CatalogEdit
         except SqlError as error:
             hint = "Drop the view, default, constraint or index first, and create it again afterwards."
             raise DependentObjectsError(f'{what} because "{table.name}" depends on it', detail=error.message, hint=hint) from None
+
+
+def _check_domain(domain: DomainDescriptor, what: str, binder: StatementBinder) -> None:
+    """Check that the constraints of a domain still bind.  Raises DependentObjectsError for a missing field, and other SqlErrors."""
+    for check in domain.checks:
+        try:
+            binder.bind_domain_check(check.expression, domain.base)
+        except UndefinedColumnError as error:
+            raise DependentObjectsError(f'{what} because constraint "{check.name}" depends on it', detail=error.message) from None
 
 
 def _tables(database_id: int, catalog: Catalog) -> list[TableDescriptor]:

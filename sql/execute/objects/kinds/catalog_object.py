@@ -138,6 +138,10 @@ class CatalogObject:
         """Return the statement that creates it; None if that of another object does."""
         return None
 
+    def later_statements(self) -> Iterator[str]:
+        """Yield the statements that complete it after all rows have been loaded."""
+        yield from ()
+
     def comment_statements(self) -> Iterator[str]:
         """Yield the statements that give it its comments."""
         if self.comment is not None:

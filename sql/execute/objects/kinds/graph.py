@@ -15,6 +15,7 @@ from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.execute.objects.kinds.catalog_object import NORMAL, CatalogObject, Place, check_schema_right
 from dsdb.sql.execute.objects.kinds.composites import Attribute, Composite
 from dsdb.sql.execute.objects.kinds.containers import Database, PublicSchema, Schema
+from dsdb.sql.execute.objects.kinds.domains import Domain, DomainConstraint
 from dsdb.sql.execute.objects.kinds.members import Routine
 from dsdb.sql.execute.objects.kinds.relations import Sequence, Table, relation_object
 from dsdb.sql.execute.objects.kinds.table_parts import Check, Column, Default, ForeignKey, Index, ViewQuery
@@ -27,6 +28,8 @@ KINDS: tuple[type[CatalogObject], ...] = (
     Schema,
     Enum,
     Composite,
+    Domain,
+    DomainConstraint,
     Routine,
     Table,
     Sequence,

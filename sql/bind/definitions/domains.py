@@ -1,0 +1,136 @@
+"""Applies the clauses of CREATE DOMAIN and ALTER DOMAIN to a descriptor, and prints a descriptor as these statements."""
+
+from collections.abc import Callable
+from typing import assert_never
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.bind.definitions.default_names import default_name
+from dsdb.sql.bind.definitions.expressions import text_to_store
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.statements.binder import StatementBinder, value_scope
+from dsdb.sql.bind.stored.expression_printer import Level
+from dsdb.sql.bind.stored.showing import Display
+from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.catalog.kinds.named_types import named_type
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.domain_defaults import domains_of, next_value_text
+from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, SqlError, SqlSyntaxError, UndefinedObjectError
+from dsdb.sql.names import quoted_name
+from dsdb.sql.parse.objects.domain_statements import AddCheck, ChangeCheck, DomainAction, SetDefault, SetRequired
+from dsdb.sql.parse.objects.type_syntax import TypeText
+from dsdb.sql.parse.parser import parse_statements, parse_type
+from dsdb.sql.types.sql_type import SqlType
+
+_replace = msgspec.structs.replace
+
+
+def new_domain(name: str, schema_id: int, written: TypeText, binder: StatementBinder) -> DomainDescriptor:
+    """Return a domain without an id and constraints.  It has the present default of its base.  Raises SqlErrors."""
+    try:
+        base = binder.type_named(parse_type(written.text))
+    except SqlError as error:
+        error.position = None  # it is one in another text
+        raise
+    if base.is_pseudo:
+        raise DatatypeMismatchError(f'"{base}" is not a valid base type for a domain')
+    default = next((below.default for below in domains_of(base, binder.catalog)), None)
+    return DomainDescriptor(type_id=0, database_id=binder.database.database_id, name=name, schema_id=schema_id, base=base, default=default)
+
+
+def changed_domain(domain: DomainDescriptor, action: DomainAction, binder: StatementBinder) -> DomainDescriptor:
+    """Return a domain after an action.  Raises SqlErrors."""
+    match action:
+        case SetDefault():
+            return _replace(domain, default=None if action.expression is None else _default(action.expression, domain, binder))
+        case SetRequired():
+            return _replace(domain, is_required=action.is_required)
+        case AddCheck():
+            name = action.name or default_name(domain.name, (), "check", lambda each: domain.check(each) is not None)
+            if domain.check(name) is not None:
+                raise DuplicateObjectError(f'constraint "{name}" for domain "{domain.name}" already exists')
+            text = _stored(action.expression, lambda tree: _checked_text(tree, domain.base, binder))
+            checks = [*domain.checks, DomainCheck(name=name, expression=text, is_valid=action.is_valid)]
+        case ChangeCheck():
+            checks = _changed_checks(domain, action)
+        case _:
+            assert_never(action)
+    return _replace(domain, checks=tuple(sorted(checks, key=lambda check: check.name)))
+
+
+def _changed_checks(domain: DomainDescriptor, action: ChangeCheck) -> list[DomainCheck]:
+    old, fields = domain.check(action.name), action.fields
+    if old is None:
+        is_lookup = fields is not None and "is_valid" not in fields
+        place = f"for domain {quoted_name(domain.name)}" if is_lookup else f'of domain "{domain.name}"'
+        raise UndefinedObjectError(f'constraint "{action.name}" {place} does not exist')
+    if fields is not None and "name" in fields and domain.check(str(fields["name"])) is not None:
+        raise DuplicateObjectError(f'constraint "{fields["name"]}" for domain {quoted_name(domain.name)} already exists')
+    return [check for check in domain.checks if check is not old] + ([] if fields is None else [_replace(old, **fields)])
+
+
+def _checked_text(tree: exp.Expr, base: SqlType, binder: StatementBinder) -> str:
+    def bind(copy: exp.Expr) -> None:
+        binder.bind_for(copy, Use.CHECK, value_scope(base))
+
+    return text_to_store(tree, bind, binder)
+
+
+def _default(text: str, domain: DomainDescriptor, binder: StatementBinder) -> str | None:
+    column = ColumnDescriptor(column_id=0, name=domain.name, type=domain.base)
+
+    def bind(copy: exp.Expr) -> None:
+        binder.compile(binder.bind_for(copy, Use.DEFAULT, QueryScope((), ()), column), {})
+
+    def store(tree: exp.Expr) -> str:
+        if (sequence := binder.sequence_call(tree)) is None:
+            return text_to_store(tree, bind, binder)
+        bind(exp.Cast(this=exp.Null(), to=parse_type("bigint")))
+        return next_value_text(sequence.sequence_id)
+
+    return None if text.upper() == "NULL" else _stored(text, store)
+
+
+def _stored(text: str, store: Callable[[exp.Expr], str]) -> str:
+    """Parse an expression of a statement, and return its stored text."""
+    try:
+        query = parse_statements(f"SELECT ({text})")[0].tree
+        if not isinstance(query, exp.Select) or len(query.expressions) != 1 or isinstance(query.expressions[0], exp.Tuple):
+            raise SqlSyntaxError('syntax error at or near ","')
+        node = query.expressions[0]
+        return store(node.this if isinstance(node, exp.Paren) else node)
+    except SqlError as error:
+        error.position = None  # it is one in another text
+        raise
+
+
+def qualified_type(type_: SqlType, names: Names) -> str:
+    """Return the name of a type, with a schema unless `names` finds it without."""
+    if named_type(type_) is None:
+        return str(type_)
+    return ".".join(map(quoted_name, names.type_parts(type_))) + "[]" * (type_.is_array and type_.domain is None)
+
+
+def check_text(domain: DomainDescriptor, check: DomainCheck, display: Display) -> str:
+    """Return the definition of a constraint."""
+    return f"CHECK ({display.of_domain(check.expression, domain.base)}){'' if check.is_valid else ' NOT VALID'}"
+
+
+def create_domain_text(domain: DomainDescriptor, names: Names) -> str:
+    """Return CREATE DOMAIN, without the constraints that are NOT VALID."""
+    display = Display(names)
+    clauses = [f"CREATE DOMAIN {qualified_type(domain.defined_type, names)} AS {qualified_type(domain.base, names)}"]
+    if domain.default is not None or any(below.default is not None for below in domains_of(domain.base, names.catalog)[:1]):
+        clauses.append(f"DEFAULT {'NULL' if domain.default is None else display.of_domain(domain.default, domain.base, Level.SUM)}")
+    clauses += ["NOT NULL"] * domain.is_required
+    clauses += [f"CONSTRAINT {quoted_name(check.name)} {check_text(domain, check, display)}" for check in domain.checks if check.is_valid]
+    return " ".join(clauses)
+
+
+def unchecked_constraint_texts(domain: DomainDescriptor, names: Names) -> list[str]:
+    """Return the statements that add the constraints which are NOT VALID.  They must follow the rows, which may violate them."""
+    start, display = f"ALTER DOMAIN {qualified_type(domain.defined_type, names)} ADD CONSTRAINT", Display(names)
+    return [f"{start} {quoted_name(check.name)} {check_text(domain, check, display)}" for check in domain.checks if not check.is_valid]

@@ -1,0 +1,143 @@
+"""Binds the constraints of domains, as a test of one value.
+
+    x::positive     ─▶    DOMAIN_VALUE(x)    with the test    DOMAIN_RULE(tested > 0, …) AND …
+
+The test is in the node's meta, where planners do not see it, so `x` is computed once.  Only a test that must be awaited, because it calls
+a routine, is written into the tree, with a copy of `x` for each use of the value.
+
+Invariants:
+- A test is true or raises an error.  NOT NULL comes first, then the constraints of the base domain, then the domain's own by name.
+- Expressions that are bound outside `checking_domains` have no tests.  They are only shown, or give the text of a literal.
+
+Not here: the values that a write stores, which `writes.target_table.RowRules` tests for each row.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Protocol
+
+from sqlglot import exp
+
+from dsdb.sql.bind.bound import TESTED, call, call_of, column, conjunction, constant, mark, nullable_of, type_of
+from dsdb.sql.bind.rewriting import is_volatile
+from dsdb.sql.bind.scalars.row_values import field_of
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.stored.domain_defaults import domains_of
+from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.domains.checks import RULE, TESTED_ITEMS, TESTED_VALUE
+from dsdb.sql.names import quoted_name
+from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType
+
+IS_CHECKED = "is checked"
+"""Mark of a conversion to a domain.  Its plan depends on the catalogue, even if the domain has no constraint yet."""
+
+
+class DomainBinder(Protocol):
+    """Binds the constraints of domains for a statement (implemented by `StatementBinder`)."""
+
+    catalog: Catalog
+    names: Names
+
+    def bind_domain_check(self, text: str, value: SqlType) -> exp.Expr:
+        """Bind the stored text of a constraint, in which the value is the column TESTED of a type."""
+
+    def computed(self, bound: exp.Expr) -> exp.Expr:
+        """Return an expression whose calls of users' functions need not be awaited.  Raises FeatureNotSupportedError."""
+
+
+_binder: ContextVar[DomainBinder | None] = ContextVar("binder of domains", default=None)
+
+
+@contextmanager
+def checking_domains(binder: DomainBinder) -> Iterator[None]:
+    """Make conversions to domains check their constraints."""
+    token = _binder.set(binder)
+    try:
+        yield
+    finally:
+        _binder.reset(token)
+
+
+def checked(node: exp.Expr, type_: SqlType) -> exp.Expr:
+    """Make a node of a type's base one of the type, which has domains.  Raises FeatureNotSupportedError."""
+    binder = _binder.get()
+    test = None if binder is None else bind_test(type_, binder, is_for_engine=True)
+    if test is None:
+        return mark(node, type_, nullable=nullable_of(node), **{IS_CHECKED: True})
+    if not _is_awaited(test):
+        tested = _with_test(TESTED_VALUE, node, test, type_)
+        tested.meta[IS_CHECKED] = True
+        return tested
+    if any(map(is_volatile, node.walk())):
+        message = f"a volatile expression cannot be converted to {type_}, whose constraint calls a function of a user"
+        raise FeatureNotSupportedError(message, hint="Compute it in a sub-query in FROM, or in a variable.")
+    return mark(exp.Case(ifs=[exp.If(this=with_value(test, node), true=node)], default=constant(None, type_)), type_)
+
+
+def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = False) -> exp.Expr | None:
+    """Return the test of all domains in a type, for the column TESTED; None if they have no constraints.
+
+    is_for_engine: it becomes part of a query, which the engine may run.  Raises FeatureNotSupportedError.
+    """
+    value = column(TESTED, type_.base, nullable=True, ordinal=0)
+    if type_.domain is not None:
+        return conjunction(list(_rules(type_, value, binder, is_for_engine)))
+    if type_.element is not None:
+        test = bind_test(type_.element, binder, is_for_engine=is_for_engine)
+        if test is not None and is_for_engine and _is_awaited(test):
+            message = f"a cast to an array of {type_.element}, whose constraint calls a function of a user, is not supported"
+            raise FeatureNotSupportedError(message, hint="Cast to the array of its base type.  Columns check their items.")
+        return None if test is None else _with_test(TESTED_ITEMS, value, binder.computed(test), type_)
+    fields = () if type_.fields is None else type_.fields.types
+    tests = [(at, bind_test(field, binder, is_for_engine=is_for_engine)) for at, field in enumerate(fields) if field.has_domain]
+    of_fields = conjunction([with_value(test, field_of(value.copy(), at)) for at, test in tests if test is not None])
+    if of_fields is None:
+        return None
+    return mark(exp.Case(ifs=[exp.If(this=_is_null(value), true=constant(True, BOOL))], default=of_fields), BOOL, nullable=False)
+
+
+def with_value(test: exp.Expr, value: exp.Expr) -> exp.Expr:
+    """Return a test for a bound expression."""
+    return test.transform(lambda node: value.copy() if isinstance(node, exp.Column) and node.name == TESTED else node)
+
+
+def _rules(type_: SqlType, value: exp.Expr, binder: DomainBinder, is_for_engine: bool) -> Iterator[exp.Expr]:
+    """Yield the tests of a domain.  Errors name it, whichever domain below it has the constraint."""
+    domains = domains_of(type_, binder.catalog)
+    schema = binder.catalog.schema_by_id(domains[0].schema_id)
+    name = ".".join(map(quoted_name, binder.names.type_parts(type_)))
+
+    def rule(holds: exp.Expr, constraint: str, message: str) -> exp.Expr:
+        texts = (PUBLIC_SCHEMA if schema is None else schema.name, domains[0].name, constraint, message)
+        arguments = [holds, *[constant(text, TEXT) for text in texts]]
+        return call(exp.Anonymous(this="DOMAIN_RULE", expressions=arguments), RULE, BOOL, nullable=False)
+
+    if domains[-1].base.has_domain and (of_parts := bind_test(domains[-1].base, binder, is_for_engine=is_for_engine)) is not None:
+        yield of_parts
+    if any(domain.is_required for domain in domains):
+        yield rule(mark(exp.Not(this=_is_null(value)), BOOL, nullable=False), "", f"domain {name} does not allow null values")
+    for domain in reversed(domains):
+        for check in domain.checks:
+            holds = binder.bind_domain_check(check.expression, domain.base)
+            yield rule(holds, check.name, f'value for domain {name} violates check constraint "{check.name}"')
+
+
+def _is_null(value: exp.Expr) -> exp.Expr:
+    return mark(exp.Is(this=value.copy(), expression=exp.Null()), BOOL, nullable=False)
+
+
+def _is_awaited(test: exp.Expr) -> bool:
+    return any((key := call_of(node)) is not None and OVERLOADS[key].has_effect for node in test.walk())
+
+
+def _with_test(key: str, node: exp.Expr, test: exp.Expr, type_: SqlType) -> exp.Expr:
+    """Make a node with a test.  The parameters in the test, such as the time of now(), become arguments, where planners find them."""
+    arguments = [node, constant(str(type_), TEXT)]
+    for parameter in list(test.find_all(exp.Parameter)):
+        arguments.append(parameter.copy())
+        parameter.replace(column(f"{TESTED}{len(arguments) - 2}", type_of(parameter), nullable=True, ordinal=0))
+    made = exp.Anonymous(this=key.partition("(")[0], expressions=arguments)
+    return call(made, key, type_ if key == TESTED_VALUE else BOOL, nullable=key == TESTED_VALUE and nullable_of(node), test=test)

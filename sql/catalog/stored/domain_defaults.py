@@ -1,0 +1,49 @@
+"""Finds the domains of a type, and gives columns the defaults of their domains.
+
+A default that takes its values from a sequence is stored as `nextval('16390'::regclass)`.  In a column it becomes an `IdentityKind`.
+"""
+
+import re
+
+import msgspec
+
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, TableDescriptor
+from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
+from dsdb.sql.errors import UndefinedObjectError
+from dsdb.sql.types.sql_type import SqlType
+
+_NEXT_VALUE = re.compile(r"nextval\('(\d+)'::regclass\)")
+
+
+def domains_of(type_: SqlType, catalog: Catalog) -> list[DomainDescriptor]:
+    """Return the domain that a type is, then those below it; [] for other types.  Raises UndefinedObjectError."""
+    if type_.domain is None:
+        return []
+    found = catalog.member(type_.domain.type_id)
+    if not isinstance(found, DomainDescriptor):
+        raise UndefinedObjectError(f'type "{type_.domain.name}" does not exist')
+    return [found, *domains_of(found.base, catalog)]
+
+
+def next_value_text(sequence_id: int) -> str:
+    """Return the stored text of a default that takes the values of a sequence."""
+    return f"nextval('{object_oid(sequence_id)}'::regclass)"
+
+
+def with_domain_default(column: ColumnDescriptor, catalog: Catalog) -> ColumnDescriptor:
+    """Return a column with the default of its domain, unless it has its own."""
+    if column.type.domain is None or (column.default, column.identity, column.generated, column.conversion) != (None,) * 4:
+        return column
+    default = domains_of(column.type, catalog)[0].default
+    if default is not None and (found := _NEXT_VALUE.fullmatch(default)):
+        return msgspec.structs.replace(column, identity=IdentityKind(descriptor_id(int(found[1])), is_default=True))
+    return msgspec.structs.replace(column, default=default)
+
+
+def with_domain_defaults(table: TableDescriptor, catalog: Catalog) -> TableDescriptor:
+    """Do the same for all columns of a table."""
+    if all(column.type.domain is None for column in table.columns):
+        return table
+    return msgspec.structs.replace(table, columns=tuple([with_domain_default(column, catalog) for column in table.columns]))

@@ -1,0 +1,1 @@
+"""The functions by which bound expressions check the values of domains (`checks`)."""
