@@ -7,13 +7,13 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, key_of
 from dsdb.sql.catalog.catalog_rows import write_changes
-from dsdb.sql.catalog.code.indexed_routines import changed_code, check_indexed_routines
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import with_present_shapes
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
+from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines
 from dsdb.sql.ports import Transaction
 from dsdb.storage.keys import system_key
 from dsdb.storage.timestamp import Timestamp

@@ -19,7 +19,6 @@ from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarba
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import write_changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
-from dsdb.sql.catalog.code.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.code.triggers import fire_alike
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -27,6 +26,7 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import RoleDescriptor
+from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of, type_ids_in
 from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports import Transaction

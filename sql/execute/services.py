@@ -307,6 +307,8 @@ class Execution(msgspec.Struct, eq=False):
     """Under EXPLAIN ANALYZE: runs the queries of the engine, and notes what they did."""
     written: set[int] = set()
     """Ids of the tables whose rows the statement has changed."""
+    store_rows: Callable[[], Awaitable[None]] | None = None
+    """While a write calls volatile functions: stores its rows so far, which their statements must see."""
     written_by_nested: frozenset[int] = frozenset()
     """Those that the statements of its functions and triggers have changed."""
     tables: Set[int] = frozenset()
@@ -338,6 +340,7 @@ class Execution(msgspec.Struct, eq=False):
 
     def forget_statement(self) -> None:
         """Make a copy ready for a nested statement."""
+        self.store_rows = None
         self.next_parameters, self.queue, self.explain_stages, self.written_by_nested = (), None, None, frozenset()
         self.locked_ahead, self.unique_keys_locked = (frozenset(), LockStrength.KEY_SHARE), 0
 

@@ -25,6 +25,7 @@ from dsdb.sql.bind.bound import column, conjuncts_of
 from dsdb.sql.bind.implication import follows
 from dsdb.sql.bind.queries.group_by import is_same
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.rewriting import is_effect
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.coerce import coerce_condition
 from dsdb.sql.bind.scalars.scalar import bind_scalar
@@ -61,6 +62,11 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
     def is_narrowed(self) -> bool:
         """Whether it has fewer entries for the conditions than the table has rows."""
         return bool(self.access.equal or self.access.lower or self.access.upper or self.predicate)
+
+    @property
+    def awaits(self) -> bool:
+        """Whether its expressions or its predicate call a user's function that is not inlined."""
+        return not all(map(_is_immediate, [*self.predicate, *[expression for expression, _ in self.expressions]]))
 
     def translated(self, node: exp.Expr) -> exp.Expr:
         """Return a bound expression with columns of the index in place of its expressions."""
@@ -129,6 +135,10 @@ def _path(
     access = key_access(
         entries, [_with_columns(condition, expressions) for condition in conditions] if expressions else conditions, columns
     )
+    if names is not None:
+        # The caller tests the conditions that must be awaited.
+        access = msgspec.structs.replace(access, residual=tuple(filter(_is_immediate, access.residual)))
+        conjuncts = list(filter(_is_immediate, conjuncts))
     return IndexPath(
         index=index,
         access=access,
@@ -140,6 +150,10 @@ def _path(
         # What is left of translated conditions names columns that the table has not.
         row_conditions=tuple(conjuncts) if expressions else access.residual,
     )
+
+
+def _is_immediate(node: exp.Expr) -> bool:
+    return not any(map(is_effect, node.walk()))
 
 
 def _with_columns(node: exp.Expr, expressions: Sequence[tuple[exp.Expr, exp.Expr]]) -> exp.Expr:

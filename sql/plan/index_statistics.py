@@ -43,7 +43,7 @@ def index_statistics(table: TableStatistics, path: IndexPath) -> TableStatistics
 
 def _computed(table: TableStatistics, path: IndexPath) -> TableStatistics:
     sample = table.sample_rows
-    if sample is None or not sample.num_rows:
+    if sample is None or not sample.num_rows or path.awaits:
         return table
     if sample.num_rows > ROWS_MAX:
         # The sample is in key order: take rows at equal distances.

@@ -300,6 +300,10 @@ class Mutate(Unary, frozen=True, kw_only=True, eq=False):
     scalars: tuple[exp.Expr, ...]
     locking: Locking
     has_siblings: bool
+    calls_volatile: bool = False
+    """Whether it calls a user's volatile function, which must see the rows that it has written so far."""
+    is_streamed: bool = False
+    """Whether it is an INSERT whose source does, so that it takes each row before the source makes the next."""
 
 
 class Snapshot(Unary, frozen=True, kw_only=True, eq=False):

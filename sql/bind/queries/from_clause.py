@@ -31,12 +31,12 @@ from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.operators import compare
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.catalog.code.indexed_routines import has_indexed_routines
 from dsdb.sql.catalog.dependencies import whole_database
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import SELECT
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import Names, schema_name
+from dsdb.sql.catalog.stored.indexed_routines import has_indexed_routines
 from dsdb.sql.catalog.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import (
     AmbiguousColumnError,

@@ -17,10 +17,10 @@ from dsdb.sql.bind.scalars.evaluate import COMPUTE
 from dsdb.sql.bind.statements.session import Session, names_of
 from dsdb.sql.bind.stored.routine_names import routine_id_of
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.code.indexed_routines import fixed_names
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.dependencies import whole_database
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import BY_NAME, Volatility
 from dsdb.sql.parse.parser import parse_general

@@ -29,10 +29,10 @@ from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
 from dsdb.sql.bind.scalars.variables import VARIABLE
 from dsdb.sql.bind.stored.reading import body_statements, with_present_types
-from dsdb.sql.catalog.code.indexed_routines import fixed_names
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import SqlError, UndefinedColumnError, UndefinedParameterError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import CastContext

@@ -7,7 +7,7 @@ Foreign keys and AFTER triggers wait in the statement's queue until its end (`st
 columns, by the same way as COPY, if the write has no step that this way lacks (`Write.bulk_binder`, and no trigger that needs rows).
 
 Invariants:
-- A write reads all rows of its source before it writes the first, and writes all whatever its consumer wants.
+- A write reads all rows of its source before it writes the first, unless it `is_streamed`.  It writes all whatever its consumer wants.
 - A statement changes no row twice.  UPDATE and DELETE skip a row that comes again, also from another part of WITH; MERGE raises 21000.
 - New unique keys are checked against the rows that remain, so a write that changes such keys writes all its rows together, unless
   a trigger's statements must see them earlier.
@@ -29,7 +29,7 @@ from dsdb.sql.execute.dml.source_rows import SourceRows
 from dsdb.sql.execute.dml.statement_writes import StatementWrites, writes_of
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.operators.expressions import Compile
-from dsdb.sql.execute.operators.run import Consumer, Producer, Run, give
+from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
 from dsdb.sql.execute.query.engine_runs import row_parts
 from dsdb.sql.execute.triggers.firing import compile_triggers
 from dsdb.sql.memory_budget import HeldRows
@@ -77,10 +77,13 @@ class _Mutation:
         """Positions of the columns that updates may change."""
         self._triggers = triggers = compile_triggers(write.triggers)
         self._is_row_by_row = triggers is not None and bool(triggers.before_row or (triggers.queues_rows and write.command == MERGE))
-        """Whether each row takes all steps before the next, because triggers show the order."""
+        self._is_row_by_row |= mutate.calls_volatile
+        """Whether each row takes all steps before the next, because triggers or volatile functions show the order."""
+        self._calls_volatile = mutate.calls_volatile
+        self._stream = compile_(mutate.source) if mutate.is_streamed else None
         self._width = len(write.names)
         self._has_siblings = mutate.has_siblings
-        is_alone = write.is_statement and not mutate.has_siblings
+        is_alone = write.is_statement and not mutate.has_siblings and not mutate.calls_volatile
         self._is_bulk = write.bulk_binder is not None and is_alone and (triggers is None or not triggers.needs_rows)
         """Whether many rows may be inserted as Arrow columns, unless a `Snapshot` hides the newest rows."""
 
@@ -94,11 +97,35 @@ class _Mutation:
             await self._triggers.begin(execution)
         if self._conflict is not None and execution.next_parameters:
             await self._conflict.lock_ahead(execution)
+        if self._calls_volatile:
+            with rows.seen_by_functions():
+                await self._take_source(changes, run)
+        else:
+            await self._take_source(changes, run)
+        await self._store(changes, run)
+        await rows.finish()
+        if write.is_statement:
+            statement.row_count = rows.count
+        return await give(changes.returned, run, consume, wanted) if changes.returned else wanted
+
+    async def _take_source(self, changes: _Changes, run: Run) -> None:
+        """Add the changes for all rows of the source."""
+
+        async def take(rows: Sequence[Row]) -> int:
+            before = changes.source_rows
+            await self._compute(rows, changes, run)
+            if changes.source_rows // ROWS_ONE_BY_ONE_MAX > before // ROWS_ONE_BY_ONE_MAX:
+                await self._store(changes, run)
+            return ALL
+
+        if self._stream is not None:
+            await self._stream(run, take, ALL)
+            return
         found = await self._source.read(run)
         if not isinstance(found, pa.Table):
             await self._compute(found, changes, run)
-        elif len(found) > ROWS_ONE_BY_ONE_MAX and self._is_bulk and execution.txn is changes.statement.txn:
-            rows.count = await self._insert_many(found, run)
+        elif len(found) > ROWS_ONE_BY_ONE_MAX and self._is_bulk and run.execution.txn is changes.statement.txn:
+            changes.rows.count = await self._insert_many(found, run)
         else:
             parts, found = row_parts(found, self._source.columns), ()
             async with aclosing(parts):
@@ -106,11 +133,6 @@ class _Mutation:
                     await self._compute(part, changes, run)
                     if not self._is_at_once:
                         await self._store(changes, run)
-        await self._store(changes, run)
-        await rows.finish()
-        if write.is_statement:
-            statement.row_count = rows.count
-        return await give(changes.returned, run, consume, wanted) if changes.returned else wanted
 
     async def _compute(self, rows: Sequence[Row], changes: _Changes, run: Run) -> None:
         """Add the changes for some rows of the source."""

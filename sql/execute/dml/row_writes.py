@@ -10,7 +10,8 @@ Invariants:
   since the source was read, the write fails with 27000.
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from operator import is_not
 
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
@@ -74,6 +75,18 @@ class RowWrites:
         if row is not None and old is not None and new is not None:
             self._positions = {*self._positions, *[at for at, differs in enumerate(map(is_not, row, new)) if differs]}
         return row
+
+    @contextmanager
+    def seen_by_functions(self) -> Iterator[None]:
+        """Store the rows whenever a function that the write calls is about to run a statement."""
+        execution = self._execution
+        outside, execution.store_rows = execution.store_rows, self._store_for_trigger
+        try:
+            yield
+        except _StoreError as carrier:
+            raise carrier.args[0] from None
+        finally:
+            execution.store_rows = outside
 
     async def _store_for_trigger(self) -> None:
         self._is_watched = True

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import type_of, vector_function_of
+from dsdb.sql.bind.bound import routine_of, type_of, vector_function_of
 from dsdb.sql.bind.scalars.evaluate import compile_row, compile_scalar
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.execute.operators.batching import CALLS_MAX, RUNS_MAX, for_each
@@ -146,7 +146,14 @@ def compile_values(values: Values, compile_: Compile) -> Producer:
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         return await give([(await step([()], run))[0] for step in steps], run, consume, wanted)
 
-    return produce
+    async def produce_lazily(run: Run, consume: Consumer, wanted: int) -> int:
+        for step in steps:
+            if wanted > 0:
+                wanted = await consume(await step([()], run))
+        return wanted
+
+    has_routines = any(routine_of(node) is not None for row in values.rows for value in row for node in value.walk())
+    return produce_lazily if has_routines else produce
 
 
 def compile_filter(filter_: Filter, compile_: Compile) -> Producer:

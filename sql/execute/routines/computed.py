@@ -19,9 +19,9 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.code.indexed_routines import fixed_names
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.effects import EFFECTS

@@ -98,6 +98,11 @@ class Frame(msgspec.Struct, eq=False):
         return self.call.routine.volatility == "v"
 
     @property
+    def store_rows(self) -> Callable[[], Awaitable[None]] | None:
+        """Stores the rows that the calling statement has gathered, if it is in the middle of a write."""
+        return (self.trigger and self.trigger.store_rows) or self.execution.store_rows
+
+    @property
     def _runner(self) -> NestedRunner:
         return cast(NestedRunner, self.execution.services.nested)
 
@@ -152,7 +157,7 @@ class Frame(msgspec.Struct, eq=False):
 
     def subtransaction(self) -> AbstractAsyncContextManager[None]:
         """Undo all that the statements within have done if a SqlError ends it.  Any exception goes on."""
-        return subtransaction(self.execution, self.nesting, None if self.trigger is None else self.trigger.store_rows)
+        return subtransaction(self.execution, self.nesting, self.store_rows)
 
     async def end_transaction(self, *, commit: bool, chain: bool = False) -> None:
         """Commit or roll back, and begin the next transaction.  Raises InvalidTransactionTerminationError, and the errors of COMMIT."""

@@ -143,8 +143,8 @@ class NestedStatements:
         """Run a statement to its end.  Return its result, and its rows as a table if the result does not have them."""
         execution, nesting = frame.execution, frame.nesting
         session, root = execution.session, execution.root
-        if frame.trigger is not None and frame.trigger.store_rows is not None:
-            await frame.trigger.store_rows()
+        if frame.store_rows is not None:
+            await frame.store_rows()
         nesting.work += STATEMENT_WORK
         if nesting.work >= WORK_MAX:
             await yield_now(nesting)

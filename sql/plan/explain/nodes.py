@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.names import quoted_name
 from dsdb.sql.plan import operators as ops
@@ -205,7 +206,13 @@ class Describer:
         return node
 
     def _project_set(self, project: ops.ProjectSet, parameters: Parameters) -> Node:
-        node = self._above("ProjectSet", [project.source], parameters)
+        names = [called.routine.name for called in map(routine_of, project.calls) if called is not None]
+        is_alone = names and isinstance(project.source, ops.Values) and not project.source.columns
+        node = (
+            self._on("Function Scan", names[0], (), "Function Name")
+            if is_alone
+            else self._above("ProjectSet", [project.source], parameters)
+        )
         self._define(project.columns, project.calls, self._printer(node, parameters))
         return node
 

@@ -14,13 +14,26 @@ from dsdb.sql.bind.queries.expansion import calls_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_volatile, with_clauses, with_columns
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.plan.operators import Append, CteScan, Estimate, Operator, Project, ReadPresent, RecursiveUnion, SetOperation, Values, With
+from dsdb.sql.plan.operators import (
+    Append,
+    CteScan,
+    Estimate,
+    Operator,
+    Project,
+    ReadPresent,
+    RecursiveUnion,
+    Scan,
+    SetOperation,
+    Values,
+    With,
+    walk,
+)
 from dsdb.sql.plan.tree.blocks import distinct, plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
 from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_query, engine_query
 from dsdb.sql.plan.tree.expansions import plan_expansion
 from dsdb.sql.plan.tree.scalars import filtered, plan_scalar, projected, with_scalars
-from dsdb.sql.plan.tree.scans import plan_scan
+from dsdb.sql.plan.tree.scans import may_match_index, plan_scan
 from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
 from dsdb.sql.plan.tree.writes import plan_write, with_snapshot
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -53,6 +66,10 @@ def plan_query(node: exp.Expr, scope: Scope, request: Request, columns: tuple[Re
     if scope.is_trial or not scope.suits_engine(node):
         return _by_rows(node, scope, request)
     kept = [condition for condition in request.conditions if not scope.suits_engine(condition)]
+    if isinstance(node, exp.Table) and any(may_match_index(condition, scope) for condition in kept):
+        plan = _by_rows(node, scope, request)
+        if any(isinstance(each, Scan) and each.index is not None and each.index.awaits for each in walk(plan)):
+            return plan
     request = request._replace(conditions=tuple(filter(scope.suits_engine, request.conditions)))
     query = as_query(node, scope, request)
     try:

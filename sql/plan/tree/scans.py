@@ -12,8 +12,9 @@ from collections.abc import Sequence
 
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.scope import BaseSource
-from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.rewriting import column_names, is_effect
 from dsdb.sql.plan.estimate import ROWS_DEFAULT
 from dsdb.sql.plan.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.key_direction import key_direction
@@ -51,13 +52,25 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     paths: list[IndexPath | None] = [None]
     statistics = None
     if not access.is_point or (request.order and not access.is_single):
-        paths += index_paths(table, immediate, positions, source.names) if scope.planning.options.uses_indexes else []
+        indexed = [plan_scalar(each, positions, scope) for each in conditions if may_match_index(each, scope)]
+        paths += index_paths(table, [*immediate, *indexed], positions, source.names) if scope.planning.options.uses_indexes else []
         statistics = scope.planning.statistics_of(table)
     scans = [scan for path in paths if (scan := _scan(source, access, path, request.order, statistics, scope)) is not None]
     if not scans:
         raise NoOrderError
     best = min(scans, key=lambda scan: (not _is_narrowed(scan.access, scan.index), scan.estimate.cost, -len(scan.access.equal)))
     return filtered(best, [each for each in conditions if not is_immediate(each)], scope)
+
+
+def may_match_index(condition: exp.Expr, scope: Scope) -> bool:
+    """Tell whether a condition awaits only immutable functions, on the columns of a table that has indexes with such functions."""
+    tables = [source for source in scope.planning.sources.values() if source.names is not None]
+    if not tables or condition.find(exp.Query) is not None:
+        return False
+    awaited = [routine_of(node) for node in condition.walk() if is_effect(node)]
+    names = column_names([condition]).difference(scope.outer)
+    are_immutable = bool(awaited) and all(each is not None and each.routine.volatility == "i" for each in awaited)
+    return are_immutable and any(names and names <= source.positions.keys() for source in tables)
 
 
 def _is_narrowed(access: KeyAccess, index: IndexPath | None) -> bool:

@@ -2,6 +2,7 @@
 
 from sqlglot import exp
 
+from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.code.triggers import AFTER
@@ -37,7 +38,13 @@ def plan_write(node: exp.Expr, source: Operator, scope: Scope) -> Operator:
         scalars=scalars,
         locking=locking,
         has_siblings=scope.planning.write_count > 1,
+        calls_volatile=_calls_volatile(node),
+        is_streamed=write.command == INSERT and write.literals is None and _calls_volatile(node.this),
     )
+
+
+def _calls_volatile(tree: exp.Expr) -> bool:
+    return any(called is not None and called.routine.volatility == "v" for called in map(routine_of, tree.walk()))
 
 
 def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
@@ -59,7 +66,7 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
         if early:
             # They may write to any table: those for the statement before the source is read, the others after it.
             return all_reads(query.tree) == (all_reads(node.this) if all(each.is_row for each in early) else 0)
-        # All rows of VALUES are computed before the first is written.
+        # All rows of VALUES are computed before the first is written, unless they call volatile functions.
         before, table_id = node if isinstance(node.this, exp.Values) else node.this, write.table.table_id
         return reads(query.tree, table_id) == reads(before, table_id)
 

@@ -102,6 +102,25 @@ count
 10
 SELECT 1
 
+ANALYZE item;
+---
+ANALYZE
+
+EXPLAIN (COSTS OFF) SELECT count(*) FROM item WHERE digit_sum(id) = 3 AND is_number(code);
+---
+QUERY PLAN
+Aggregate
+  ->  Index Scan using by_digits on item
+        Index Cond: (digit_sum(id) = 3)
+        Filter: ((digit_sum(id) = 3) AND is_number(code))
+EXPLAIN
+
+SELECT count(*) FROM item a JOIN item b USING (name) WHERE digit_sum(a.id) = digit_sum(12) AND is_number(a.code);
+---
+count
+10
+SELECT 1
+
 ALTER TABLE item ADD CHECK (digit_sum(id) < 5);
 ---
 23514 check constraint "item_id_check" of relation "item" is violated by some row
