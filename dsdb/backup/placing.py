@@ -215,7 +215,10 @@ class Placing:
         role = self._access.role
         if role.is_superuser:
             return part
-        return _replace(part, owner_id=role.role_id, **({"is_leakproof": False} if isinstance(part, RoutineDescriptor) else {}))
+        if isinstance(part, RoutineDescriptor):
+            self._access.check_language(part.language)
+            part = _replace(part, is_leakproof=False)
+        return _replace(part, owner_id=role.role_id)
 
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
         database, role = _replace(database, name=self._target.name), self._access.role

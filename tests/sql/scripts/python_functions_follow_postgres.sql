@@ -170,6 +170,27 @@ id
 -1
 SELECT 1
 
+# Triggers get TD.
+
+CREATE FUNCTION shout() RETURNS trigger LANGUAGE plpython3u AS $$
+plpy.notice([TD[key] for key in ("name", "when", "level", "event", "table_name", "table_schema", "args", "old")])
+if TD["new"]["s"] is None:
+    return "SKIP"
+TD["new"]["s"] = TD["new"]["s"].upper()
+return "MODIFY"
+$$;
+---
+42601 syntax error at or near "trigger"
+detail: Expected TYPE after CAST
+
+CREATE TRIGGER loud BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION shout('x');
+---
+0A000 CREATE TRIGGER is not supported
+
+UPDATE t SET n = 2 WHERE id = 1 RETURNING *;
+
+UPDATE t SET n = 2 WHERE id = 3;
+
 # Only superusers write Python, and others may call it.
 
 CREATE ROLE python_user;
