@@ -9,8 +9,8 @@ from dsdb.worker.channel import Channel
 from dsdb.worker.confinement import end_with_node, limit_memory
 from dsdb.worker.sources import check
 
-RECURSION_MAX = 4_000
-"""Python's frames.  Each call of a function through plpy takes about ten."""
+RECURSION_MAX = 8_000
+"""Python's frames.  Each call of a function through plpy takes about ten, and the node allows 500 within each other."""
 
 
 def main(socket_number: int, lifeline: int, memory_bytes: int) -> None:

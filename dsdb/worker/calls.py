@@ -61,7 +61,7 @@ class Interpreter:
             try:
                 value = self._run(call, self._variables(call, session))
             finally:
-                self._plpy.abort_subtransactions()
+                self._plpy.end_call()
         except BaseException as caught:  # the root of a call: the node gets it, also SystemExit
             error = caught
         self._plpy.subtransactions = outer

@@ -24,6 +24,8 @@ from dsdb.sql.python.messages import (
 )
 from dsdb.worker.exceptions import ConversionError, Error, Unwinding, spi_error
 
+EXIT_OUT_OF_STEP = 70
+
 
 class Channel:
     """Sends requests to the node, and runs the calls that it sends, also while a request waits."""
@@ -48,8 +50,12 @@ class Channel:
             raise Error("plpy can only be used by the thread that runs the function")
         if self._is_unwinding:
             raise Unwinding
-        self._socket.sendall(_framed(request))
-        answer = self._next_answer()
+        data = _framed(request)
+        try:
+            self._socket.sendall(data)
+            answer = self._next_answer()
+        except BaseException:  # the root of the exchange: after a MemoryError or the like the two sides would no longer take turns
+            os._exit(EXIT_OUT_OF_STEP)
         if isinstance(answer, Unwind):
             self._is_unwinding = True
             raise Unwinding

@@ -1,5 +1,6 @@
 """The module plpy, as PostgreSQL has it.  Each of its calls is a request to the node."""
 
+import contextlib
 import sys
 import types
 from collections.abc import Iterator, Sequence
@@ -17,6 +18,8 @@ from dsdb.worker.exceptions import ATTRIBUTES, Error, Fatal, SPIError, spiexcept
 from dsdb.worker.values import converted
 
 _FIELDS = {name: field for field, name in ATTRIBUTES.items()}
+_dropped_cursors: list[str] = []
+"""Names of open cursors that no variable has any more."""
 
 
 class PLyResult(list[dict[str, Any]]):
@@ -67,9 +70,16 @@ def _run(channel: Channel, request: Execute) -> PLyResult:
 class PLyCursor:
     """An open cursor."""
 
+    _name: str | None = None
+
     def __init__(self, channel: Channel, request: Execute) -> None:
         self._channel = channel
-        self._name: str | None = channel.ask(msgspec.structs.replace(request, is_cursor=True))
+        self._name = channel.ask(msgspec.structs.replace(request, is_cursor=True))
+
+    def __del__(self) -> None:
+        # A finalizer may run in the middle of a request.
+        if self._name is not None:
+            _dropped_cursors.append(self._name)
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         return self
@@ -194,11 +204,14 @@ class Plpy:
         self.subtransactions -= 1
         self.channel.ask(messages.EndSubtransaction(commit))
 
-    def abort_subtransactions(self) -> None:
-        """Undo the subtransactions that a call has left open."""
+    def end_call(self) -> None:
+        """Undo the subtransactions that a call has left open, and close the cursors that it has dropped."""
         while self.subtransactions:
             self._log("WARNING", "forcibly aborting a subtransaction that has not been exited")
             self.end_subtransaction(commit=False)
+        while _dropped_cursors:
+            with contextlib.suppress(SPIError):  # its transaction may have ended
+                self._execute(f"CLOSE {quoted_name(_dropped_cursors.pop())}")
 
     def _execute(self, query: str | PLyPlan, *more: Any) -> PLyResult:
         if isinstance(query, PLyPlan):

@@ -212,6 +212,18 @@ def test_a_user_who_is_no_superuser_owns_all_that_is_restored(node: Connection, 
         copy.execute(f"RESTORE TABLE s.t FROM '{tmp_path}/c' AS OF SYSTEM TIME {moment}")
 
 
+def test_only_a_superuser_restores_functions_in_python(node: Connection, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(service, "with_own_keys", lambda place: place)
+    with entered(node, "scripted", is_new=True) as source:
+        source.execute("CREATE FUNCTION f() RETURNS int LANGUAGE plpython3u AS 'return 7'; CREATE ROLE ida CREATEDB")
+        source.execute(f"BACKUP INTO '{tmp_path}/b'; SET ROLE ida")
+        with pytest.raises(dsdb.ProgrammingError, match="permission denied for language plpython3u"):
+            source.execute(f"RESTORE FROM '{tmp_path}/b' INTO scripted_copy")
+        source.execute(f"RESET ROLE; RESTORE FROM '{tmp_path}/b' INTO scripted_copy")
+    with entered(node, "scripted_copy") as copy:
+        assert rows(copy, "SELECT f()") == [(7,)]
+
+
 def test_a_check_finds_definitions_that_cannot_be_made(node: Connection, tmp_path: Path) -> None:
     node.execute(f"CREATE TABLE lone (id SERIAL); BACKUP TABLE lone INTO '{tmp_path}/b'; DROP TABLE lone")
     saved = json.loads((tmp_path / "b/backup.json").read_text())

@@ -80,6 +80,13 @@ def test_a_fault_ends_only_the_statement(node: NodeProcess, executor: str, call:
         assert value(connection, "SELECT run('1') || sum(each_of('v', id)) FROM t") == "112502500"
 
 
+def test_endless_recursion_meets_the_limit_of_the_node(node: NodeProcess) -> None:
+    with connect(node) as connection:
+        connection.execute("CREATE FUNCTION deep() RETURNS int LANGUAGE plpython3u AS $$plpy.execute('SELECT deep()')$$")
+        with pytest.raises(psycopg.errors.StatementTooComplex):
+            connection.execute("SELECT deep()")
+
+
 def test_results_are_limited(node: NodeProcess) -> None:
     with connect(node) as connection:
         with pytest.raises(psycopg.errors.ProgramLimitExceeded, match="more than 64 MiB"):

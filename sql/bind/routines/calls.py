@@ -35,11 +35,9 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.functions.python.sources import vector_function
-from dsdb.sql.functions.sessions.routines import VECTOR_KEY, routine_key
+from dsdb.sql.functions.sessions.routines import routine_key
 from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, TypeName, array_of
 
 
@@ -202,8 +200,6 @@ def call_node(resolved: Resolved, position: int | None, *, is_set: bool = False)
     # The id makes calls of different routines unequal, and keeps their names apart from those of built-in functions.
     node = exp.Anonymous(this=f"{routine.name}#{routine.routine_id}", expressions=resolved.arguments)
     call(node, routine_key(routine.volatility, is_set=is_set), resolved.call.result, nullable=True, routine=resolved.call, origin=object())
-    if routine.language == VECTOR_LANGUAGE and not is_set:
-        node.meta.update(call=VECTOR_KEY, vector=vector_function(resolved.call))
     if position is not None:
         node.meta["start"] = position - 1
     return node

@@ -36,7 +36,10 @@ from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import SqlError, UndefinedColumnError, UndefinedParameterError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.python.sources import vector_function
+from dsdb.sql.functions.sessions.routines import VECTOR_KEY
 from dsdb.sql.parse.writes.parts import writes_in
+from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import BOOL, TEXT, VOID, SqlType
 
 DEPTH_MAX = 8
@@ -79,7 +82,15 @@ def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) 
                 return value
     node = call_node(resolved, position, is_set=routine.returns_set)
     node.meta[IS_FIXED] = binder.context.is_fixed
+    if routine.language == VECTOR_LANGUAGE and _varies_by_row(resolved.arguments, binder):
+        node.meta.update(call=VECTOR_KEY, vector=vector_function(resolved.call))
     return node
+
+
+def _varies_by_row(arguments: Sequence[exp.Expr], binder: Binder) -> bool:
+    """Tell whether a call is worth making for many rows at once.  Others are made once, as those of all stable functions are."""
+    nodes = [node for argument in arguments for node in argument.walk()]
+    return binder.context.clause not in ("LIMIT", "OFFSET") and any(isinstance(node, exp.Column) or is_volatile(node) for node in nodes)
 
 
 def simple_query(routine: RoutineDescriptor, names: Names | None) -> exp.Expr | None:

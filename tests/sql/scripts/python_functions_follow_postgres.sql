@@ -149,8 +149,9 @@ SELECT 1
 # A procedure can commit.
 
 CREATE PROCEDURE twice(INOUT id int) LANGUAGE plpython3u AS $$
-plpy.execute(f"INSERT INTO t VALUES ({id})")
-plpy.commit()
+for row in plpy.cursor(f"SELECT {id} AS id"):
+    plpy.execute(f"INSERT INTO t VALUES ({row['id']})")
+    plpy.commit()
 plpy.execute(f"INSERT INTO t VALUES ({id - 1})")
 plpy.rollback()
 return [id * 2]
@@ -164,10 +165,10 @@ id
 -2
 CALL
 
-SELECT id FROM t WHERE id < 0;
+SELECT id, (SELECT count(*) FROM pg_cursors) AS cursors FROM t WHERE id < 0;
 ---
-id
--1
+id | cursors
+-1 | 0
 SELECT 1
 
 # Triggers get TD.
@@ -180,16 +181,23 @@ TD["new"]["s"] = TD["new"]["s"].upper()
 return "MODIFY"
 $$;
 ---
-42601 syntax error at or near "trigger"
-detail: Expected TYPE after CAST
+CREATE FUNCTION
 
 CREATE TRIGGER loud BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION shout('x');
 ---
-0A000 CREATE TRIGGER is not supported
+CREATE TRIGGER
 
 UPDATE t SET n = 2 WHERE id = 1 RETURNING *;
+---
+id | s | n
+1 | IT'S | 2.00
+notice: 00000 ['loud', 'BEFORE', 'ROW', 'UPDATE', 't', 'public', ['x'], {'id': 1, 's': "it's", 'n': Decimal('0.25')}]
+UPDATE 1
 
 UPDATE t SET n = 2 WHERE id = 3;
+---
+notice: 00000 ['loud', 'BEFORE', 'ROW', 'UPDATE', 't', 'public', ['x'], {'id': 3, 's': None, 'n': None}]
+UPDATE 0
 
 # Only superusers write Python, and others may call it.
 

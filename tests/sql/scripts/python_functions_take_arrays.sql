@@ -30,6 +30,12 @@ sum | scaled | scaled
 11 | 11 | 2
 SELECT 1
 
+SELECT id FROM t ORDER BY scaled(-id) LIMIT scaled(0.5)::int;
+---
+id
+3
+SELECT 1
+
 SELECT a.id, b.id FROM t a JOIN t b ON scaled(a.id) = b.id;
 ---
 id | id
