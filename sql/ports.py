@@ -21,6 +21,7 @@ from typing import NamedTuple, Protocol, TypeVar
 import msgspec
 import pyarrow as pa
 
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.roles import RoleDescriptor
@@ -477,6 +478,9 @@ class CatalogSnapshot(Protocol):
 
     def member(self, member_id: int) -> Member | None:
         """Return a routine, or another member of a schema; None if there is none of this id."""
+
+    def routine_by_id(self, routine_id: int) -> RoutineDescriptor | None:
+        """Return a routine; None if there is none of this id."""
 
     def members_named(self, schema_id: int, name: str) -> Sequence[Member]:
         """Return the members of exactly this name."""

@@ -28,6 +28,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of, type_ids_in
+from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports import Transaction
 
@@ -96,14 +97,14 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         for (kind, number), (old, new) in sorted(self.changes.items(), key=lambda change: change[0][0] != "table"):
             if catalog.descriptor(kind, number) != old:
                 raise changed_by_others(old or new, catalog)
-            if new is not None and old is None:
+            if new is not None and (old is None or _place_of(old) != _place_of(new)):
                 _check_free(new, catalog, self)
         applied = catalog.changed(self.changes)
         for old, new in self.changes.values():
             if isinstance(old, SchemaDescriptor) and new is None:
                 _check_empty(old, applied)
         _check_views(self.changes, applied)
-        _check_ids(self.changes, applied)
+        _check_needs(self.changes, self.catalog, applied)
         check_indexed_routines(catalog, applied, changed_code(self.changes))
         indexed = {new.database_id for _, new in self.changes.values() if isinstance(new, TableDescriptor) and has_indexed_routines(new)}
         try:
@@ -162,6 +163,10 @@ def changed_by_others(descriptor: AnyDescriptor | None, present: Catalog) -> Ser
     return SerializationError(f"could not serialize access: {what} was {verb} by another transaction", hint=_AGAIN)
 
 
+def _place_of(descriptor: AnyDescriptor) -> tuple[int, str]:
+    return getattr(descriptor, "schema_id", 0), descriptor.name
+
+
 def _check_empty(schema: SchemaDescriptor, applied: Catalog) -> None:
     """Check that nothing is left in a dropped schema: others may have created something there."""
     relations: list[TableDescriptor | SequenceDescriptor | Member] = [
@@ -194,23 +199,21 @@ def _check_reference(reference: ViewReference, view: TableDescriptor, applied: C
         raise SerializationError(message, hint=_AGAIN)
 
 
-def _check_ids(changes: Changes, applied: Catalog) -> None:
-    """Check that the objects in stored texts exist: others may have stored the id of a type that this draft drops, or the reverse."""
-    tables = [new for _, new in changes.values() if isinstance(new, TableDescriptor)]
+def _check_needs(changes: Changes, seen: Catalog, applied: Catalog) -> None:
+    """Check that tables and members still find what they need: others may have used an object that this draft drops, or the reverse.
+
+    seen: the catalogue of the draft.  A constant may have been written as a number that no object has.
+    """
+    holders = [new for _, new in changes.values() if isinstance(new, TableDescriptor | Member)]
     drops = [old for old, new in changes.values() if old is not None and (new is None or isinstance(old, DatabaseDescriptor))]
     for database_id in sorted({old.database_id for old in drops if not isinstance(old, RoleDescriptor)}):
-        tables += [each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)]
-    dropped = {number for (kind, number), (_, new) in changes.items() if new is None and kind != "role"}
-    types = {labels.type_id for database in applied.databases() for labels in database.types}
-
-    def is_missing(number: int) -> bool:
-        return number not in types and applied.member(number) is None and applied.table_by_id(number) is None
-
-    for table in tables:
-        for stored in texts_of(table):
-            # A constant may have been written as a number that no object has.
-            if ids_in(stored.text) & dropped or any(map(is_missing, type_ids_in(stored.text))):
-                message = f'could not serialize access: an object that "{table.name}" uses was dropped at the same time'
+        holders += [*[each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)], *applied.members(database_id)]
+    before = {number for (kind, number), (old, _) in changes.items() if old is not None and kind != "role"}
+    before.update([labels.type_id for old in drops if isinstance(old, DatabaseDescriptor) for labels in old.types])
+    for holder in holders:
+        for number in needed_ids(holder):
+            if (number in before or place_and_name(number, seen)) and place_and_name(number, applied) is None:
+                message = f'could not serialize access: an object that "{holder.name}" uses was dropped at the same time'
                 raise SerializationError(message, hint=_AGAIN)
 
 

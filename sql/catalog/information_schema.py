@@ -17,6 +17,7 @@ VIRTUAL_DATABASE_ID = 0
 _FIRST_ID = 1_001
 """Ids of these tables.  Those of schema `system` are smaller."""
 
+_ROUTINE = "specific_catalog specific_schema specific_name routine_catalog routine_schema routine_name"
 _COLUMNS: dict[str, str] = {
     "administrable_role_authorizations": "grantee role_name is_grantable",
     "applicable_roles": "grantee role_name is_grantable",
@@ -67,6 +68,11 @@ _COLUMNS: dict[str, str] = {
     "routine_privileges": """
         grantor grantee specific_catalog specific_schema specific_name routine_catalog routine_schema routine_name privilege_type
         is_grantable""",
+    "role_routine_grants": f"grantor grantee {_ROUTINE} privilege_type is_grantable",
+    "routine_column_usage": f"{_ROUTINE} table_catalog table_schema table_name column_name",
+    "routine_routine_usage": _ROUTINE,
+    "routine_sequence_usage": f"{_ROUTINE} sequence_catalog sequence_schema sequence_name",
+    "routine_table_usage": f"{_ROUTINE} table_catalog table_schema table_name",
     "routines": """
         specific_catalog specific_schema specific_name routine_catalog routine_schema routine_name routine_type module_catalog
         module_schema module_name udt_catalog udt_schema udt_name data_type character_maximum_length# character_octet_length#

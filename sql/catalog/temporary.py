@@ -143,7 +143,7 @@ def has_temporary(changes: Changes, catalog: Catalog) -> bool:
 def _is_own(change: tuple[Any, Any], schema_id: int) -> bool:
     described = change[1] or change[0]
     if isinstance(described, SchemaDescriptor | SequenceDescriptor | TableDescriptor | Member):
-        return described.schema_id == schema_id
+        return described.schema_id == schema_id or (isinstance(described, Member) and described.is_temporary)
     return False
 
 

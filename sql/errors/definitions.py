@@ -1,4 +1,4 @@
-"""Errors in the definition of a routine."""
+"""Errors in the definition of a routine, and hints for definitions that are refused."""
 
 from dsdb.sql.errors.base import SqlError
 
@@ -13,3 +13,7 @@ class DuplicateFunctionError(SqlError):
     """The schema has a routine of this name and these argument types."""
 
     sqlstate = "42723"
+
+
+INHERITANCE_HINT = "Create a table of its own, perhaps with LIKE, and a view with UNION ALL that reads them together."
+PARTITION_HINT = "Use one table: dsdb splits it into ranges by its primary key, and spreads these over the nodes."

@@ -16,6 +16,7 @@ from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.catalog.code.triggers import FIRING_WORDS, Firing
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.errors.definitions import INHERITANCE_HINT, PARTITION_HINT
 from dsdb.sql.parse.constraint_words import parse_timing
 from dsdb.sql.parse.sequence_options import parse_identity_changes, parse_identity_options
 from dsdb.sql.parse.tables.alter_actions import (
@@ -182,7 +183,8 @@ def _unsupported(words: Words, kind: str) -> Exception:
     count = 1 if words.peek() in ("INHERIT", "OF") else 2
     following = ["ALTER", "COLUMN"] if words.peek() == "ALTER" else keywords(words.tokens[words.index : words.index + count])
     wanted = " ".join(word for word in following if word.isalpha())
-    return FeatureNotSupportedError(f"ALTER {kind} … {wanted} is not supported", position=words.tokens[words.index].start + 1)
+    hint = PARTITION_HINT if "PARTITION" in wanted else INHERITANCE_HINT if "INHERIT" in wanted else None
+    return FeatureNotSupportedError(f"ALTER {kind} … {wanted} is not supported", hint=hint, position=words.tokens[words.index].start + 1)
 
 
 def _rename(words: Words, kind: str) -> Rename:

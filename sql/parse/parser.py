@@ -517,7 +517,7 @@ def _parse_own(tokens: list[Token], sql: str, verb: str) -> OwnStatement | None:
     if verb in BACKUP_VERBS and (backup := parse_backup(words, verb)) is not None:
         return backup
     if verb == "SHOW":
-        return parse_show(words)
+        return parse_show(words, sql)
     if verb == "COPY":
         return parse_copy(words)
     if verb == "ANALYZE":

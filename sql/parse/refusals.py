@@ -17,6 +17,10 @@ _KINDS = word_set("DATABASE DEFAULT GLOBAL INDEX LOCAL MATERIALIZED OR RECURSIVE
 """Words that may follow CREATE, ALTER and DROP otherwise."""
 _HINTS = {
     "EXTENSION": "Leave it out: functions such as gen_random_uuid() are built in.",
+    "AGGREGATE": "Collect the values with array_agg(), and pass the array to a function.",
+    "CAST": "Write a function that converts the value, and call it.",
+    "OPERATOR": "Write a function of the operands, and call it.",
+    "RULE": "Use a trigger; on a view, an INSTEAD OF trigger.",
 }
 
 
@@ -34,6 +38,8 @@ def refuse_kind(tokens: Sequence[Token]) -> None:
     if len(tokens) == 1:
         return
     verb, kind = keyword(tokens[0]), keyword(tokens[1])
+    if keywords(tokens[1:3]) == ["OR", "REPLACE"] and len(tokens) > 3 and keyword(tokens[3]) in _HINTS:
+        kind = keyword(tokens[3])
     if kind in _MISSING_KINDS:
         raise _missing(f"{verb} {kind}", tokens[0], _HINTS.get(kind))
     if kind not in _KINDS:

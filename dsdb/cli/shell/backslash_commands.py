@@ -12,7 +12,7 @@ from getpass import getpass
 from pathlib import Path
 from typing import IO, NamedTuple
 
-from dsdb.cli.shell.listings import LISTINGS, function_lines, kind_query, references_query
+from dsdb.cli.shell.listings import LISTINGS, definition_query, function_lines, kind_query, references_query, routines_query
 from dsdb.cli.shell.runner import Shell
 from dsdb.cli.shell.script_text import script_lines
 from dsdb.cli.shell.statement_help import OUTLINES, outline
@@ -44,7 +44,9 @@ Tables
   \\dt [PATTERN]   tables; \\dt+ adds rows and sizes as estimated by statistics
   \\di [TABLE]     indexes                \\dv [PATTERN]  views
   \\ds             sequences              \\dn            schemas
-  \\df [PATTERN]   functions              \\du            roles and their sessions
+  \\df [PATTERN]   routines, or if there are none, built-in functions; \\df+ adds languages, owners and rights
+  \\sf NAME        a routine's definition \\dD [PATTERN]  domains
+  \\du             roles and their sessions
   \\dp [PATTERN]   rights                 \\ddp           rights on what will be created
   \\l              databases              \\dT [PATTERN]  types
 
@@ -118,7 +120,7 @@ class MetaCommands:
             "copy": lambda argument: shell.run(f"COPY {argument}"),
             "d": self._describe,
             "d+": self._describe_more,
-            "df": lambda pattern: self._say("\n".join(function_lines(pattern)) or f"no function is named like {pattern}"),
+            "df": self._list_functions,
             "e": self._edit,
             "echo": self._say,
             "g": self._go,
@@ -133,6 +135,7 @@ class MetaCommands:
             "q": self._quit,
             "restrict": self._restrict,
             "set": self._set_variable,
+            "sf": self._show_function,
             "short": self._toggle_short,
             "timing": self._toggle_timing,
             "unrestrict": self._lift_restriction,
@@ -274,6 +277,21 @@ class MetaCommands:
             return self.run("\\dt+")
         details = (f"SHOW STATISTICS FOR TABLE {argument}", f"SHOW RANGES FROM TABLE {argument}")
         return self._describe(argument) and (self._found(kind_query(argument)) == ["v"] or all(map(self._shell.run, details)))
+
+    def _list_functions(self, pattern: str) -> bool:
+        """List the routines of users.  If none has such a name, list the built-in functions."""
+        query = routines_query(pattern)
+        if self._found(query):
+            return self._shell.run(query)
+        return self._say("\n".join(function_lines(pattern)) or f"no function is named like {pattern}")
+
+    def _show_function(self, argument: str) -> bool:
+        if not argument:
+            return self._fail("expected \\sf NAME, or \\sf NAME(TYPES) if several routines have the name")
+        try:
+            return self._say(str(self._shell.rows(definition_query(argument))[0][0]).rstrip("\n"))
+        except Error as error:
+            return self._fail(error.message)
 
     def _change_database(self, argument: str) -> bool:
         if not argument:

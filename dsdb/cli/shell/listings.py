@@ -26,6 +26,22 @@ FROM pg_catalog.pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespa
 LEFT JOIN (SELECT enumtypid, string_agg(enumlabel, ', ' ORDER BY enumsortorder) AS labels FROM pg_catalog.pg_enum GROUP BY enumtypid) e
     ON e.enumtypid = t.oid
 WHERE t.typcategory <> 'A' AND (t.typrelid = 0 OR t.typrelid IN (SELECT oid FROM pg_catalog.pg_class WHERE relkind = 'c'))"""
+_DOMAINS = """
+SELECT n.nspname AS schema_name, t.typname AS domain_name, format_type(t.typbasetype, t.typtypmod) AS data_type,
+    NOT t.typnotnull AS is_nullable, t.typdefault AS domain_default, c.checks
+FROM pg_catalog.pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace
+LEFT JOIN (SELECT contypid, string_agg(pg_get_constraintdef(oid, true), ' ' ORDER BY conname) AS checks
+    FROM pg_catalog.pg_constraint WHERE contypid <> 0 GROUP BY contypid) c ON c.contypid = t.oid
+WHERE t.typtype = 'd'"""
+_ROUTINES = """
+SELECT n.nspname AS schema_name, p.proname AS routine_name, pg_get_function_arguments(p.oid) AS arguments,
+    pg_get_function_result(p.oid) AS result, CASE p.prokind WHEN 'p' THEN 'procedure' ELSE 'function' END AS kind{}
+FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_namespace n ON n.oid = p.pronamespace JOIN pg_catalog.pg_language l ON l.oid = p.prolang
+WHERE l.lanname <> 'internal'"""
+_ROUTINE_DETAILS = """,
+    l.lanname AS language, CASE p.provolatile WHEN 'i' THEN 'immutable' WHEN 's' THEN 'stable' ELSE 'volatile' END AS volatility,
+    pg_get_userbyid(p.proowner) AS owner, p.prosecdef AS is_security_definer, array_to_string(p.proacl, ', ') AS rights,
+    obj_description(p.oid, 'pg_proc') AS comment"""
 _ROLES = """
 SELECT r.rolname AS role_name, concat_ws(', ',
     CASE WHEN r.rolsuper THEN 'superuser' END, CASE WHEN r.rolcreaterole THEN 'creates roles' END,
@@ -48,7 +64,8 @@ LEFT JOIN (SELECT attrelid, string_agg(attname || ': ' || array_to_string(attacl
 WHERE c.relkind IN ('r', 'v', 'm', 'S') AND n.nspname NOT IN {_HIDDEN}"""
 _DEFAULT_RIGHTS = """
 SELECT d.defaclrole::regrole::text AS owner, n.nspname AS schema_name,
-    CASE d.defaclobjtype WHEN 'r' THEN 'table' WHEN 'S' THEN 'sequence' ELSE 'schema' END AS kind,
+    CASE d.defaclobjtype WHEN 'r' THEN 'table' WHEN 'S' THEN 'sequence' WHEN 'f' THEN 'routine'
+        WHEN 'T' THEN 'type' ELSE 'schema' END AS kind,
     array_to_string(d.defaclacl, ', ') AS rights
 FROM pg_catalog.pg_default_acl d LEFT JOIN pg_catalog.pg_namespace n ON n.oid = d.defaclnamespace ORDER BY 1, 2, 3"""
 
@@ -74,6 +91,8 @@ LISTINGS: dict[str, Callable[[str], str]] = {
     "di": lambda table: f"SHOW INDEXES FROM {table}" if table else "SHOW INDEXES",
     "dv": lambda pattern: _named(_VIEWS, pattern),
     **dict.fromkeys(("dT", "dT+"), lambda pattern: _named(_TYPES, pattern, schema="n.nspname", name="t.typname")),
+    **dict.fromkeys(("dD", "dD+"), lambda pattern: _named(_DOMAINS, pattern, schema="n.nspname", name="t.typname")),
+    "df+": lambda pattern: routines_query(pattern, _ROUTINE_DETAILS),
     "ds": lambda _: "SHOW SEQUENCES",
     "dn": lambda _: "SHOW SCHEMAS",
     "dp": lambda pattern: _named(_RIGHTS, pattern, schema="n.nspname", name="c.relname"),
@@ -83,6 +102,16 @@ LISTINGS: dict[str, Callable[[str], str]] = {
     "l": lambda _: "SHOW DATABASES",
 }
 """By command: returns the statement for the argument."""
+
+
+def routines_query(pattern: str, details: str = "") -> str:
+    """Return the query for the routines of users.  details: more columns."""
+    return _named(_ROUTINES.format(details), pattern, schema="n.nspname", name="p.proname") + ", 3"
+
+
+def definition_query(routine: str) -> str:
+    """Return the query for the definition of a routine.  routine: its name as the user has typed it, perhaps with argument types."""
+    return f"SELECT pg_get_functiondef({quoted_text(routine)}::{'regprocedure' if '(' in routine else 'regproc'})"
 
 
 def kind_query(table: str) -> str:
@@ -98,7 +127,7 @@ FROM pg_catalog.pg_constraint WHERE confrelid = to_regclass({quoted_text(table)}
 
 
 def function_lines(pattern: str) -> list[str]:
-    """Return the signatures of the functions whose names match a pattern.  They are those of this version of dsdb."""
+    """Return the signatures of the built-in functions whose names match a pattern.  They are those of this version of dsdb."""
     from dsdb.sql.functions import BY_NAME
 
     wanted = pattern.lower() or "*"

@@ -13,6 +13,7 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, SqlSyntaxError
+from dsdb.sql.errors.definitions import INHERITANCE_HINT, PARTITION_HINT
 from dsdb.sql.parse.parser import position_of, table_parts
 from dsdb.sql.parse.tables.storage_clauses import UNLOGGED, parameters_of
 from dsdb.sql.parse.temporary_words import temporary_of
@@ -49,7 +50,9 @@ def bind_create_table(node: exp.Create, binder: StatementBinder) -> CreateTable 
     properties = node.args["properties"].expressions if node.args.get("properties") else []
     if any(not isinstance(each, exp.WithDataProperty) for each in properties):
         what = "options of CREATE TABLE (INHERITS, PARTITION BY, …)"
-        raise FeatureNotSupportedError(f"{what} are not supported", position=position_of(node))
+        is_partitioned = any(isinstance(each, exp.PartitionedByProperty | exp.PartitionedOfProperty) for each in properties)
+        hint = PARTITION_HINT if is_partitioned else INHERITANCE_HINT if node.find(exp.InheritsProperty) else None
+        raise FeatureNotSupportedError(f"{what} are not supported", hint=hint, position=position_of(node))
     refuse_clauses(node, "this", "kind", "exists", "expression", "properties")
     schema, on_commit, if_not_exists = node.this, temporary_of(node), bool(node.args.get("exists"))
     name = checked_parts(table_parts(schema.this if isinstance(schema, exp.Schema) else schema), binder, is_temporary=on_commit is not None)

@@ -23,6 +23,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import (
     AmbiguousFunctionError,
     DatatypeMismatchError,
+    InvalidTextError,
     ProgramLimitError,
     SqlError,
     SqlSyntaxError,
@@ -32,10 +33,12 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.parse.objects.object_names import ObjectName, take_object_name
 from dsdb.sql.parse.objects.routine_statements import CreateRoutineStatement
-from dsdb.sql.parse.objects.type_syntax import Argument, TypeText
+from dsdb.sql.parse.objects.type_syntax import Argument, TypeText, single_words
 from dsdb.sql.parse.parser import parse_statements, parse_type
+from dsdb.sql.parse.statement_tokens import tokenize_statements
+from dsdb.sql.parse.word_reader import Words
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
 
 ARGUMENTS_MAX = 100
@@ -112,6 +115,20 @@ def find_routine(name: ObjectName, names: Names) -> RoutineDescriptor:
         hint = f"Specify the argument list to select the {noun} unambiguously." if name.arguments is None else None
         raise AmbiguousFunctionError(f'{noun} name "{name}" is not unique', hint=hint)
     return found[0]
+
+
+def signature_in(text: str, names: Names) -> tuple[tuple[str, ...], list[SqlType]]:
+    """Return the name and the types in a text such as `f(integer, text)`.  Raises InvalidTextError, and other SqlErrors."""
+    if "(" not in text:
+        raise InvalidTextError("expected a left parenthesis")
+    statement = f"FUNCTION {text}"
+    try:
+        words = single_words(Words(tokenize_statements(statement)))
+        name = take_object_name(words, "FUNCTION", statement)
+        words.end()
+    except SqlSyntaxError as error:
+        raise InvalidTextError(f'invalid signature "{text}"', detail=error.message) from None
+    return name.parts, [named_type(argument.type, names) for argument in name.arguments or ()]
 
 
 def bind_signature(statement: CreateRoutineStatement, binder: StatementBinder) -> tuple[tuple[RoutineArgument, ...], SqlType]:

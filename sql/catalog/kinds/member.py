@@ -35,6 +35,8 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, tag_field="KIND", tag=la
     owner_id: int = ROOT_ID
     grants: tuple[Grant, ...] = ()
     comment: str | None = None
+    is_temporary: bool = False
+    """Whether only its session has it although its schema is shared, because it needs a temporary object."""
 
     @property
     def object_id(self) -> int:
@@ -55,11 +57,6 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, tag_field="KIND", tag=la
     @property
     def table_references(self) -> tuple[ViewReference, ...]:
         """The tables that its stored texts name."""
-        return ()
-
-    @property
-    def used_ids(self) -> tuple[int, ...]:
-        """The ids of other objects that it needs, apart from those in its types, texts and references."""
         return ()
 
     def with_texts(self, changed: Callable[[str], str]) -> Self:

@@ -36,13 +36,18 @@ def contains_type(type_: SqlType, row_type_id: int) -> bool:
     return any(each.row_type_id == row_type_id for each in types_within(type_))
 
 
-def type_ids_of(value: object) -> Iterator[int]:
-    """Yield the ids of the named types in a descriptor or a part of one, but not of those that these consist of."""
-    if isinstance(value, SqlType) and (number := id_of_type(value)):
-        yield number
+def named_types_of(value: object) -> Iterator[SqlType]:
+    """Yield the named types, and arrays of them, in a descriptor or a part of one, but not those that these consist of."""
+    if isinstance(value, SqlType) and id_of_type(value):
+        yield value
     elif isinstance(value, tuple | msgspec.Struct):
         for part in value if isinstance(value, tuple) else msgspec.structs.astuple(value):
-            yield from type_ids_of(part)
+            yield from named_types_of(part)
+
+
+def type_ids_of(value: object) -> Iterator[int]:
+    """Yield the ids of `named_types_of`."""
+    return map(id_of_type, named_types_of(value))
 
 
 def with_each_type(value: T, changed: Callable[[SqlType], SqlType]) -> T:
@@ -51,7 +56,7 @@ def with_each_type(value: T, changed: Callable[[SqlType], SqlType]) -> T:
     if isinstance(value, SqlType):
         new = changed(value)
     elif type(value) is tuple:
-        new = tuple([with_each_type(part, changed) for part in value])
+        new = tuple([with_each_type(part, changed) for part in new])
     elif isinstance(value, msgspec.Struct):
         parts = {name: getattr(value, name) for name in value.__struct_fields__}
         news = {name: found for name, part in parts.items() if (found := with_each_type(part, changed)) is not part}

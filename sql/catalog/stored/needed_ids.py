@@ -1,17 +1,29 @@
-"""Finds the ids of the objects that a member needs: in its types, its stored texts and its references."""
+"""Finds the ids of the objects that a table or a member needs: in its types, its stored texts, its references and its triggers."""
 
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
-from dsdb.sql.catalog.kinds.named_types import type_ids_of
-from dsdb.sql.catalog.stored.texts import ids_in
+from dsdb.sql.catalog.kinds.named_types import id_of_type, type_ids_of
+from dsdb.sql.catalog.stored.texts import ids_in, texts_of
 
 
-def needed_ids(member: Member) -> list[int]:
-    """Return the ids, without that of its schema, in ascending order."""
-    found = {*type_ids_of(member), *member.used_ids, *[reference.table_id for reference in member.table_references]}
+def needed_ids(held: TableDescriptor | Member) -> list[int]:
+    """Return the ids in ascending order, without that of its schema, and those of the tables that a table's queries and keys name."""
+    if isinstance(held, TableDescriptor):
+        found = {*[id_of_type(column.type) for column in held.columns], *[trigger.routine_id for trigger in held.triggers]}
+        return sorted(found.union(*[ids_in(stored.text) for stored in texts_of(held)]) - {0, held.table_id})
+    found = {*type_ids_of(held), *[reference.table_id for reference in held.table_references]}
 
     def note(text: str) -> str:
         found.update(ids_in(text))
         return text
 
-    member.with_texts(note)
-    return sorted(found - {member.object_id})
+    held.with_texts(note)
+    return sorted(found - {held.object_id})
+
+
+def place_and_name(number: int, catalog: Catalog) -> tuple[int, str] | None:
+    """Return the `schema_id` and the name of the object with an id, of any kind; None if there is none.  A schema is in itself."""
+    held = catalog.table_by_id(number) or catalog.member(number) or catalog.sequence_by_id(number) or catalog.schema_by_id(number)
+    found = held or next((labels for database in catalog.databases() for labels in database.types if labels.type_id == number), None)
+    return None if found is None else (found.schema_id, found.name)

@@ -15,7 +15,7 @@ Not here: writing, reading and showing these texts (`dsdb.sql.bind.stored`).
 import enum
 import re
 from collections.abc import Callable
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias, TypeVar, cast
 
 import msgspec
 
@@ -40,7 +40,7 @@ _ID = re.compile(
 _LABELS = re.compile(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\."(?P<type>\d+)")|'(?:[^']|'')*'|"(?:[^"]|"")*\"""")
 """The number of a label or an array of them, or else a literal or quoted name."""
 _replace = msgspec.structs.replace
-_HolderT = TypeVar("_HolderT", TableDescriptor, Member)
+_HolderT = TypeVar("_HolderT", bound=TableDescriptor | Member)
 
 Holder: TypeAlias = ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TriggerDescriptor | TableDescriptor
 
@@ -154,7 +154,8 @@ def with_new_labels(table: _HolderT, new_number: Callable[[int, int], int]) -> _
 
 
 def _with_each_text(held: _HolderT, changed: Callable[[str], str]) -> _HolderT:
-    return held.with_texts(changed) if isinstance(held, Member) else with_texts(held, lambda stored: changed(stored.text))
+    new = held.with_texts(changed) if isinstance(held, Member) else with_texts(held, lambda stored: changed(stored.text))
+    return cast(_HolderT, new)
 
 
 def _id_of(match: re.Match[str]) -> int | None:

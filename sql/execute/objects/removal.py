@@ -13,6 +13,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.errors import DependentObjectsError
 from dsdb.sql.execute.objects.kinds.catalog_object import NORMAL, CatalogObject
 from dsdb.sql.execute.objects.kinds.graph import ObjectGraph
+from dsdb.sql.execute.objects.kinds.table_parts import Column
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.plurals import counted
 
@@ -34,8 +35,8 @@ def remove_objects(targets: Sequence[CatalogObject], editor: CatalogEditor, *, c
             detail=_shown([f"{each.description} depends on {needed.description}" for each, needed in reported]),
             hint=CASCADE_HINT,
         )
-    # Whole objects go first, so that nothing edits the parts of a table that is dropped anyway.
-    for each in sorted([each for each, _ in reached], key=lambda each: not each.object_id):
+    # Whole objects go first, so that nothing edits the parts of a table that is dropped anyway.  Columns go last, after their indexes.
+    for each in sorted([each for each, _ in reached], key=lambda each: (not each.object_id, isinstance(each, Column))):
         each.remove(editor)
         editor.excused.add(each.stored_in)
     lines = [f"drop cascades to {each.description}" for each, _ in reported]

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
 from dsdb.sql.errors import InvalidTextError
+from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject
 from dsdb.sql.execute.pg_catalog.names import read_object, write_object
 from dsdb.sql.execute.pg_catalog.shown import Shown
 
@@ -60,6 +61,14 @@ def shown_list(
     own = () if column_id else (f"{owner}={_DEFAULTS[kind][1]}/{owner}",)
     others = [grant for grant in kept if grant.role_id != owner_id]
     return (*own, *[f"{shown.role_text(grant.role_id)}={_letters(grant)}/{_grantor(shown, grant, owner_id)}" for grant in others])
+
+
+def object_list(shown: Shown, kind: str, held: CatalogObject) -> tuple[str, ...] | None:
+    """Do the same as `shown_list` for an object on which PUBLIC has rights by default.  As in PostgreSQL, these come first."""
+    if held.grants == held.FIRST_GRANTS:
+        return None
+    owner_id = shown.database.owner_id if held.owner_id is None else held.owner_id
+    return tuple(sorted(shown_list(shown, kind, owner_id, held.grants, is_always=True) or (), key=lambda item: not item.startswith("=")))
 
 
 def _grantor(shown: Shown, grant: Grant, owner_id: int) -> str:

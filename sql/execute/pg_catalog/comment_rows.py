@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TypeAlias
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import object_oid, policy_oid, role_oid, row_constraint_oids, schema_oid
+from dsdb.sql.catalog.object_ids import object_oid, role_oid, row_constraint_oids, schema_oid
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.pg_catalog.extension_rows import extensions
@@ -15,21 +15,17 @@ _Comments: TypeAlias = Mapping[str, Callable[[Shown], Iterable[tuple[int, str | 
 """Oids and comments of objects, by the table that lists them."""
 
 _PUBLIC_COMMENT = "standard public schema"
-_OF_OBJECTS: _Comments = {
-    "pg_extension": lambda shown: [(each.oid, each.comment) for each in extensions(shown)],
-    "pg_namespace": lambda shown: [
-        (schema_oid(0), _PUBLIC_COMMENT if shown.database.public_comment is None else shown.database.public_comment or None),
-        *((schema_oid(each.schema_id), each.comment) for each in shown.catalog.schemas(shown.database.database_id)),
-    ],
-    "pg_type": lambda shown: [(object_oid(each.type_id), each.text) for each in shown.database.type_comments],
-    "pg_policy": lambda shown: [
-        (policy_oid(table, each), each.comment) for table in shown.catalog.tables(shown.database.database_id) for each in table.policies
-    ],
-}
+_BUILT_IN = ("pg_extension", "pg_namespace")
 _OF_SHARED_OBJECTS: _Comments = {
     "pg_database": lambda shown: [(object_oid(each.database_id), each.comment) for each in shown.catalog.databases()],
     "pg_authid": lambda shown: [(role_oid(each.role_id), each.comment) for each in shown.catalog.roles()],
 }
+
+
+def _built_in(shown: Shown) -> dict[str, dict[int, str]]:
+    """Return the comments that no user has written, as `Shown.comments` has the others."""
+    public = {schema_oid(0): _PUBLIC_COMMENT} if shown.database.public_comment is None else {}
+    return {"pg_extension": {each.oid: each.comment for each in extensions(shown)}, "pg_namespace": public}
 
 
 def description_rows(shown: Shown, wanted: Wanted) -> Rows:
@@ -39,8 +35,8 @@ def description_rows(shown: Shown, wanted: Wanted) -> Rows:
         if text is not None:
             yield {"objoid": oid, "classoid": catalog_id, "objsubid": part, "description": text}
 
-    for catalog, comments in _OF_OBJECTS.items():
-        for oid, text in comments(shown):
+    for catalog, comments in (*_built_in(shown).items(), *shown.comments.items()):
+        for oid, text in comments.items():
             yield from row(oid, CATALOG_TABLES[catalog].table_id, 0, text)
     for table in shown.relations(wanted, "objoid", ""):
         oid = relation_oid(table)
@@ -72,9 +68,10 @@ def shared_description_rows(shown: Shown, _: Wanted) -> Rows:
 def object_comment(shown: Shown, oid: int, catalog: str | None = None) -> str | None:
     """Return obj_description().  catalog: the table that lists the object; None for any."""
     if catalog is None:
-        return next(filter(None, (object_comment(shown, oid, each) for each in ("pg_class", "pg_constraint", *_OF_OBJECTS))), None)
-    if catalog in _OF_OBJECTS:
-        return dict(_OF_OBJECTS[catalog](shown)).get(oid)
+        tables = ("pg_class", "pg_constraint", *_BUILT_IN, *shown.comments)
+        return next(filter(None, (object_comment(shown, oid, each) for each in tables)), None)
+    if catalog not in ("pg_class", "pg_constraint"):
+        return shown.comments.get(catalog, {}).get(oid) or (_built_in(shown)[catalog].get(oid) if catalog in _BUILT_IN else None)
     if catalog == "pg_class" and (relation := shown.relation(oid)) is not None:
         return relation.comment
     if catalog == "pg_constraint" and (constraint := shown.row_constraint(oid)) is not None:

@@ -4,32 +4,36 @@
 
 Invariants:
 - An object that does not exist is an error by name, and gives NULL by oid.
-- All users may use all functions, types and languages.
+- All users may use all languages, and all built-in functions and types.
 """
 
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
-from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, descriptor_id
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER, FIRST_OID, PUBLIC_OID, descriptor_id, type_id_of
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access, role_ids
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.errors import InvalidCatalogNameError, InvalidParameterError, UndefinedColumnError, UndefinedObjectError
 from dsdb.sql.execute.pg_catalog.names import read_object
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, USER_OID, Relation, Shown
+from dsdb.sql.names import name_parts
 
 _TABLE_RIGHTS = "SELECT INSERT UPDATE DELETE TRUNCATE REFERENCES TRIGGER"
 _KNOWN = {
     "any_column": "SELECT INSERT UPDATE REFERENCES",
     "column": "SELECT INSERT UPDATE REFERENCES",
     "database": "CREATE CONNECT TEMPORARY TEMP",
+    "function": "EXECUTE",
     "schema": "CREATE USAGE",
+    "type": "USAGE",
     "sequence": "USAGE SELECT UPDATE",
     "table": _TABLE_RIGHTS,
 }
 """The rights that each function knows."""
-_PLACES = {"schema": "regnamespace", "type": "regtype", "function": "regproc"}
+_PLACES = {"schema": "regnamespace", "type": "regtype", "function": "regprocedure"}
 """The type that reads the name of each kind of object, if not regclass."""
 _Wanted: TypeAlias = list[tuple[Right, bool]]
 """Rights, each with whether it must be grantable."""
@@ -55,8 +59,13 @@ def has_privilege(kind: str) -> Callable[..., bool | None]:
         if kind == "database":
             database = _database(shown, found)
             return None if database is None else _has(access, wanted, database.owner_id, database.grants)
+        if kind == "function" and isinstance(found, str) and not shown.names.routines(name_parts(found.partition("(")[0])):
+            # The argument types of built-in functions differ from PostgreSQL's, and do not matter here.
+            found = read_object(shown, "regproc", found.partition("(")[0])
         if isinstance(found, str) and kind in _PLACES:
-            found = read_object(shown, _PLACES[kind], found.partition("(")[0])
+            found = read_object(shown, _PLACES[kind], found)
+        if kind in ("function", "type"):
+            return _may_use_object(shown, kind, int(found), wanted, access)
         return _may_use_schema(shown, int(found), wanted, access) if kind == "schema" else True
 
     return evaluate
@@ -132,6 +141,19 @@ def _may_use(relation: Relation, kind: str, column: int | str | None, wanted: _W
                 raise UndefinedColumnError(f'column "{column}" of relation "{relation.name}" does not exist')
         columns += [each.column_id for each in visible]
     return any(_has(access, wanted, relation.owner_id, relation.grants, column_id) for column_id in columns)
+
+
+def _may_use_object(shown: Shown, kind: str, oid: int, wanted: _Wanted, access: Access) -> bool | None:
+    if oid < FIRST_OID:
+        return access.role.is_superuser or any(not to_grant for _, to_grant in wanted)
+    number = descriptor_id(oid) if kind == "function" else type_id_of(oid)
+    if (member := shown.catalog.member(number)) is not None and isinstance(member, RoutineDescriptor) == (kind == "function"):
+        return _has(access, wanted, member.owner_id, member.grants)
+    if kind == "function" or shown.user_type(oid) is None:
+        return None
+    table, owner_id = shown.catalog.table_by_id(number), shown.database.owner_of_type(number)
+    owner_id = table.owner_id if table is not None else shown.database.owner_id if owner_id is None else owner_id
+    return _has(access, wanted, owner_id, shown.database.grants_of_type(number))
 
 
 def _may_use_schema(shown: Shown, oid: int, wanted: _Wanted, access: Access) -> bool | None:

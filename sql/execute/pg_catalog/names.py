@@ -11,10 +11,10 @@ from collections.abc import Callable
 from dsdb.sql.bind.scalars.type_names import built_in_type
 from dsdb.sql.catalog.object_ids import object_oid, role_oid, type_oid
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS, virtual_table
-from dsdb.sql.errors import InvalidSchemaNameError, SqlError, UndefinedFunctionError, UndefinedObjectError
+from dsdb.sql.errors import InvalidSchemaNameError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.pg_catalog.definitions import short_name
-from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_NAMES, function_oid
+from dsdb.sql.execute.pg_catalog.routine_names import read_function, read_signature, write_function, write_signature
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, relation_oid
 from dsdb.sql.names import name_parts, quoted_name
 from dsdb.sql.types.sql_type import array_of
@@ -90,25 +90,19 @@ def _role_id(shown: Shown, text: str) -> int:
     return USER_OID if role is None else role_oid(role.role_id)
 
 
-def _function_id(_: Shown, text: str) -> int:
-    name = name_parts(text)[-1]
-    oid = function_oid(name)
-    if oid is None:
-        raise UndefinedFunctionError(f'function "{text}" does not exist')
-    return oid
-
-
 _READERS: dict[str, Callable[[Shown, str], int]] = {
     "regclass": relation_id,
     "regtype": _type_id,
-    "regproc": _function_id,
+    "regproc": read_function,
+    "regprocedure": read_signature,
     "regnamespace": _schema_id,
     "regrole": _role_id,
 }
 _WRITERS: dict[str, Callable[[Shown, int], str | None]] = {
     "regclass": _relation_name,
     "regtype": lambda shown, oid: None if (name := shown.type_text(oid)) == "???" else name,
-    "regproc": lambda _, oid: FUNCTION_NAMES.get(oid),
+    "regproc": write_function,
+    "regprocedure": write_signature,
     "regnamespace": _schema_name,
     "regrole": lambda shown, oid: None if (name := shown.role_name(oid)) is None else quoted_name(name),
 }

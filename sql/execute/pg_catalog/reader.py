@@ -21,6 +21,7 @@ from dsdb.sql.execute.pg_catalog.domain_rows import domain_check_definition
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, FunctionEntry
 from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
+from dsdb.sql.execute.pg_catalog.routine_rows import ROUTINE_FUNCTIONS
 from dsdb.sql.execute.pg_catalog.shown import Shown, relation_oid
 from dsdb.sql.execute.pg_catalog.sizes import SIZE_FUNCTIONS, range_sizes
 from dsdb.sql.execute.pg_catalog.trigger_rows import constraint_definition, trigger_definition
@@ -28,7 +29,6 @@ from dsdb.sql.execute.sequences.functions import current_value, last_value
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.names import name_parts, quoted_name
-from dsdb.sql.types.type_ids import type_text
 
 FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids", "system_timestamp"})
 """The functions whose results need other nodes."""
@@ -117,27 +117,6 @@ def _id_or_null(kind: str) -> Callable[[Shown, str], int | None]:
     return find
 
 
-def _function_entry(oid: int) -> FunctionEntry | None:
-    return next((entry for entry in FUNCTION_ENTRIES if entry.oid == oid), None)
-
-
-def _function_arguments(_: Shown, oid: int) -> str | None:
-    entry = _function_entry(oid)
-    return None if entry is None else ", ".join([type_text(argument, None) for argument in entry.arguments])
-
-
-def _function_result(_: Shown, oid: int) -> str | None:
-    entry = _function_entry(oid)
-    return None if entry is None else type_text(entry.result, None)
-
-
-def _function_definition(_: Shown, oid: int) -> str | None:
-    entry = _function_entry(oid)
-    if entry is None:
-        return None
-    raise FeatureNotSupportedError(f"{entry.name} is a function of dsdb: it has no definition in SQL")
-
-
 def _serial_sequence(shown: Shown, table: str, column: str) -> str | None:
     """Return the name of the sequence that belongs to a column."""
     found = shown.names.serial_sequence(shown.names.table(name_parts(table)), column)
@@ -198,10 +177,6 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_notification_queue_usage": lambda shown: queue_usage(shown.execution),
     "pg_get_constraintdef": _constraint,
     "pg_get_expr": lambda _, text, __, is_pretty=False: definitions.pretty_expressions(text) if is_pretty else text,
-    "pg_get_function_arguments": _function_arguments,
-    "pg_get_function_identity_arguments": _function_arguments,
-    "pg_get_function_result": _function_result,
-    "pg_get_functiondef": _function_definition,
     "pg_get_indexdef": _index,
     "pg_get_ruledef": _rule,
     "pg_get_serial_sequence": _serial_sequence,
@@ -219,6 +194,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "to_regclass": _id_or_null("regclass"),
     "to_regnamespace": _id_or_null("regnamespace"),
     "to_regproc": _id_or_null("regproc"),
+    "to_regprocedure": _id_or_null("regprocedure"),
     "to_regrole": _id_or_null("regrole"),
     "to_regtype": _id_or_null("regtype"),
     "pg_client_encoding": lambda shown: shown.execution.session.setting("client_encoding"),
@@ -234,15 +210,16 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     **{f"has_{kind}_privilege": has_privilege(kind) for kind in PRIVILEGES},
     # dsdb has no objects of these kinds.
     **dict.fromkeys(
-        ("pg_get_partkeydef", "pg_get_statisticsobjdef_columns", "pg_get_function_sqlbody"),
+        ("pg_get_partkeydef", "pg_get_statisticsobjdef_columns"),
         lambda *_: None,
     ),
     "pg_stat_get_numscans": lambda *_: None,
     "shobj_description": shared_comment,
-    # Users create relations and types.  All other objects are in schema pg_catalog.
+    # Users create relations, types and routines.  All other objects are in schema pg_catalog.
     **{f"pg_{kind}_is_visible": lambda *_: True for kind in VISIBLE},
     "pg_table_is_visible": _is_visible,
     "pg_type_is_visible": _type_is_visible,
+    **ROUTINE_FUNCTIONS,
     **SIZE_FUNCTIONS,
 }
 """By name.  Optional arguments may be missing."""

@@ -10,10 +10,10 @@ from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.pg_catalog.access_lists import shown_list
-from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, KINDS, OPERATOR_ENTRIES
+from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, OPERATOR_ENTRIES
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
-from dsdb.sql.functions import FunctionKind, Volatility
+from dsdb.sql.functions import FunctionKind
 from dsdb.sql.names import KEYWORDS
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.sql_type import TypeName
@@ -29,7 +29,6 @@ _ACCESS_METHODS = (("heap", 2, "t"), ("btree", 403, "i"), ("hash", 405, "i"))
 _COLLATIONS = (("default", 100, "d"), ("C", 950, "c"), ("POSIX", 951, "c"))
 
 _OPERATORS_FROM = 12_400
-_VOLATILITIES = {Volatility.IMMUTABLE: "i", Volatility.STABLE: "s", Volatility.VOLATILE: "v"}
 
 
 def namespace_rows(shown: Shown, _: Wanted) -> Rows:
@@ -69,7 +68,8 @@ def database_rows(shown: Shown, _: Wanted) -> Rows:
         }
 
 
-_KINDS = {"table": "r", "sequence": "S", "schema": "n"}
+_KINDS = {"table": "r", "sequence": "S", "schema": "n", "routine": "f", "type": "T"}
+_OF_EVERYONE = {"routine": Right.EXECUTE, "type": Right.USAGE}
 
 
 def default_acl_rows(shown: Shown, _: Wanted) -> Rows:
@@ -81,7 +81,9 @@ def default_acl_rows(shown: Shown, _: Wanted) -> Rows:
     for number, ((creator_id, kind, schema_id), grants) in enumerate(places.items(), start=1):
         place = 0 if schema_id is None else object_oid(schema_id) if schema_id else PUBLIC_OID
         letter = _KINDS.get(kind, "r")
-        rights = shown_list(shown, letter.lower(), creator_id, grants)
+        if schema_id is None and kind in _OF_EVERYONE and all(grant.role_id != PUBLIC_ID for grant in grants):
+            grants.insert(0, Grant(PUBLIC_ID, _OF_EVERYONE[kind]))
+        rights = shown_list(shown, "s" if letter == "S" else letter, creator_id, [each for each in grants if each.rights], is_always=True)
         yield {
             "oid": number,
             "defaclrole": role_oid(creator_id),
@@ -109,28 +111,6 @@ def collation_rows(_: Shown, __: Wanted) -> Rows:
         common: Fields = {"collnamespace": _CATALOG_ID, "collowner": ROOT_OID, "collisdeterministic": True, "collencoding": -1}
         locale = None if provider == "d" else name
         yield common | {"oid": oid, "collname": name, "collprovider": provider, "collcollate": locale, "collctype": locale}
-
-
-def function_rows(_: Shown, __: Wanted) -> Rows:
-    """Yield pg_proc: dsdb's own functions, as users cannot create any."""
-    for entry in FUNCTION_ENTRIES:
-        yield {
-            "oid": entry.oid,
-            "proname": entry.name,
-            "pronamespace": _CATALOG_ID,
-            "proowner": ROOT_OID,
-            "prolang": 12,
-            "procost": 1.0,
-            "provariadic": entry.arguments[-1] if entry.overload.variadic else 0,
-            "prokind": KINDS[entry.overload.kind],
-            "proisstrict": entry.overload.strict,
-            "provolatile": _VOLATILITIES[entry.overload.volatility],
-            "proparallel": "s",
-            "pronargs": len(entry.arguments),
-            "prorettype": entry.result,
-            "proargtypes": entry.arguments,
-            "prosrc": entry.name,
-        }
 
 
 def aggregate_rows(_: Shown, __: Wanted) -> Rows:
@@ -166,11 +146,6 @@ def operator_rows(_: Shown, __: Wanted) -> Rows:
             "oprright": operands[-1],
             "oprresult": result,
         }
-
-
-def language_rows(_: Shown, __: Wanted) -> Rows:
-    """Yield pg_language."""
-    yield {"oid": 12, "lanname": "internal", "lanowner": ROOT_OID}
 
 
 def time_zone_rows(shown: Shown, wanted: Wanted) -> Rows:

@@ -43,6 +43,8 @@ from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
+from dsdb.sql.execute.objects.kinds.catalog_object import Place
+from dsdb.sql.execute.objects.kinds.graph import KINDS, ObjectGraph
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.names import quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -104,6 +106,25 @@ class Shown:
     def access(self) -> Access:
         """What the user may do."""
         return self.execution.access
+
+    @cached_property
+    def place(self) -> Place:
+        """The database, for the kinds of objects."""
+        return Place(self.catalog, self.database, self.names, self.execution.session)
+
+    @cached_property
+    def graph(self) -> ObjectGraph:
+        """All objects of the database."""
+        return ObjectGraph(self.place)
+
+    @cached_property
+    def comments(self) -> dict[str, dict[int, str]]:
+        """The comments on other objects than relations and their parts, by the table that lists them and by oid."""
+        found: dict[str, dict[int, str]] = {}
+        for each in [each for kind in KINDS if kind.DUMPED_AS not in ("", "sequence") for each in kind.every(self.place)]:
+            if each.comment and (address := each.address) is not None:
+                found.setdefault(address.table, {})[address.oid] = each.comment
+        return found
 
     def display(self, *, is_pretty: bool = False) -> Display:
         """Return how the session is shown stored expressions and queries."""
@@ -184,10 +205,10 @@ class Shown:
             yield from self._named(sorted({str(name) for name in wanted[names]}))
         else:
             every = self.catalog.relations(self.database.database_id)
-            yield from (each for each in every if not isinstance(each, SequenceDescriptor) or not self._is_hidden(each))
+            yield from (each for each in every if not isinstance(each, SequenceDescriptor) or not self.is_hidden(each))
             yield from _VIRTUAL.values()
 
-    def _is_hidden(self, sequence: SequenceDescriptor) -> bool:
+    def is_hidden(self, sequence: SequenceDescriptor) -> bool:
         """Tell whether a sequence numbers the rows of a table without a primary key."""
         table = self.catalog.table_by_id(sequence.owner_table_id) if sequence.owner_table_id is not None else None
         columns = () if table is None else table.columns

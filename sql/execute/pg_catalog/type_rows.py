@@ -6,6 +6,9 @@ from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oi
 from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, OPERATOR_CLASSES
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import is_virtual
+from dsdb.sql.execute.objects.kinds.composites import Composite
+from dsdb.sql.execute.objects.kinds.user_types import Enum
+from dsdb.sql.execute.pg_catalog.access_lists import object_list
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.pg_catalog.domain_rows import domain_fields, domains
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
@@ -31,7 +34,8 @@ def type_rows(shown: Shown, wanted: Wanted) -> Rows:
         owner_id = shown.database.owner_of_type(labels.type_id)
         owner_id = shown.database.owner_id if owner_id is None else owner_id
         place: Fields = {"typnamespace": schema_oid(labels.schema_id), "typowner": role_oid(owner_id)}
-        yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | place | {"oid": oid, "typname": labels.name, "typarray": array}
+        rights: Fields = {"typacl": object_list(shown, "T", Enum(shown.place, labels)), "typarray": array}
+        yield _type(ENTRIES[TypeName.ENUM]) | _ENUM | place | rights | {"oid": oid, "typname": labels.name}
         own: Fields = {"oid": array, "typname": f"_{labels.name}", "typelem": oid}
         yield _type(array_entry(ENTRIES[TypeName.ENUM])) | place | own
     yield from _row_types(shown, wanted)
@@ -56,7 +60,8 @@ def _row_types(shown: Shown, wanted: Wanted) -> Rows:
         type_ = row_type_of(held) if isinstance(held, TableDescriptor) else held.defined_type
         oid, array = type_oid(type_), type_oid(array_of(type_))
         place: Fields = {"typnamespace": schema_oid(held.schema_id), "typowner": role_oid(held.owner_id)}
-        yield row | place | {"oid": oid, "typname": held.name, "typarray": array, "typrelid": object_oid(type_.row_type_id)}
+        rights: Fields = {} if isinstance(held, TableDescriptor) else {"typacl": object_list(shown, "T", Composite(shown.place, held))}
+        yield row | place | rights | {"oid": oid, "typname": held.name, "typarray": array, "typrelid": object_oid(type_.row_type_id)}
         yield rows | place | {"oid": array, "typname": f"_{held.name}", "typelem": oid}
 
 

@@ -21,6 +21,7 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.rights import Access, denied
 from dsdb.sql.catalog.roles import ROOT_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError
+from dsdb.sql.execute.objects.needs import check_needs
 from dsdb.sql.execute.roles.type_owners import TYPE_FIELDS, check_type_changes
 from dsdb.sql.execute.session_state import SessionState
 
@@ -50,6 +51,7 @@ def check_changes(editor: CatalogEditor, session: SessionState) -> None:
         elif new is not None:
             _check_new(new, access, editor)
             editor.changes[key] = (None, _owned(new, access.role, editor.catalog))
+    check_needs(editor, access)
 
 
 def _owned(new: Any, role: RoleDescriptor, catalog: Catalog) -> Any:

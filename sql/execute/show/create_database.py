@@ -17,6 +17,7 @@ import msgspec
 
 from dsdb.sql.bind.definitions.sequence_text import declared_sequence, separate_sequences
 from dsdb.sql.bind.definitions.table_text import comment_texts, constraints_of, create_table_text, index_texts, is_later
+from dsdb.sql.bind.definitions.trigger_text import trigger_texts
 from dsdb.sql.bind.definitions.view_text import create_view_text, relation_name
 from dsdb.sql.bind.statements.session import current_database
 from dsdb.sql.bind.stored.showing import display_for_dumps
@@ -187,6 +188,8 @@ class _Writer:
                 yield _made("constraint", each, text, needs)
                 checks += [_made("validation", each, validation, needs)] if validation is not None else []
         yield from (_made("constraint", each, text, [each]) for each in self._objects for text in each.later_statements())
+        for each in [each for each in self._objects if isinstance(each, Table)]:
+            yield from (_made("trigger", each, text, [each]) for text in trigger_texts(each.held, catalog))
         yield from self._comments()
         for each, table, _ in forms:
             yield from (_made("policy", each, text, [each], roles) for text, roles in policy_texts(table, catalog))

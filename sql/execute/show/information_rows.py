@@ -33,7 +33,7 @@ from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
-from dsdb.sql.catalog.rights import EVERY_RIGHT, role_ids
+from dsdb.sql.catalog.rights import EVERY_RIGHT, InSchema, role_ids
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
@@ -154,7 +154,7 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
         writable = writable_columns(table, shown.catalog)
         for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             domain = next(iter(domains_of(column.type, shown.catalog)), None)
-            shown_type, place, short = _type_names(shown, column.type if domain is None else domain.base)
+            shown_type, place, short = type_names(shown, column.type if domain is None else domain.base)
             is_nullable = column.nullable and (domain is None or not domain.is_required)
             generated = None if column.generated is None else shown.display.expression(column.generated, table)
             yield (
@@ -168,7 +168,7 @@ def _columns(shown: ShownDatabase) -> Iterator[Row]:
             )
 
 
-def _type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
+def type_names(shown: ShownDatabase, type_: SqlType) -> tuple[str, str, str]:
     """Return data_type, udt_schema and udt_name."""
     named = named_type(type_)
     if named is None:
@@ -190,7 +190,7 @@ def _listed_domains(shown: ShownDatabase) -> list[DomainDescriptor]:
 
 def _domains(shown: ShownDatabase) -> Iterator[Row]:
     for domain in _listed_domains(shown):
-        (shown_type, place, short), sizes = _type_names(shown, domain.base), _sizes(domain.base)
+        (shown_type, place, short), sizes = type_names(shown, domain.base), _sizes(domain.base)
         default = None if domain.default is None else shown.display.of_domain(domain.default, domain.base)
         described = (shown_type, *sizes[:2], *(None,) * 6, *sizes[2:], default)
         yield (*_domain_place(shown, domain), *described, shown.name, place, short, None, None, None, None, "1")
@@ -206,7 +206,7 @@ def _element_types(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         for position, column in enumerate((column for column in table.columns if not column.hidden), start=1):
             if column.type.element is not None and column.type.domain is None and not table.is_materialized:
-                shown_type, place, short = _type_names(shown, column.type.element)
+                shown_type, place, short = type_names(shown, column.type.element)
                 own = (*shown.place(table), "TABLE", str(position), shown_type)
                 yield (*own, *(None,) * 15, shown.name, place, short, None, None, None, None, f"a{position}")
 
@@ -351,7 +351,7 @@ _TABLE_RIGHTS = (*_COLUMN_RIGHTS, Right.DELETE, Right.TRIGGER, Right.TRUNCATE)
 
 def _table_privileges(shown: ShownDatabase) -> Iterator[Row]:
     for table in (table for table in shown.tables if not table.is_materialized):
-        for grantor, grantee, right, is_grantable in _rights(shown, table, 0, _TABLE_RIGHTS):
+        for grantor, grantee, right, is_grantable in granted_rights(shown, table, 0, _TABLE_RIGHTS):
             yield (grantor, grantee, *shown.place(table), right.name, _yes(is_grantable), _yes(right is Right.SELECT))
 
 
@@ -365,7 +365,7 @@ def _column_privileges(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         for column in table.columns:
             if not column.hidden and not table.is_materialized:
-                for grantor, grantee, right, is_grantable in _rights(shown, table, column.column_id, _COLUMN_RIGHTS):
+                for grantor, grantee, right, is_grantable in granted_rights(shown, table, column.column_id, _COLUMN_RIGHTS):
                     yield (grantor, grantee, *shown.place(table), column.name, right.name, _yes(is_grantable))
 
 
@@ -373,13 +373,11 @@ def _usage_privileges(shown: ShownDatabase) -> Iterator[Row]:
     for sequence in shown.sequences:
         # PostgreSQL lists the owner's right only once there are others.
         if sequence.grants:
-            for grantor, grantee, right, is_grantable in _rights(shown, sequence, 0, (Right.USAGE,)):
+            for grantor, grantee, right, is_grantable in granted_rights(shown, sequence, 0, (Right.USAGE,)):
                 yield (grantor, grantee, *shown.place(sequence), "SEQUENCE", right.name, _yes(is_grantable))
 
 
-def _rights(
-    shown: ShownDatabase, table: TableDescriptor | SequenceDescriptor, column_id: int, known: Sequence[Right]
-) -> Iterator[tuple[str, str, Right, bool]]:
+def granted_rights(shown: ShownDatabase, table: InSchema, column_id: int, known: Sequence[Right]) -> Iterator[tuple[str, str, Right, bool]]:
     """Yield grantor, grantee, right, and whether the grantee may grant it, if the user is one of the two.  column_id: 0 for the table."""
     held: dict[tuple[int, int], tuple[Right, Right]] = {(table.owner_id, table.owner_id): (EVERY_RIGHT, EVERY_RIGHT)}
     for grant in table.grants:

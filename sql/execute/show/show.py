@@ -7,6 +7,7 @@ from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
 from dsdb.sql.bind.statements.session import current_database, find_table, find_table_or_view
 from dsdb.sql.bind.stored.showing import display_for_dumps
+from dsdb.sql.bind.stored.writing import without_path
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
@@ -15,6 +16,7 @@ from dsdb.sql.catalog.system_tables import STATISTICS_COLUMNS, SYSTEM_SCHEMA, SY
 from dsdb.sql.cluster_ports import ProblemInfo, RangeInfo
 from dsdb.sql.errors import DatatypeMismatchError, InvalidColumnReferenceError, SqlSyntaxError
 from dsdb.sql.execute.ddl.index_comparison import compare_indexes
+from dsdb.sql.execute.objects.kinds.graph import find_named, place_of
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.administration import check_superuser
 from dsdb.sql.execute.sequences.show_sequences import SEQUENCE_COLUMNS, sequence_rows
@@ -111,6 +113,14 @@ def _create_table(statement: ShowStatement, execution: Execution) -> _Table:
     return [("table_name", TEXT), ("create_statement", TEXT)], [(table.name, create_table_text(table, execution.catalog))]
 
 
+def _create_object(statement: ShowStatement, execution: Execution) -> _Table:
+    assert statement.named is not None, statement
+    place = place_of(execution.catalog, execution.session)
+    found = find_named(statement.named, place)
+    found.place = place._replace(names=without_path(place.names))
+    return [("object_name", TEXT), ("create_statement", TEXT)], [(found.name, found.definition())]
+
+
 def _indexes(statement: ShowStatement, execution: Execution) -> _Table:
     described = [("table_name", TEXT), ("index_name", TEXT), ("is_unique", BOOL), ("is_primary_key", BOOL), ("state", TEXT)]
     described.append(("definition", TEXT))
@@ -168,6 +178,7 @@ _SUBJECTS: dict[str, Callable[[ShowStatement, Execution], _Table]] = {
     "all": _all_settings,
     "columns": _columns,
     "constraints": _constraints,
+    "create object": _create_object,
     "create table": _create_table,
     "databases": _databases,
     "indexes": _indexes,

@@ -30,6 +30,7 @@ from dsdb.sql.execute.show.cluster_rows import cluster_setting_rows, job_rows, s
 from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
 from dsdb.sql.execute.show.information_rows import information_rows
 from dsdb.sql.execute.show.key_text import TableNames, bound_text
+from dsdb.sql.execute.show.routine_information import ROUTINE_TABLES, routine_rows
 from dsdb.sql.execute.show.statistics_rows import statistics_rows
 from dsdb.sql.ports import LockStrength, PortError
 from dsdb.sql.table.table_rows import Row
@@ -54,7 +55,8 @@ class VirtualTables:
         if schema == PG_CATALOG:
             return await catalog_rows(self._execution, table, positions, wanted)
         if schema == INFORMATION_SCHEMA:
-            rows: Sequence[Row] = information_rows(self._execution, table.name, wanted)
+            execution, name = self._execution, table.name
+            rows: Sequence[Row] = routine_rows(execution, name) if name in ROUTINE_TABLES else information_rows(execution, name, wanted)
         else:
             if table.table_id not in self._known:
                 self._known[table.table_id] = await _all_rows(self._execution, table)

@@ -82,6 +82,7 @@ SIGNATURES = """
     pg_get_constraintdef(oid, bool) -> text
     pg_get_expr(text, oid) -> text
     pg_get_expr(text, oid, bool) -> text
+    pg_get_function_arg_default(oid, int4) -> text
     pg_get_function_arguments(oid) -> text
     pg_get_function_identity_arguments(oid) -> text
     pg_get_function_result(oid) -> text
@@ -123,6 +124,7 @@ SIGNATURES = """
     to_regclass(text) -> regclass
     to_regnamespace(text) -> regnamespace
     to_regproc(text) -> regproc
+    to_regprocedure(text) -> regprocedure
     to_regrole(text) -> regrole
     to_regtype(text) -> regtype
     txid_current() -> int8

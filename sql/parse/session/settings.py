@@ -8,6 +8,8 @@ from sqlglot.tokenizer_core import TokenType
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.constraint_words import SetConstraints, parse_set_constraints
+from dsdb.sql.parse.objects.object_names import ObjectName, take_object_name
+from dsdb.sql.parse.objects.type_syntax import single_words
 from dsdb.sql.parse.transaction_statements import TransactionStatement, parse_set_transaction
 from dsdb.sql.parse.word_reader import TableName, Words
 from dsdb.sql.types.calendar import HOUR_MICROSECONDS
@@ -36,6 +38,8 @@ class ShowStatement(msgspec.Struct, frozen=True, kw_only=True):
     subject: str
     table: TableName | None = None
     range_id: int | None = None
+    named: ObjectName | None = None
+    """Of the subject "create object": a routine, a type or a sequence."""
 
 
 class SetStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,12 +78,15 @@ def parse_discard(words: Words) -> DiscardStatement:
     return DiscardStatement(what=found)
 
 
-def parse_show(words: Words) -> ShowStatement:
+def parse_show(words: Words, sql: str) -> ShowStatement:
     """Parse the words after SHOW.  Raises SqlSyntaxError."""
     subject = words.word()
-    table = None
-    range_id = None
-    if subject == "create":
+    table, range_id, named = None, None, None
+    if subject == "create" and (kind := words.peek()) in ("FUNCTION", "PROCEDURE", "ROUTINE", "TYPE", "DOMAIN", "SEQUENCE"):
+        words = single_words(words)
+        words.expect(kind)
+        subject, named = "create object", take_object_name(words, kind, sql)
+    elif subject == "create":
         if words.take("DATABASE"):
             subject = "create database"
         else:
@@ -117,7 +124,7 @@ def parse_show(words: Words) -> ShowStatement:
         words.take(".")
         subject = f"{subject}.{'.'.join(words.name())}"
     words.end()
-    return ShowStatement(subject=subject, table=table, range_id=range_id)
+    return ShowStatement(subject=subject, table=table, range_id=range_id, named=named)
 
 
 def parse_set(words: Words, verb: str) -> SetStatement | SetConstraints | TransactionStatement:

@@ -18,6 +18,7 @@ from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
+from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
@@ -25,6 +26,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.types.sql_type import SqlType
 
 NORMAL, AUTOMATIC, INTERNAL = "n", "a", "i"
 """How an object depends on another, as in pg_depend: it keeps that one from being dropped, is dropped with it, or is a part of it."""
@@ -45,11 +47,17 @@ class Place(NamedTuple):
 
 
 class Need(NamedTuple):
-    """A dependency on the object with an id, or on one of its columns."""
+    """A dependency on the object with an id, or on one of its columns.  type: the one that it stands for, which may be an array."""
 
     object_id: int
     strength: str = NORMAL
     column_id: int = 0
+    type: SqlType | None = None
+
+
+def need_of(type_: SqlType) -> Need:
+    """Return the dependency on a named type."""
+    return Need(id_of_type(type_), type=type_)
 
 
 class Address(NamedTuple):

@@ -11,7 +11,7 @@ from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.execute.objects.composites.row_changes import follow_row_change
-from dsdb.sql.execute.objects.kinds.catalog_object import INTERNAL, Address, CatalogObject, Need, Place
+from dsdb.sql.execute.objects.kinds.catalog_object import INTERNAL, Address, CatalogObject, Need, Place, need_of
 from dsdb.sql.execute.objects.kinds.user_types import MemberType
 from dsdb.sql.names import quoted_name, quoted_text
 
@@ -72,8 +72,8 @@ class Attribute(CatalogObject):
     def needs(self) -> Iterator[Need]:
         """Yield its composite type and its own."""
         yield Need(self.composite.object_id, INTERNAL)
-        if own := id_of_type(self.composite.held.types[self.number - 1]):
-            yield Need(own)
+        if id_of_type(own := self.composite.held.types[self.number - 1]):
+            yield need_of(own)
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it.  Raises FeatureNotSupportedError if a table stores values of the composite type."""

@@ -44,6 +44,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     Trigger,
 )
 """The kinds of objects in a database.  Dumps have them in this order, as far as dependencies allow."""
+_NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)
 
 
 def place_of(catalog: Catalog, session: Session) -> Place:
@@ -57,11 +58,11 @@ def find_object(name: ObjectName, place: Place) -> CatalogObject:
     _check_usage(path, place)
     if len(path) > 1 and path[-2] not in VIRTUAL_SCHEMAS:
         place.names.schema(path[-2])
-    kinds = [kind for kind in (Database, *KINDS) if name.kind in kind.WORDS]
+    kinds = [kind for kind in _NAMED_KINDS if name.kind in kind.WORDS]
     for kind in kinds:
         if (found := kind.find(name, place)) is not None:
             return found
-    raise (kinds or [UserType])[0].missing(name, place)
+    raise (kinds[0] if kinds else UserType).missing(name, place)
 
 
 def find_named(name: ObjectName, place: Place) -> CatalogObject:
@@ -107,6 +108,7 @@ class ObjectGraph:
     def dependents(self, needed: CatalogObject) -> list[tuple[CatalogObject, str]]:
         """Return the objects that directly depend on one, oldest first, each with the strength."""
         found = [(user.whole or user, strength) for user, strength in self._direct(needed)]
+        found = [pair for pair in found if pair[0].key != needed.key]
         return sorted(found, key=lambda pair: pair[0].object_id or pair[0].stored_in[1])
 
     def _direct(self, needed: CatalogObject) -> Iterator[tuple[CatalogObject, str]]:

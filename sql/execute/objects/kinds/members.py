@@ -8,10 +8,11 @@ from dsdb.sql.bind.definitions.routines import find_routine
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.kinds.named_types import named_types_of
 from dsdb.sql.catalog.roles import PUBLIC_ID, Grant, Right
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.errors.definitions import DuplicateFunctionError
-from dsdb.sql.execute.objects.kinds.catalog_object import NORMAL, DescribedObject, Need, Place
+from dsdb.sql.execute.objects.kinds.catalog_object import NORMAL, DescribedObject, Need, Place, need_of
 from dsdb.sql.parse.objects.object_names import ObjectName
 
 MemberT = TypeVar("MemberT", bound=Member)
@@ -29,12 +30,14 @@ class MemberObject(DescribedObject[MemberT]):
     @classmethod
     def every(cls, place: Place) -> Iterable[Self]:
         """List the members of the kind."""
-        members: Iterable[Any] = place.catalog.members(place.database.database_id)
-        return [cls(place, each) for each in members if type(each) is cls.DESCRIPTOR]
+        members: list[Any] = [each for each in place.catalog.members(place.database.database_id) if type(each) is cls.DESCRIPTOR]
+        return [cls(place, each) for each in members]
 
     def needs(self) -> Iterator[Need]:
         """Yield its schema, its types, and all that its texts name."""
-        return iter((*super().needs(), *map(Need, needed_ids(self.held))))
+        types = [need for need in map(need_of, named_types_of(self.held)) if need.object_id != self.object_id]
+        others = [Need(number) for number in needed_ids(self.held) if all(need.object_id != number for need in types)]
+        return iter((*super().needs(), *types, *others))
 
     def needed_columns(self) -> Iterator[Need]:
         """Yield the columns that its texts read."""

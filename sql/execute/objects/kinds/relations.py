@@ -8,12 +8,12 @@ import msgspec
 from dsdb.sql.bind.definitions.sequence_text import create_sequence_text
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.kinds.named_types import type_ids_of
+from dsdb.sql.catalog.kinds.named_types import named_types_of
 from dsdb.sql.catalog.rights import kind_of_owned
 from dsdb.sql.catalog.search_path import refuse_system
 from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.errors import DuplicateTableError, FeatureNotSupportedError, SqlError, UndefinedTableError, WrongObjectTypeError
-from dsdb.sql.execute.objects.kinds.catalog_object import AUTOMATIC, INTERNAL, DescribedObject, Need, Place
+from dsdb.sql.execute.objects.kinds.catalog_object import AUTOMATIC, INTERNAL, DescribedObject, Need, Place, need_of
 from dsdb.sql.execute.objects.type_copies import renew_types
 from dsdb.sql.parse.objects.object_names import ObjectName
 
@@ -77,7 +77,7 @@ class Table(Relation[TableDescriptor]):
         """Yield its schema.  A view cannot lose a column, so it needs their types."""
         yield from super().needs()
         if self.held.query is not None:
-            yield from map(Need, type_ids_of(self.held.columns))
+            yield from map(need_of, named_types_of(self.held.columns))
 
     def column_id(self, name: str) -> int | None:
         """Return the id of a visible column."""

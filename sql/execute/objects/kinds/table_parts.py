@@ -29,7 +29,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.row_layouts import with_columns
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.objects.kinds.catalog_object import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject, Need, Place
+from dsdb.sql.execute.objects.kinds.catalog_object import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject, Need, Place, need_of
 from dsdb.sql.execute.objects.kinds.relations import Table, tables_of
 from dsdb.sql.names import quoted_name
 
@@ -152,7 +152,7 @@ class Column(TablePart[ColumnDescriptor]):
 
     def needs(self) -> Iterator[Need]:
         """Yield its table and its type."""
-        return iter((Need(self.table.table_id, INTERNAL), Need(id_of_type(self.held.type))))
+        return iter((Need(self.table.table_id, INTERNAL), need_of(self.held.type)))
 
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it from its table.  Raises FeatureNotSupportedError for one of the primary key, by which the rows are stored."""

@@ -90,6 +90,7 @@ class CreateRoutinePlan(DdlPlan):
             binder.access.check_owner(old)
             _check_replacement(old, new)
             new = _replace(new, routine_id=old.routine_id, owner_id=old.owner_id, grants=old.grants, comment=old.comment)
+            new = _replace(new, is_temporary=old.is_temporary)
         editor.put(new)
         self._routine_id = new.routine_id
         written = [each for each in (*[argument.type for argument in statement.arguments], statement.result) if each and each.column]
