@@ -27,7 +27,6 @@ from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
-from dsdb.sql.catalog.stored.texts import ids_in, texts_of, type_ids_in
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports import Transaction

@@ -18,7 +18,6 @@ from dsdb.sql.execute.pg_catalog.activity_rows import open_transactions
 from dsdb.sql.execute.pg_catalog.comment_rows import column_comment, object_comment, shared_comment
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
 from dsdb.sql.execute.pg_catalog.domain_rows import domain_check_definition
-from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, FunctionEntry
 from dsdb.sql.execute.pg_catalog.has_privilege import has_privilege, has_role
 from dsdb.sql.execute.pg_catalog.names import read_object, relation_id, write_object
 from dsdb.sql.execute.pg_catalog.routine_rows import ROUTINE_FUNCTIONS

@@ -25,8 +25,8 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
 )
 from dsdb.sql.execute.ddl.alter.alteration import Alteration
-from dsdb.sql.execute.objects.removal import CASCADE_HINT
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
+from dsdb.sql.execute.objects.removal import CASCADE_HINT
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
 from dsdb.sql.parse.tables.alter_actions import SetFiring
