@@ -145,7 +145,7 @@ SELECT 1
 SELECT typname, typtype, typcategory, typlen, typbasetype::regtype, format_type(typbasetype, typtypmod), typnotnull, typdefault, typarray::regtype, obj_description(oid, 'pg_type') FROM pg_type WHERE typtype = 'd' AND oid > 16000 ORDER BY 1;
 ---
 typname | typtype | typcategory | typlen | typbasetype | format_type | typnotnull | typdefault | typarray | obj_description
-address | d | S | -1 | character varying | character varying(50) | t | NULL | app.address[] | NULL
+address | d | S | -1 | character varying | character varying(50) | t | NULL | app.address[] | an address
 amount | d | N | -1 | numeric | numeric(6,2) | f | 1 | app.amount[] | NULL
 small | d | N | -1 | app.amount | app.amount | f | 1 | small[] | NULL
 SELECT 3

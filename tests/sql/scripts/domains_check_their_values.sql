@@ -270,6 +270,7 @@ DROP SEQUENCE numbers;
 2BP01 cannot drop sequence numbers because other objects depend on it
 detail: type number depends on sequence numbers
 column a of table d depends on type number
+column twice of table d depends on column a of table d
 hint: Use DROP ... CASCADE to drop the dependent objects too.
 
 # ALTER TABLE checks the old rows.
