@@ -137,6 +137,7 @@ def _pretty_size(size: int) -> str:
 
 define("format(text) -> text", engine=_engine_format, evaluate=_format)
 define("format(text, text...) -> text", engine=_engine_format, evaluate=_format, strict=False)
+define("FORMAT_ITEMS(text, text[]) -> text", engine="{udf}", evaluate=lambda text, items: _format(text, *(items or ())), strict=False)
 define("quote_ident(text) -> text", engine="{udf}", evaluate=quoted_name)
 define("parse_ident(text) -> text[]", engine="{udf}", evaluate=_parsed_name)
 define("parse_ident(text, bool) -> text[]", engine="{udf}", evaluate=_parsed_name)

@@ -116,6 +116,8 @@ def _bind_call(node: exp.Expr, binder: Binder) -> exp.Expr:
             check_set_place(node, binder)
         return bind_routine_call(found, binder, position)
     arguments = listed_arguments(node, found, binder)
+    if isinstance(arguments, exp.Expr):
+        return arguments
     special = _SPECIAL.get(name)
     if special is not None:
         return special(node, arguments, binder)

@@ -10,12 +10,12 @@ Invariants:
 
 from collections.abc import AsyncGenerator, Coroutine, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.routines.computed_calls import Compute
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
-from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog
@@ -25,8 +25,9 @@ from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.effects import EFFECTS
+from dsdb.sql.execute.operators.expressions import compile_single_value
 from dsdb.sql.execute.operators.run import ALL, Meter, Producer, Reader, Run, collect
-from dsdb.sql.execute.result import Notice, Parameter, Result, value_of_parameter
+from dsdb.sql.execute.result import Notice, Parameter, Result, type_of_parameter, value_of_parameter
 from dsdb.sql.execute.routines.frame import Frame
 from dsdb.sql.execute.routines.languages import Body, language_named
 from dsdb.sql.execute.routines.nested import NestedStatement
@@ -62,6 +63,14 @@ class _Work(Meter):
         return False
 
 
+class _Plan(NamedTuple):
+    """A query.  scalar: the quicker way to the value of `SELECT expression`."""
+
+    columns: tuple[ResultColumn, ...]
+    produce: Producer
+    scalar: Compiled | None
+
+
 class _Function:
     """A function with its compiled body and plans.  session: the one whose settings it takes; None if its results are stored."""
 
@@ -71,7 +80,7 @@ class _Function:
         self.session = _session_for(call.routine, catalog, session)
         self.is_fixed = session is None
         self.body: Body = language_named(call.routine.language).compile(call)
-        self._plans: dict[object, tuple[tuple[ResultColumn, ...], Producer]] = {}
+        self._plans: dict[object, _Plan] = {}
         self._called: dict[object, _Function] = {}
 
     def called(self, call: RoutineCall) -> "_Function":
@@ -81,8 +90,8 @@ class _Function:
             self._called[key] = _Function(call, self.catalog, None if self.is_fixed else self.session)
         return self._called[key]
 
-    def plan(self, statement: NestedStatement, types: tuple[SqlType, ...]) -> tuple[tuple[ResultColumn, ...], Producer]:
-        """Return the columns and the operators of a query.  Raises SqlErrors."""
+    def plan(self, statement: NestedStatement, types: tuple[SqlType, ...]) -> _Plan:
+        """Return the plan of a query.  Raises SqlErrors."""
         key = (statement.parsed.key, types)
         if key not in self._plans:
             binder = StatementBinder(self.catalog, self.session, types, len(types))
@@ -94,7 +103,7 @@ class _Function:
             root = root.source if isinstance(root, Snapshot) else root
             if any(isinstance(each, EngineQuery | EngineStep) for each in walk(root)):
                 raise _cannot_wait(self.call.routine)
-            self._plans[key] = query.columns, compile_operator(root)
+            self._plans[key] = _Plan(query.columns, compile_operator(root), compile_single_value(query))
         return self._plans[key]
 
 
@@ -139,21 +148,29 @@ class _Computation:
         """See `Services.call_routine`."""
         return _Computation(self.function.called(call), self.last, self.work, self.nesting).result(arguments)
 
-    async def rows(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int) -> Result:
-        """Run a query."""
-        self.work.spend(1)
+    def plan(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[_Plan, tuple[Datum, ...]]:
+        """Return the plan of a query, and the values of its parameters."""
         try:
-            columns, produce = self.function.plan(statement, tuple([each.type for each in parameters]))
+            plan = self.function.plan(statement, tuple(map(type_of_parameter, parameters)))
         except SqlError as error:
             error.position = None
             raise
-        values = (*map(value_of_parameter, parameters), *self.last)
-        rows = await collect(produce, Run(cast(Execution, self), values, cast(Reader, None), self.work), wanted)
-        return Result(f"SELECT {len(rows)}", columns=columns, rows=rows, row_count=len(rows))
+        return plan, (*map(value_of_parameter, parameters), *self.last)
+
+    async def rows(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int) -> Result:
+        """Run a query."""
+        self.work.spend(1)
+        plan, values = self.plan(statement, parameters)
+        rows = await collect(plan.produce, Run(cast(Execution, self), values, cast(Reader, None), self.work), wanted)
+        return Result(f"SELECT {len(rows)}", columns=plan.columns, rows=rows, row_count=len(rows))
 
 
 class _Frame(Frame):
     """The frame of a `_Computation`."""
+
+    @property
+    def store_rows(self) -> None:
+        return None
 
     @property
     def _computation(self) -> _Computation:
@@ -165,10 +182,13 @@ class _Frame(Frame):
     async def parts(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> AsyncGenerator[Result, None]:
         yield await self.run(statement, parameters)
 
-    def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> None:
-        return None
+    def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
+        plan, values = self._computation.plan(statement, parameters)
+        return None if plan.scalar is None else (plan.columns[0].type, plan.scalar((), values))
 
     async def evaluate(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum]:
+        if (found := self.evaluate_nowait(statement, parameters)) is not None:
+            return found
         result = await self.run(statement, parameters, 1)
         return result.columns[0].type, result.rows[0][0] if result.rows else None
 

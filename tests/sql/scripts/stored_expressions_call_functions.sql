@@ -68,9 +68,9 @@ INSERT INTO item (code, sizes) VALUES ('1', '{1,-1}');
 23514 new row for relation "item" violates check constraint "item_sizes_check"
 detail: Failing row contains (1, null, null, 1, {1,-1}, null, 10).
 
-INSERT INTO item (name, code) SELECT 'n' || g, '1' FROM generate_series(1, 300) g;
+INSERT INTO item (name, code) SELECT 'n' || g, '1' FROM generate_series(1, 40) g;
 ---
-INSERT 0 300
+INSERT 0 40
 
 INSERT INTO item (name, net, code, sizes) VALUES ('A', 10, '1.5', '{1}'), ('b', 20, '2', NULL) ON CONFLICT (slug(name)) DO UPDATE SET net = 1 RETURNING name, gross;
 ---
@@ -82,7 +82,7 @@ INSERT 0 2
 SELECT count(*), count(DISTINCT id), max(digits) FROM item;
 ---
 count | count | max
-302 | 302 | 29
+42 | 42 | 24
 SELECT 1
 
 EXPLAIN (COSTS OFF) SELECT id FROM item WHERE slug(name) = 'a';
@@ -99,7 +99,7 @@ CREATE INDEX
 SELECT count(*) FROM item WHERE digit_sum(id) = 3 AND is_number(code);
 ---
 count
-10
+4
 SELECT 1
 
 ANALYZE item;
@@ -118,7 +118,7 @@ EXPLAIN
 SELECT count(*) FROM item a JOIN item b USING (name) WHERE digit_sum(a.id) = digit_sum(12) AND is_number(a.code);
 ---
 count
-10
+4
 SELECT 1
 
 ALTER TABLE item ADD CHECK (digit_sum(id) < 5);

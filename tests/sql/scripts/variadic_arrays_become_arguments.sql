@@ -52,7 +52,21 @@ SELECT length(VARIADIC ARRAY['a']);
 ---
 42883 function length does not exist with VARIADIC in this place
 
-SELECT concat(VARIADIC string_to_array(first, ',')) FROM words;
+# An array of any length.
+SELECT concat(VARIADIC p), concat_ws('-', VARIADIC p), format('%s.%I', VARIADIC p), jsonb_extract_path_text(d, VARIADIC p)
+FROM (SELECT d, string_to_array(first || ',x', ',') AS p FROM words) w;
 ---
-0A000 VARIADIC is only supported for ARRAY[…] and constant arrays, of 1 to 100 items
+concat | concat_ws | format | jsonb_extract_path_text
+kx | k-x | k.x | 1
+SELECT 1
+
+SELECT concat(VARIADIC NULL::int[]), concat_ws(',', VARIADIC '{}'::int[]), format('none', VARIADIC NULL::text[]);
+---
+concat | concat_ws | format
+NULL |  | none
+SELECT 1
+
+SELECT json_build_array(VARIADIC string_to_array(first, ',')) FROM words;
+---
+0A000 VARIADIC in json_build_array is only supported for ARRAY[…] and constant arrays, of 1 to 100 items
 hint: List the arguments.
