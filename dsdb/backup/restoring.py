@@ -296,9 +296,12 @@ class _Load:
 
 
 def index_writer(table: TableDescriptor, binder: StatementBinder) -> TableWriter:
-    """Return a writer of a table's rows and index entries, which looks at no foreign key.  Raises SqlErrors."""
+    """Return a writer of a table's rows and index entries, which looks at no foreign key and no deferrable key.  Raises SqlErrors."""
     target = Target(table, binder.database.name)
-    return TableWriter(table, [bind_index(index, target, binder) for index in table.indexes])
+    indexes = [bind_index(index, target, binder) for index in table.indexes]
+    for index in indexes:
+        index.is_deferrable = False
+    return TableWriter(table, indexes)
 
 
 def unfinished_warning(chain: Chain) -> list[Notice]:

@@ -47,6 +47,8 @@ class StagedImport(msgspec.Struct, frozen=True, array_like=True):
     touched: Timestamp
     is_done: bool = False
     size_bytes: int = 0
+    is_unchecked: bool = False
+    """Whether staged rows lack their generated values and checks, which must follow the table's triggers."""
 
     @property
     def key(self) -> bytes:

@@ -13,6 +13,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
+import re
 import subprocess
 import sys
 import tempfile
@@ -28,6 +29,9 @@ from tests.differential.postgres import NoPostgresError, run_postgres
 REPOSITORY = Path(__file__).resolve().parents[2]
 SUITE = REPOSITORY.parent / "shared" / "conformance"
 RESULTS = REPOSITORY / "build" / "regress"
+LACKING = re.compile(r"\bpartition (by (range|list|hash)|of)\b|\b(at|de)tach partition\b|\binherits?\b|^create (or replace )?rule\b")
+"""Words of partitions, inheritance and rules, which dsdb refuses."""
+_DEFINED = re.compile(r"\b(?:table|partition of|tach partition|inherits?|on \w+ to)[\s(]+(?:only )?(\w+)")
 
 
 class NoScriptsError(Exception):
@@ -70,6 +74,28 @@ def internal_errors(results: Path, names: Sequence[str]) -> list[str]:
     return lines
 
 
+def agreement(results: Path, name: str) -> tuple[int, int]:
+    """Count the statements of a script that PostgreSQL runs and that need nothing of LACKING: those with the same result, and all.
+
+    A statement needs it if it has such words, or names a relation that such a statement has defined and none has dropped since.
+    Functions in C are not counted, because PostgreSQL runs no statement that needs one: regress.py skips their definitions.
+    """
+    same = total = 0
+    lacking: set[str] = set()
+    for outcome in map(json.loads, (results / f"{name}.jsonl").read_text().splitlines()):
+        text = " ".join(outcome["sql"].lower().split())
+        names, is_lacking = set(re.findall(r"\w+", text)), LACKING.search(text) is not None
+        if not outcome["pg_ok"]:
+            continue
+        if not is_lacking and names.isdisjoint(lacking):
+            same, total = same + (outcome["cls"] == "same"), total + 1
+        elif text.startswith(("drop table", "drop view")):
+            lacking -= names
+        elif is_lacking:
+            lacking.update(_DEFINED.findall(text))
+    return same, total
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", help="scripts to run; default: all")
@@ -88,7 +114,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if code:
         print(f"regress.py stopped with exit code {code}.", file=sys.stderr)
         return 1
-    errors = internal_errors(given.results, [name for name in names if (given.results / f"{name}.jsonl").exists()])
+    names = [name for name in names if (given.results / f"{name}.jsonl").exists()]
+    for name in names:
+        same, total = agreement(given.results, name)
+        print(f"{name}: {same}/{total} ({same / max(total, 1):.0%}) the same, of those that need no partitions, inheritance or rules")
+    errors = internal_errors(given.results, names)
     print(*errors, f"Internal errors: {len(errors)}.  Each statement's outcome is in {given.results}.", sep="\n")
     return 1 if errors else 0
 

@@ -25,3 +25,16 @@ def test_internal_errors_are_listed(tmp_path: Path) -> None:
     outcomes = [{"line": 1, "cls": "same"}, {"line": 7, "cls": "internal", "dsdb": {"state": "HANG", "msg": "no answer in 30 s"}}]
     (tmp_path / "with.jsonl").write_text("\n".join(map(json.dumps, outcomes)))
     assert regress.internal_errors(tmp_path, ["with"]) == ["with.sql:7: HANG no answer in 30 s"]
+
+
+def test_statements_on_partitions_are_not_counted_until_these_are_dropped(tmp_path: Path) -> None:
+    script = [
+        ("create table t (a int) partition by range (a)", "refused", True),
+        ("insert into t values (1)", "follow", True),
+        ("select rank() over (partition by 1)", "same", True),
+        ("drop table t", "follow", True),
+        ("create table t (a int)", "rows", True),
+        ("select 1 / 0", "same", False),
+    ]
+    (tmp_path / "t.jsonl").write_text("\n".join(json.dumps({"sql": sql, "cls": kind, "pg_ok": ok}) for sql, kind, ok in script))
+    assert regress.agreement(tmp_path, "t") == (1, 2)

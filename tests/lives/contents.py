@@ -40,6 +40,10 @@ CATALOGUE = {
     "pg_policies": f"""
         SELECT schemaname, tablename, policyname, permissive, roles::text, cmd, qual IS NULL AS no_using, with_check IS NULL AS no_check
         FROM pg_policies WHERE schemaname {_OWN}""",
+    "pg_trigger": f"""
+        SELECT nspname, relname, tgname, tgtype, tgenabled, tgargs, obj_description(g.oid, 'pg_trigger') AS comment,
+               CASE WHEN tgqual IS NULL THEN pg_get_triggerdef(g.oid) END AS definition
+        FROM {_RELATIONS} JOIN pg_trigger g ON tgrelid = c.oid WHERE NOT tgisinternal""",
     "pg_default_acl": "SELECT pg_get_userbyid(defaclrole), defaclnamespace::regnamespace::text, defaclobjtype FROM pg_default_acl",
     "pg_depend": f"""
         SELECT DISTINCT nspname, relname, refobjid::regclass::text FROM {_RELATIONS} JOIN pg_rewrite r ON ev_class = c.oid

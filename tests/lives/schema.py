@@ -28,6 +28,7 @@ SELECT json_build_object(
       'is_visible', pg_table_is_visible(c.oid),
       'is_counter', relkind = 'S' AND relname ~ '_seq[0-9]*$',
       'constraints', ARRAY(SELECT conname FROM pg_constraint WHERE conrelid = c.oid ORDER BY 1),
+      'triggers', ARRAY(SELECT tgname FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal ORDER BY 1),
       'policies', ARRAY(SELECT polname FROM pg_policy WHERE polrelid = c.oid ORDER BY 1),
       'columns', ARRAY(
         SELECT json_build_object(
@@ -114,6 +115,7 @@ class Relation(Named, frozen=True):
     is_counter: bool
     columns: tuple[Column, ...]
     constraints: tuple[str, ...]
+    triggers: tuple[str, ...]
     policies: tuple[str, ...]
 
     @property

@@ -23,6 +23,7 @@ from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table, names_of
 from dsdb.sql.catalog.catalog import Catalog, schema_of
+from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
     ColumnDescriptor,
@@ -302,6 +303,11 @@ def _with_foreign_key(table: TableDescriptor, new: ForeignKey, catalog: Catalog,
     if parent.query is not None:
         raise WrongObjectTypeError(f'referenced relation "{parent.name}" is not a table', position=new.parent_position)
     _check_persistence(table, parent, catalog)
+    if disabled := next((each for each in (table, parent) if each.key_firing is Firing.DISABLED), None):
+        raise FeatureNotSupportedError(
+            f'cannot add a foreign key while those of table "{disabled.name}" are disabled',
+            hint="Say ALTER TABLE … ENABLE TRIGGER ALL first.",
+        )
     parent_columns = _referenced_columns(parent, new.parent_columns, len(columns), new.position)
     if parent is not table:
         Access(catalog, binder.session.current_user).check(parent, Right.REFERENCES, parent_columns)

@@ -36,9 +36,7 @@ from dsdb.sql.types.sql_type import TypeName
 def read_trigger(statement: CreateTriggerStatement, table: TableDescriptor, binder: StatementBinder) -> TriggerDescriptor:
     """Return the trigger that a statement defines on a table or view.  Raises SqlErrors."""
     _check_relation(statement, table)
-    referenced = None if statement.referenced is None else binder.names.table(statement.referenced)
-    for each in (table, referenced) if referenced else (table,):
-        binder.access.check(each, Right.TRIGGER)
+    binder.access.check(table, Right.TRIGGER)
     _check_kind(statement)
     old_table, new_table = _transition_names(statement, table)
     condition, used = (None, ()) if statement.condition is None else _condition(statement.condition, statement, table, binder)

@@ -20,6 +20,7 @@ from dsdb.sql.parse.analyze_statement import AnalyzeStatement
 from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.object_statements import TruncateStatement
 from dsdb.sql.parse.objects.common_statements import AlterObject, DropObjects
+from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
 from dsdb.sql.parse.roles.policy_statements import PolicyStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.tables.lock_statement import LockStatement
@@ -89,6 +90,8 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
             return LockMode.SHARE, [bound.table]
         case ReindexStatement():
             return LockMode.SHARE, [bound.name]
+        case CreateTriggerStatement():
+            return LockMode.SHARE_ROW_EXCLUSIVE, [bound.table]
         case AlterStatement() | RefreshStatement() | CreateViewStatement(or_replace=True):
             return LockMode.ACCESS_EXCLUSIVE, [bound.name]
         case DropObjects():

@@ -89,7 +89,7 @@ class CopyPlan:
         if self._part_of is not None:
             whole_import = await begin_part(execution.txn, self._target.table, self._part_of, self._after)
             opened = open_ingest(TableWriter(staged_table(self._target.table, self._part_of)), execution)
-        row, complete = self._after + 1, self._whole.proposed if self._into.checks_rows and whole_import is None else self._whole.of
+        row, complete = self._after + 1, self._whole.proposed if self._into.checks_rows else self._whole.of
         batches: AsyncIterator[pa.RecordBatch] = stream.batches()
         async with aclosing(batches), opened as ingest:  # type: ignore[type-var]
             async for batch in batches:
@@ -103,7 +103,7 @@ class CopyPlan:
         if whole_import is None:
             execution.note_changed(self._target.table, count)
         else:
-            await end_part(execution.txn, whole_import, count)
+            await end_part(execution.txn, whole_import, count, is_unchecked=self._into.checks_rows)
         await job.begin_commit()
         return Result(f"COPY {count}", row_count=count)
 

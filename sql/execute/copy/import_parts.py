@@ -77,7 +77,7 @@ async def begin_part(txn: Transaction, table: TableDescriptor, job_id: int, afte
     return found
 
 
-async def end_part(txn: Transaction, found: StagedImport, rows: int) -> None:
+async def end_part(txn: Transaction, found: StagedImport, rows: int, *, is_unchecked: bool) -> None:
     """Add a part's rows to the import's progress, in the transaction that writes them.  Raises ProgramLimitError."""
     size_bytes = found.size_bytes + txn.describe().bytes
     if size_bytes > BYTES_MAX:
@@ -85,6 +85,7 @@ async def end_part(txn: Transaction, found: StagedImport, rows: int) -> None:
             f"an import of more than {BYTES_MAX >> 30} GiB cannot be put into its table at once",
             hint="Import the files in several groups.",
         )
+    found = msgspec.structs.replace(found, is_unchecked=found.is_unchecked or is_unchecked)
     put_import(txn, msgspec.structs.replace(found, rows=found.rows + rows, touched=await txn.read_timestamp(), size_bytes=size_bytes))
 
 
@@ -151,7 +152,7 @@ class ImportPlan:
         """Copy all staged rows into the table."""
         await execution.check_and_release_catalog()
         rows, staged = self._rows(execution, found), 0
-        async with aclosing(rows), self._into.open(execution) as ingest:  # type: ignore[type-var]
+        async with aclosing(rows), self._into.open(execution, is_unchecked=found.is_unchecked) as ingest:  # type: ignore[type-var]
             async for batch in rows:
                 await ingest.write(batch)
                 job.note(batch.num_rows)

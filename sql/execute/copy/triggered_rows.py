@@ -36,14 +36,14 @@ class CopyTarget:
         self.triggers = compile_triggers(bind_triggers(table, binder, (INSERT,)))
         self.checks_rows = table.is_view or (self.triggers is not None and self.triggers.needs_rows)
         """Whether its ingest computes generated columns and checks the rows, so that the caller need not."""
-        self._rules = RowRules(target, binder) if self.checks_rows else None
+        self._rules = RowRules(target, binder)
 
     @asynccontextmanager
-    async def open(self, execution: Execution) -> AsyncIterator[Ingest]:
-        """Begin an ingest, between the triggers for the statement."""
+    async def open(self, execution: Execution, *, is_unchecked: bool = False) -> AsyncIterator[Ingest]:
+        """Begin an ingest, between the triggers for the statement.  is_unchecked: the rows need their checks in any case."""
         if self.triggers is not None:
             await self.triggers.begin(execution)
-        if self._rules is not None:
+        if self.checks_rows or is_unchecked:
             yield _TriggeredIngest(self, self._rules, execution)
         else:
             async with open_ingest(self.writer, execution) as ingest:

@@ -25,7 +25,7 @@ class TransitionName(NamedTuple):
 
 
 class CreateTriggerStatement(Definition, frozen=True, kw_only=True):
-    """CREATE [OR REPLACE] [CONSTRAINT] TRIGGER.  columns: after UPDATE OF; referenced: after FROM; constraint: None for other triggers."""
+    """CREATE [OR REPLACE] [CONSTRAINT] TRIGGER.  columns: after UPDATE OF; constraint: None for other triggers."""
 
     name: str
     or_replace: bool
@@ -33,7 +33,6 @@ class CreateTriggerStatement(Definition, frozen=True, kw_only=True):
     commands: tuple[str, ...]
     columns: tuple[str, ...]
     table: TableName
-    referenced: TableName | None = None
     constraint: Timing | None = None
     transitions: tuple[TransitionName, ...] = ()
     is_row: bool = False
@@ -89,12 +88,16 @@ def _events(words: Words) -> tuple[tuple[str, ...], tuple[str, ...]]:
 
 
 def _constraint_clauses(words: Words, head: CreateTriggerStatement) -> CreateTriggerStatement:
-    referenced, timing = words.name() if words.take("FROM") else None, parse_timing(words)
+    if words.peek() == "FROM":
+        raise FeatureNotSupportedError(
+            "FROM is not supported for constraint triggers", hint="Leave it out: it does not decide when they fire."
+        )
+    timing = parse_timing(words)
     for refused in (("NOT", "VALID"), ("NO", "INHERIT")):
         if words.take(*refused):
             raise FeatureNotSupportedError(f"TRIGGER constraints cannot be marked {' '.join(refused)}")
     words.expect("FOR", "EACH", "ROW")
-    return msgspec.structs.replace(head, referenced=referenced, constraint=timing, is_row=True)
+    return msgspec.structs.replace(head, constraint=timing, is_row=True)
 
 
 def _ordinary_clauses(words: Words, head: CreateTriggerStatement) -> CreateTriggerStatement:

@@ -282,6 +282,8 @@ class Describer:
         if (conflict := write.conflict) is not None:
             node.details["Conflict Resolution"] = "NOTHING" if conflict.update is None else "UPDATE"
             node.details |= {"Conflict Arbiter Indexes": [each.index.name for each in conflict.arbiters]} if conflict.arbiters else {}
+        if write.triggers is not None:
+            node.details["Triggers"] = list(dict.fromkeys([each.descriptor.name for each in write.triggers.triggers]))
         self._printer(node, parameters).name_subplans(mutate.scalars)
         return node
 

@@ -17,6 +17,7 @@ import msgspec
 from dsdb.sql.bind.definitions.type_changes import bind_old_rows
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_writer
+from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
@@ -86,7 +87,8 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
 def _for_old_rows(table: TableDescriptor, alteration: Alteration) -> TableDescriptor:
     """Return a table with the rules for rows that were stored before.
 
-    These leave out NOT VALID constraints, defer no new ones, and have the first defaults of new columns.
+    These leave out NOT VALID constraints, defer no new ones, check foreign keys in every session, and have the first defaults of new
+    columns.
     """
     first = [alteration.added.get(column.column_id, column) for column in table.columns]
     keys = [key if key in alteration.first.foreign_keys else _replace(key, is_deferrable=False) for key in table.foreign_keys]
@@ -95,6 +97,7 @@ def _for_old_rows(table: TableDescriptor, alteration: Alteration) -> TableDescri
         columns=tuple([_replace(column, default=was.default, identity=was.identity) for column, was in zip(table.columns, first)]),
         checks=tuple([check for check in table.checks if check.is_valid]),
         foreign_keys=tuple([key for key in keys if key.is_valid]),
+        key_firing=Firing.ALWAYS,
     )
 
 
