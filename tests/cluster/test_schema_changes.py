@@ -254,3 +254,35 @@ def test_bulk_loads_beside_a_new_index_and_a_dump_miss_no_row(cluster: ProcessCl
             assert sums == [(2 * rows, 10 * rows, rows * (2 * rows - 1))]
     for connection in connections:
         connection.close()
+
+
+@pytest.mark.long
+def test_no_node_commits_a_write_without_a_trigger_once_it_is_created(cluster: ProcessCluster) -> None:
+    stop = threading.Event()
+
+    def write(number: int) -> None:
+        statements = ("INSERT INTO marked DEFAULT VALUES", "INSERT INTO marked (n) SELECT generate_series(1, 2500)")
+        with dsdb.connect(cluster.url_of([cluster.nodes[1 + number % 2]]), autocommit=number < 2) as own:
+            while not stop.is_set():
+                own.execute(statements[number == 1])
+                own.commit()
+
+    with dsdb.connect(cluster.url_of(cluster.nodes[:1]), autocommit=True) as connection, ThreadPoolExecutor(3) as threads:
+        connection.execute("CREATE TABLE marked (id UUID PRIMARY KEY DEFAULT gen_random_uuid(), n INT, mark INT)")
+        connection.execute("CREATE FUNCTION mark() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN NEW.mark := 1; RETURN NEW; END $$")
+        writers = [threads.submit(write, number) for number in range(3)]
+
+        def wait_for_rows(condition: str) -> None:
+            while connection.execute(f"SELECT count(*) < 3000 FROM marked WHERE {condition}").fetchall() == [(True,)]:
+                assert not any(writer.done() for writer in writers), [writer.done() and writer.exception() for writer in writers]
+
+        try:
+            wait_for_rows("true")
+            connection.execute("CREATE TRIGGER mark BEFORE INSERT ON marked FOR EACH ROW EXECUTE FUNCTION mark()")
+            unmarked = connection.execute("SELECT count(*) FROM marked WHERE mark IS NULL").fetchall()
+            wait_for_rows("mark = 1")
+        finally:
+            stop.set()
+        for writer in writers:
+            writer.result()
+        assert connection.execute("SELECT count(*) FROM marked WHERE mark IS NULL").fetchall() == unmarked

@@ -83,6 +83,14 @@ def test_executemany_fires_for_each_run_and_stops_at_an_error(connection: Connec
     assert connection.execute("SELECT * FROM counted ORDER BY id").fetchall() == [(1, 6, 2), (2, 7, 1)]
 
 
+def test_a_deferred_trigger_runs_before_the_rest_of_the_commit(connection: Connection) -> None:
+    connection.execute("""
+        CREATE TABLE late (); CREATE FUNCTION listen() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN LISTEN late; RETURN NULL; END $$;
+        CREATE CONSTRAINT TRIGGER listen AFTER INSERT ON late INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION listen();
+        BEGIN; INSERT INTO late DEFAULT VALUES; COMMIT""")
+    assert connection.execute("SELECT pg_listening_channels()").fetchall() == [("late",)]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("level", ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
 def test_concurrent_writers_leave_a_deferrable_key_unique(connection: Connection, level: str) -> None:

@@ -15,7 +15,7 @@ from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree, trigger_condition
 from dsdb.sql.bind.writes.target_table import TableBinder, Target
 from dsdb.sql.catalog.code.routines import RoutineCall
-from dsdb.sql.catalog.code.triggers import NEW, OLD, TriggerDescriptor
+from dsdb.sql.catalog.code.triggers import BEFORE, NEW, OLD, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.stored.texts import Use
@@ -63,6 +63,19 @@ def bind_triggers(
         for each, command in fired
     ]
     return BoundTriggers(table, binder.names.schema_of(table), tuple([column.engine_name for column in scope.visible]), tuple(bound))
+
+
+def as_owner(bound: BoundTriggers) -> BoundTriggers:
+    """Make the BEFORE triggers run as the owner of their table, as they do for the action of a foreign key."""
+
+    def changed(trigger: BoundTrigger) -> BoundTrigger:
+        call = trigger.call
+        if call is None or trigger.descriptor.timing != BEFORE or call.routine.is_security_definer:
+            return trigger
+        routine = msgspec.structs.replace(call.routine, is_security_definer=True, owner_id=bound.table.owner_id)
+        return trigger._replace(call=msgspec.structs.replace(call, routine=routine))
+
+    return bound._replace(triggers=tuple(map(changed, bound.triggers)))
 
 
 def condition_scope(table: TableDescriptor) -> QueryScope:

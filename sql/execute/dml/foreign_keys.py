@@ -25,7 +25,7 @@ import pyarrow.compute as pc
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
 from dsdb.sql.bind.writes.target_table import RowRules, Target, bind_writer, compile_default
-from dsdb.sql.bind.writes.triggers import bind_triggers
+from dsdb.sql.bind.writes.triggers import as_owner, bind_triggers
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, UPDATE
@@ -243,7 +243,9 @@ class _Action:
         reference, execution = self._reference, self._execution
         is_cascade, positions = self._action is ForeignKeyAction.CASCADE, reference.child_positions
         commands = {DELETE if is_cascade and removed.new is None else UPDATE for removed in keys.values()}
-        triggers = compile_triggers(bind_triggers(reference.child, self._binder, commands, positions))
+        bound = bind_triggers(reference.child, self._binder, commands, positions)
+        is_owner = self._binder.access.role.role_id == reference.child.owner_id
+        triggers = compile_triggers(bound if bound is None or is_owner else as_owner(bound))
         if triggers is not None:
             await triggers.begin(execution)
         strength = execution.write_strength(deletes=DELETE in commands)

@@ -366,6 +366,8 @@ class SessionTransactions:
         """Commit the open transaction.  Raises SqlErrors."""
         is_committed = False
         try:
+            if session.transaction is not None and session.transaction.deferred:
+                await self._run_deferred(session, session.transaction)
             if session.cursors:
                 await self._persist_cursors(session)
             if session.transaction is None or session.transaction.txn.channel_commands is None:
@@ -376,6 +378,15 @@ class SessionTransactions:
         finally:
             await session.cursors.end_transaction(is_committed=is_committed)
             session.end_local_settings()
+
+    async def _run_deferred(self, session: SessionState, transaction: OpenTransaction) -> None:
+        """Run the deferred constraints and triggers, as a step of the journal."""
+        try:
+            result = await self._run_within(session, _CHECK_CONSTRAINTS, ())
+        except BaseException:
+            await self.end(session)
+            raise
+        transaction.is_checked, transaction.last_notices = True, () if result is None else result.notices
 
     async def _commit_with_channels(self, session: SessionState, transaction: OpenTransaction) -> None:
         try:
@@ -401,13 +412,8 @@ class SessionTransactions:
     async def _try_commit(self, session: SessionState, transaction: OpenTransaction) -> bool:
         """Commit the transaction's attempt.  Return False if it had a conflict, and a replay has made the next one."""
         if transaction.deferred and not transaction.is_checked:
-            try:
-                checked = await self._run_within(session, _CHECK_CONSTRAINTS, ())
-            except BaseException:
-                await self.end(session)
-                raise
-            # The check is now a step of the journal.
-            transaction.is_checked, transaction.last_notices = True, () if checked is None else checked.notices
+            # Only a replay has deferred something.
+            await self._run_deferred(session, transaction)
         own = OwnCommit(session, transaction, self._services)
         draft = own.prepare()
         if not transaction.has_written and draft is None:

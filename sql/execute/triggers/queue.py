@@ -12,6 +12,7 @@ Not here: running them (`dsdb.sql.execute.dml.statement_end`).
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
+from operator import itemgetter
 from typing import Any, Protocol, TypeAlias
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -28,6 +29,7 @@ Change: TypeAlias = tuple[int, str]
 """The id of a table, and a command."""
 
 _WHAT = "the pending trigger events need"
+_HANDLER = itemgetter(0)
 
 
 class Constraint(Protocol):
@@ -127,16 +129,21 @@ class DeferredQueue:
 
     def take(self, waits: Callable[[Constraint], bool], txn: Transaction) -> Sequence[Event]:
         """Remove and return the events, except those of constraints that go on waiting."""
-        due = [event for event in self.events if not waits(event[0].constraint)]
-        if due:
-            txn.on_rollback(partial(setattr, self, "events", self.events))
-            left, self.events = [event for event in self.events if waits(event[0].constraint)], HeldRows(_WHAT)
-            self.events.take(left)
-        return due
+        events = self.events
+        handlers = set(map(_HANDLER, events))
+        waiting = {handler for handler in handlers if waits(handler.constraint)}
+        if waiting == handlers:
+            return ()
+        txn.on_rollback(partial(setattr, self, "events", events))
+        self.events = HeldRows(_WHAT)
+        if not waiting:
+            return events
+        self.events.take([event for event in events if event[0] in waiting])
+        return [event for event in events if event[0] not in waiting]
 
     def check_changes(self, changes: Iterable[tuple[object, object]]) -> None:
         """Refuse schema changes after which events would not fit their tables.  Raises ObjectInUseError."""
-        tables = {event[0].table_id for event in self.events}
+        tables = {handler.table_id for handler in set(map(_HANDLER, self.events))}
         for old, new in changes if tables else ():
             if isinstance(old, TableDescriptor) and old.table_id in tables and not (isinstance(new, TableDescriptor) and _fits(old, new)):
                 verb = "DROP TABLE" if new is None else "ALTER TABLE"
