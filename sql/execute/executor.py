@@ -26,6 +26,7 @@ from dsdb.sql.bind.routines import computed_calls
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.effects import ROW_STATEMENTS, check_reads_only, is_always_serializable, runs_in_block, writes_rows
 from dsdb.sql.call_record import CallRecord
+from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import (
     CannotConnectNowError,
@@ -309,6 +310,8 @@ async def _commit_writes(execution: Execution) -> None:
     if execution.txn.has_flushed:
         # It has run for long, so the lease may have expired, or expire soon.
         await execution.services.catalogs.renew()
+    if not execution.holds_catalog and execution.written:
+        await _hold_catalog_again(execution)
     locks, catalog = execution.session.locks, execution.catalog
     while True:
         deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
@@ -321,6 +324,21 @@ async def _commit_writes(execution: Execution) -> None:
     session = execution.session
     execution.services.commits.add((ts, session.login_user, session.pid, dict.fromkeys(execution.written, shortened(execution.text))))
     session.note_commit()
+
+
+async def _hold_catalog_again(execution: Execution) -> None:
+    """Hold the present catalogue for the commit of a long write, which has released its own.  Raises DeadlineExceededError.
+
+    Schema changes have not waited for the write meanwhile, so its rows may lack a new index, constraint or trigger.
+    """
+    catalogs, used = execution.services.catalogs, execution.held
+    execution.held = present = execution.session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
+    execution.holds_catalog = True
+    if present.version != used.version:
+        try:
+            check_used(execution.tables, execution.written, used, present)
+        except OutdatedTableError as error:
+            raise DeadlineExceededError("a table was changed while the statement wrote many rows") from error
 
 
 __all__ = ["ATTEMPTS_MAX", "StatementExecutor"]

@@ -1,10 +1,12 @@
 """Triggers beside other transactions, and triggers that change the table which their statement writes."""
 
 import random
+from typing import Any
 
 import pytest
 
 from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.dml import mutate
 from dsdb.sql.table import references
 from tests.sql.test_constraints_model import check_indexes
 from tests.sql.test_replay import READ, TOUCH, conflicts
@@ -30,6 +32,26 @@ def test_a_transaction_that_wrote_before_a_trigger_came_does_not_commit_without_
         await one.run("BEGIN; INSERT INTO t VALUES (3, 7)")
         await two.run("CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION double()")
         assert await one.run("COMMIT; SELECT n, (SELECT count(*) FROM u) FROM t WHERE id = 3") == [(14, 0)]
+
+    scenario(test)()
+
+
+@pytest.mark.parametrize("change", ["CREATE TRIGGER g AFTER INSERT ON u EXECUTE FUNCTION note()", "CREATE INDEX ON u (n)"])
+def test_a_bulk_insert_that_has_released_the_catalogue_does_not_miss_a_change(change: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test(one: Client, two: Client) -> None:
+        changes, write_many = [change], mutate.write_many
+
+        async def change_and_write(*arguments: Any) -> int:
+            while changes:
+                await two.run(changes.pop())
+            return await write_many(*arguments)
+
+        monkeypatch.setattr(mutate, "write_many", change_and_write)
+        monkeypatch.setattr(mutate, "ROWS_ONE_BY_ONE_MAX", 10)
+        await one.run(f"{LOG} SET executor = engine; INSERT INTO u SELECT g, g FROM generate_series(1, 100) g")
+        assert not changes
+        assert await one.run("SELECT count(*) FROM log") == [("TRIGGER" in change,)]
+        await check_indexes(one.database)
 
     scenario(test)()
 
