@@ -41,7 +41,7 @@ from dsdb.sql.execute.transactions.conflicts import RecentCommits, ReplayCounter
 from dsdb.sql.execute.transactions.journal import JOURNALS_BYTES_MAX
 from dsdb.sql.execute.transactions.open_transaction import TransactionJob
 from dsdb.sql.execute.transactions.transaction_ids import TransactionIds
-from dsdb.sql.execute.triggers.queue import Constraint, StatementQueue
+from dsdb.sql.execute.triggers.queue import StatementQueue
 from dsdb.sql.memory_budget import MemoryBudget
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
@@ -390,13 +390,6 @@ class Execution(msgspec.Struct, eq=False):
     def changed_keys(self) -> ChangedKeys:
         """Where the statement notes what it changes about foreign keys and deferrable unique keys."""
         return self.open_queue().keys
-
-    def defers(self, constraint: Constraint) -> bool:
-        """Tell whether a constraint waits until COMMIT, and not only until the end of its statement."""
-        transaction = self.session.transaction
-        if transaction is None or not constraint.is_deferrable:
-            return constraint.is_deferrable and constraint.is_deferred
-        return transaction.constraint_modes.get(constraint.name, transaction.constraint_modes.get("", constraint.is_deferred))
 
     @property
     def is_weak(self) -> bool:

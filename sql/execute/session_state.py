@@ -19,6 +19,7 @@ from dsdb.sql.execute.roles.memory_limits import check_within
 from dsdb.sql.execute.setting_kinds import DEFAULT_SETTINGS, OWN_SETTING, SETTINGS, SEVERITIES, Setting
 from dsdb.sql.execute.setting_values import RoleIds, Settings
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
+from dsdb.sql.execute.triggers.queue import Constraint
 from dsdb.sql.functions.sessions.catalog_functions import Caller
 from dsdb.sql.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
 from dsdb.sql.ports import Transaction
@@ -177,6 +178,11 @@ class SessionState:
     def lock_timeout_ms(self) -> int:
         """Time limit of a wait for a lock, 0 for none."""
         return int(self.settings["lock_timeout"])
+
+    def defers(self, constraint: Constraint) -> bool:
+        """Tell whether a constraint waits until COMMIT, and not only until the end of its statement."""
+        modes = {} if self.transaction is None else self.transaction.constraint_modes
+        return constraint.is_deferrable and modes.get(constraint.name, modes.get("", constraint.is_deferred))
 
     def shows(self, severity: str) -> bool:
         """Tell whether the client gets messages of a severity (client_min_messages)."""

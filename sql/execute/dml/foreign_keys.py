@@ -73,7 +73,7 @@ async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, exe
     while changed:
         new, lost, changed.added, changed.removed = changed.added, changed.removed, {}, {}
         for (reference, key), row in new.items():
-            (deferred.added if execution.defers(reference.foreign_key) else added)[reference, key] = row
+            (deferred.added if execution.session.defers(reference.foreign_key) else added)[reference, key] = row
         for reference, removed in lost.items():
             for action, keys in _by_action(reference, removed).items():
                 if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
@@ -82,7 +82,7 @@ async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, exe
                     await _check_unreferenced(reference, keys, execution)
                 elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
                     # The default may be the removed key itself.
-                    if execution.defers(reference.foreign_key):
+                    if execution.session.defers(reference.foreign_key):
                         deferred.removed.setdefault(reference, {}).update(keys)
                     else:
                         await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)

@@ -29,7 +29,7 @@ async def run_queue(execution: Execution) -> None:
     if queue.events or queue.ends or queue.keys.unique:
         deferred.add(await check_unique_keys(queue.keys, execution), execution.txn)
         events = queue.events or ()
-        waiting = {handler for handler in {event[0] for event in events} if execution.defers(handler.constraint)}
+        waiting = {handler for handler in {event[0] for event in events} if execution.session.defers(handler.constraint)}
         if waiting:
             deferred.add([event for event in events if event[0] in waiting], execution.txn)
         await _run((event for event in queue.in_order() if event[0] not in waiting), execution)
@@ -40,7 +40,7 @@ async def run_queue(execution: Execution) -> None:
 
 async def run_deferred(deferred: DeferredQueue, execution: Execution, *, is_commit: bool) -> None:
     """Run all that is no longer deferred, and what that defers in turn.  Raises the errors of constraints and triggers."""
-    waits: Callable[[Constraint], bool] = (lambda _: False) if is_commit else execution.defers
+    waits: Callable[[Constraint], bool] = (lambda _: False) if is_commit else execution.session.defers
     while events := deferred.take(waits, execution.txn):
         await _run(events, execution)
         await trio.lowlevel.checkpoint()

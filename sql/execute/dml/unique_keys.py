@@ -55,7 +55,7 @@ async def check_unique_keys(keys: ChangedKeys, execution: Execution) -> list[Eve
                 found = await _all_duplicates(index, execution.txn)
         else:
             found = await _duplicates(index, list(spans), execution)
-        if found and not execution.defers(index.table.primary):
+        if found and not execution.session.defers(index.table.primary):
             raise duplicate_entry(index, found[0])
         recheck = _Recheck(index)
         events += [(recheck, *entry) for entry in found]
