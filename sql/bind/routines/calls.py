@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, type_of
+from dsdb.sql.bind.bound import call, declared_type, type_of
 from dsdb.sql.bind.routines.arguments import WrittenCall, by_position, call_in, dotted_name, standing_for, written_call
 from dsdb.sql.bind.routines.built_in_names import ARGUMENT_NAMES
 from dsdb.sql.bind.routines.polymorphism import choice_for, is_polymorphic, item_type
@@ -116,15 +116,15 @@ def _resolve(
     if has_built_in and not routines and (arguments := by_position(written)) is not None:
         return arguments
     bound = list(map(binder.bind, written.arguments))
-    given = list(map(type_of, bound))
+    given = list(map(declared_type, bound))
     if names is None:
         raise no_such_routine(written, given, kind)
     try:
         chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
     except SqlError:
         # A client's list of texts may stand for an array of any type, as a text does for any value.
-        given = [UNKNOWN if is_text_list(each) else type_of(each) for each in bound]
-        if given == list(map(type_of, bound)):
+        given = [UNKNOWN if is_text_list(each) else declared_type(each) for each in bound]
+        if given == list(map(declared_type, bound)):
             raise
         chosen = choose_candidate(written, given, routines, names, has_built_in=has_built_in, kind=kind)
     if chosen.routine is None:

@@ -10,6 +10,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import constant, mark, type_of
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
+from dsdb.sql.bind.scalars.domains import checked
 from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_parser
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, UndefinedFunctionError
@@ -35,7 +36,8 @@ def populated(name: str, arguments: Sequence[exp.Expr], position: int | None) ->
         raise FeatureNotSupportedError(f"could not determine row type for result of {name}", hint=hint, position=position)
     result = array_of(type_) if name.endswith("set") else type_
     given = make_row([arguments[0], coerce(arguments[1], document), constant(name, TEXT)])
-    return mark(formatted_call("ROWS_OF_JSON", given, result), result)
+    rows = mark(formatted_call("ROWS_OF_JSON", given, result), result)
+    return checked(rows, result) if result.has_domain else rows
 
 
 def _populating(_: SqlType, result: SqlType) -> Callable[[Any], Any]:

@@ -75,7 +75,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
         return _with_arguments(_BY_CODE[_KEYWORDS[kind]], arguments, position)
     name = _shown(node).lower().removeprefix(TYPE_MARK)
     if isinstance(qualified, exp.Expr) and (found := find_type([part.name for part in qualified.find_all(exp.Identifier)])) is not None:
-        if arguments and found.row_type_id:
+        if arguments and (found.row_type_id or found.domain is not None):
             raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)
         # A table that is called `trigger` or `oid` does not hide the built-in type.
         if not (found.row_type_id and name.strip('"') in _BY_WORD):

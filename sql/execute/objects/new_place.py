@@ -10,7 +10,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TEMPORARY_PREFIX, SchemaDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA, Names
-from dsdb.sql.errors import DuplicateTableError
+from dsdb.sql.errors import DuplicateObjectError, DuplicateTableError
 from dsdb.sql.execute.result import Notice
 
 
@@ -35,6 +35,8 @@ def new_place(names: Names, catalog: Catalog, parts: Sequence[str], *, if_not_ex
         if not if_not_exists:
             raise DuplicateTableError(f'relation "{parts[-1]}" already exists')
         return Notice(f'relation "{parts[-1]}" already exists, skipping', DuplicateTableError.sqlstate)
+    if any(member.defined_type for member in catalog.members_named(names.database_id if schema is None else schema.schema_id, parts[-1])):
+        raise DuplicateObjectError(f'type "{parts[-1]}" already exists')
     return 0 if schema is None else schema.schema_id
 
 

@@ -159,5 +159,7 @@ def _take_expression(words: Words, sql: str, ends: frozenset[str]) -> str:
     while words.peek() and (depth or words.peek() not in ends or (words.index == begin and words.peek() == "NULL")):
         is_name = words.index > begin and words.after(-1) == "."
         depth += 0 if is_name else _DEPTHS.get(words.peek(), 0)
+        if depth < 0:
+            raise words.error()
         words.index += 1
     return text_since(begin, words, sql)

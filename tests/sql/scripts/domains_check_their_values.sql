@@ -421,3 +421,29 @@ SELECT 'three'::word;
 word
 three
 SELECT 1
+
+CREATE FUNCTION lowered(n positive) RETURNS int LANGUAGE sql RETURN -n;
+---
+CREATE FUNCTION
+
+SELECT lowered(5), lowered(5::positive);
+---
+lowered | lowered
+4 | -5
+SELECT 1
+
+SELECT * FROM jsonb_to_recordset('[{"n": 1}, {"n": 0}]') AS r (n positive);
+---
+23514 value for domain positive violates check constraint "positive_check"
+
+SELECT 1::positive(3);
+---
+42601 type modifier is not allowed for type "positive"
+
+CREATE TABLE positive ();
+---
+42710 type "positive" already exists
+
+CREATE DOMAIN bad int DEFAULT 1) FROM t WHERE (true;
+---
+42601 syntax error at or near ")"
