@@ -18,7 +18,6 @@ from dsdb.driver.files.text_rows import GuessedSource, TypesChangedError
 from dsdb.driver.giving import Given
 from dsdb.driver.results import Streamed
 from dsdb.driver.tables import TableSource, check_zone, time_zones
-from dsdb.sql.types.sql_type import TypeName
 
 if TYPE_CHECKING:
     from dsdb.driver.results import Answer
@@ -154,7 +153,7 @@ def _create_statements(table: str, source: TableSource | GuessedSource, mode: st
             raise ProgrammingError(f'there is no column "{name}" for the primary key', sqlstate="42703", hint=f"There are {known}.")
     required = {field.name for field in source.arrow_schema if not field.nullable} | set(primary_key)
     columns = [
-        f"{quoted(name)} {'text' if sql_type.name is TypeName.UNKNOWN else sql_type}{' NOT NULL' if name in required else ''}"
+        f"{quoted(name)} {'text' if sql_type.is_unknown else sql_type}{' NOT NULL' if name in required else ''}"
         for name, sql_type in source.columns
     ]
     if primary_key:

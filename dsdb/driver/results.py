@@ -19,7 +19,6 @@ from dsdb.driver.errors import DatabaseError
 from dsdb.driver.values import Loader, Shape, python_error, shape_of
 from dsdb.protocol.messages import Batch, Column, Complete, Rows, Schema, ServerMessage
 from dsdb.sql.errors import SqlError
-from dsdb.sql.types.sql_type import TypeName
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -27,8 +26,6 @@ if TYPE_CHECKING:
 INLINE_ROWS_MAX = 256
 CREDIT_BYTES = 4 << 20
 """Limit of bytes that the node may send ahead.  The client grants new credit when it has read a quarter of it."""
-
-_CALENDAR = frozenset({TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ})
 
 
 class Source(Protocol):
@@ -184,11 +181,11 @@ def _loaded_column(column: Column, array: "pa.Array", loader: Loader | None) -> 
     from dsdb.sql.catalog.row_layouts import layout_column
     from dsdb.storage.encoding.row_arrow import array_to_datums
 
-    if column.type.name in _CALENDAR:
+    if column.type.has_date:
         # NumPy is ten times as fast as a conversion of each value, but returns integers for years that Python lacks.
         values = array.to_numpy(zero_copy_only=False).tolist()
         if int not in set(map(type, values)):
-            is_zoned = column.type.name is TypeName.TIMESTAMPTZ
+            is_zoned = column.type.definition.is_utc
             return [value and value.replace(tzinfo=UTC) for value in values] if is_zoned else values
     datums = array_to_datums(layout_column(0, column.type), array)
     if loader is None and column.type.element is not None:

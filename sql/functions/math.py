@@ -18,7 +18,7 @@ from dsdb.sql.functions import decimals
 from dsdb.sql.functions.operators import checked_float, checked_integer, integer_remainder
 from dsdb.sql.functions.registry import NOT_CONSTANT, define
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
-from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
+from dsdb.sql.types.sql_type import NUMERIC, SqlType
 
 
 def _define_integers() -> None:
@@ -28,7 +28,7 @@ def _define_integers() -> None:
         define(f"gcd({code}, {code}) -> {code}", engine=f"CAST(gcd({{0}}, {{1}}) AS {name})", evaluate=checked_integer(code, math.gcd))
         define(f"lcm({code}, {code}) -> {code}", engine=f"CAST(lcm({{0}}, {{1}}) AS {name})", evaluate=checked_integer(code, math.lcm))
         define(f"div({code}, {code}) -> {code}", engine="({0} // {1})", evaluate=checked_integer(code, _quotient))
-    define("factorial(int8) -> numeric", evaluate=_factorial, result_rule=lambda types, values: SqlType(TypeName.DECIMAL))
+    define("factorial(int8) -> numeric", evaluate=_factorial, result_rule=lambda types, values: NUMERIC)
     define("bit_count(int8) -> int8", engine="{udf}", evaluate=lambda value: (value & (2**64 - 1)).bit_count())
     define(
         "to_hex(int4) -> text", engine="lower(to_hex(CAST({0} AS BIGINT) & 4294967295))", evaluate=lambda value: f"{value & 0xFFFFFFFF:x}"

@@ -23,7 +23,7 @@ from dsdb.sql.types.calendar import (
     days_from_civil,
     iso_week,
 )
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import DAY_MICROSECONDS, Interval
 
 _MONTHS = ("January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December")
@@ -275,7 +275,7 @@ def _interval_to_char(span: Interval, pattern: str) -> str:
 
 def _engine(arguments: Sequence[str], types: Sequence[SqlType], _: SqlType) -> str:
     value, pattern = arguments
-    zone = _IN_UTC if types[0].name is TypeName.TIMESTAMPTZ else _NO_ZONE
+    zone = _IN_UTC if types[0].definition.is_utc else _NO_ZONE
     if not re.fullmatch(r"'(?:[^']|'')*'", pattern):
         raise FeatureNotSupportedError("to_char with a format that is not constant is not supported", hint="Write the format as a literal.")
     value = f"CAST({value} AS TIMESTAMP)"

@@ -13,10 +13,6 @@ from sqlglot import exp
 
 from dsdb.sql.plan.spans import Items, KeyAccess
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.sql_type import TypeName
-
-UNORDERED = (TypeName.REAL, TypeName.DOUBLE, TypeName.INTERVAL, TypeName.CHAR)
-"""Types that the engine may sort differently than keys are sorted."""
 
 
 def key_direction(order: Sequence[exp.Expr], positions: Mapping[str, int], access: KeyAccess) -> bool | None:
@@ -32,7 +28,7 @@ def key_direction(order: Sequence[exp.Expr], positions: Mapping[str, int], acces
     directions: set[bool] = set()
     for element in order:
         position = positions.get(element.this.name) if isinstance(element.this, exp.Column) else None
-        if position is None or table.columns[position].type.name in UNORDERED:
+        if position is None or not table.columns[position].type.definition.is_key_order:
             return None
         if position in rows.key_positions[:pinned] or not left:
             # The column is the same in all rows, or follows a whole key.

@@ -17,7 +17,7 @@ import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import DuplicateAliasError
-from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
+from dsdb.sql.types.sql_type import TEXT, SqlType
 
 _DATABASE_ID = -1
 """Database id in the descriptors of these tables.  No database has it."""
@@ -33,7 +33,7 @@ NO_TABLES: GivenTables = {}
 def given_descriptor(place: int, name: str, columns: Columns) -> TableDescriptor:
     """Return the descriptor of a client's table, for the binder.  place: its position among the statement's tables."""
     described = [
-        ColumnDescriptor(column_id=at, name=column, type=TEXT if sql_type.name is TypeName.UNKNOWN else sql_type)
+        ColumnDescriptor(column_id=at, name=column, type=TEXT if sql_type.is_unknown else sql_type)
         for at, (column, sql_type) in enumerate(columns, start=1)
     ]
     return TableDescriptor(

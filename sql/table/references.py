@@ -16,7 +16,7 @@ from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexState, Table
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span
@@ -113,7 +113,7 @@ class Reference:
 
 
 def _is_padded(column_type: SqlType) -> bool:
-    return column_type.name is TypeName.CHAR
+    return column_type.definition.is_padded
 
 
 def _converter(child_type: SqlType, parent_type: SqlType) -> Callable[[Any], Datum]:

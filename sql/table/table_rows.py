@@ -28,7 +28,6 @@ from dsdb.sql.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
 from dsdb.sql.ports import ColumnBound, TableScan
 from dsdb.sql.table.key_buckets import KeyBuckets
 from dsdb.sql.types.record_format import shape_of
-from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import KeyColumn, key_codec
 from dsdb.storage.encoding.row_codec import codec_for, decode_datum, row_decoder
@@ -67,7 +66,7 @@ class TableRows:
             KeyBuckets(self.key_codec, self.prefix, primary.buckets, primary.hashed or len(primary.columns)) if primary.buckets else None
         )
         self._char_positions = frozenset(
-            index for index, position in enumerate(self.key_positions) if table.columns[position].type.name is TypeName.CHAR
+            index for index, position in enumerate(self.key_positions) if table.columns[position].type.definition.is_padded
         )
         self.layout = row_layout(table)
         self._codec = codec_for(self.layout)

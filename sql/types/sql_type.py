@@ -188,6 +188,16 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
         return DEFINITIONS[self.name].kind
 
     @property
+    def has_date(self) -> bool:
+        """Return whether the type is DATE, TIMESTAMP or TIMESTAMPTZ."""
+        return DEFINITIONS[self.name].kind in (Kind.DATE, Kind.TIMESTAMP)
+
+    @property
+    def is_unknown(self) -> bool:
+        """Return whether it is the type of a literal or parameter that no context has determined."""
+        return self.name is TypeName.UNKNOWN
+
+    @property
     def is_integer(self) -> bool:
         """Return whether the type is SMALLINT, INT, BIGINT, or one of oids."""
         return DEFINITIONS[self.name].is_integer
@@ -298,6 +308,10 @@ class TypeDefinition:
     """If a binary value is one number: its format for `struct`, and what to add to it for the datum."""
     column_type: SqlType | None = None
     """The type that stands for it in tables and in dsdb's own protocol, if that is another.  Both have the same datums."""
+    is_padded = False
+    """Whether trailing blanks mean nothing, so that keys lack them."""
+    is_key_order = True
+    """Whether the engine orders and compares datums exactly as their keys do."""
     has_equality = True
     """Whether values can be compared, grouped and sorted."""
     key_hint: str | None = None

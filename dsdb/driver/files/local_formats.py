@@ -8,12 +8,11 @@ import re
 from typing import TYPE_CHECKING
 
 from dsdb.driver.files.options import FileOptions
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-_DATES = frozenset({TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ})
 _GROUPS = "'\u2019 \u00a0\u2009\u202f"
 """Thousands separators that are allowed with any value of DECIMAL."""
 _WORD = r"^\s*[+-]?(?i:nan|inf|infinity)\s*$"
@@ -41,7 +40,7 @@ def to_sql_format(texts: "pa.Array", sql_type: SqlType, options: FileOptions) ->
     """Convert texts to SQL's format of a type.  An invalid number or date becomes a text that SQL refuses too."""
     if sql_type.is_numeric and options.decimal is not None:
         return numbers(texts, options.decimal)
-    if sql_type.name in _DATES and options.date_order is not None:
+    if sql_type.has_date and options.date_order is not None:
         return dates(texts, options.date_order)
     return texts
 
@@ -80,7 +79,7 @@ def grouped(texts: "pa.Array") -> "pa.Array | None":
 
 def ambiguity(text: str, sql_type: SqlType) -> str | None:
     """Return the other meaning of a text that countries read as different values; None if it is unambiguous."""
-    match = _TWICE.match(text) if sql_type.name in _DATES else None
+    match = _TWICE.match(text) if sql_type.has_date else None
     if match is None:
         return None
     first, second, year = int(match[1]), int(match[3]), match[4]
@@ -91,7 +90,7 @@ def ambiguity(text: str, sql_type: SqlType) -> str | None:
 
 def hint_of(text: str, sql_type: SqlType) -> str | None:
     """Return a hint with the option that would make a text a valid value of a type, or None."""
-    if sql_type.name in _DATES and _TWICE.match(text) is not None:
+    if sql_type.has_date and _TWICE.match(text) is not None:
         return "Give the order: DATE_FORMAT 'DD/MM/YYYY' or 'MM/DD/YYYY' (--date-format)."
     if sql_type.is_numeric and _LOCAL_NUMBER.fullmatch(text) is not None:
         return "Give DECIMAL ',' for 1.234,5 or DECIMAL '.' for 1,234.5 (--decimal)."

@@ -394,7 +394,7 @@ def check_key_types(name: str, columns: Sequence[ColumnDescriptor], parent_colum
         context = cast_context(column.type, other.type)
         is_same = column.type.name is other.type.name and _base_of(column.type) == _base_of(other.type)
         is_cast = column.type.name is not other.type.name and context is CastContext.IMPLICIT
-        are_days = {column.type.name, other.type.name} <= {TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ}
+        are_days = column.type.has_date and other.type.has_date
         if not is_same and not is_cast and not are_days and not (column.type.is_integer and other.type.is_integer):
             types = f"{column.type.plain} and {other.type.plain}"
             raise DatatypeMismatchError(

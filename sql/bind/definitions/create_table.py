@@ -18,7 +18,7 @@ from dsdb.sql.parse.parser import position_of, table_parts
 from dsdb.sql.parse.tables.storage_clauses import UNLOGGED, parameters_of
 from dsdb.sql.parse.temporary_words import temporary_of
 from dsdb.sql.parse.word_reader import TableName
-from dsdb.sql.types.sql_type import TEXT, TypeName, stored_type
+from dsdb.sql.types.sql_type import TEXT, stored_type
 
 
 class CreateTable(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,5 +85,5 @@ def _table_of_query(name: str, schema: exp.Expr, query: WholeQuery, binder: Stat
     names += [column.name for column in query.columns[len(names) :]]
     for each, column in zip(names, query.columns):
         check_storable(each, stored_type(column.type))
-    types = [TEXT if column.type.name is TypeName.UNKNOWN else stored_type(column.type) for column in query.columns]
+    types = [TEXT if column.type.is_unknown else stored_type(column.type) for column in query.columns]
     return table_for_rows(name, [(each, query.domains.get(at, types[at])) for at, each in enumerate(names)], binder)

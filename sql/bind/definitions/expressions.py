@@ -27,7 +27,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionErr
 from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, Volatility
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
+from dsdb.sql.types.sql_type import TEXT, SqlType
 
 _NOT_IMMUTABLE = {
     Use.GENERATED: "generation expression is not immutable",
@@ -146,7 +146,7 @@ def _depends_on_zone(stored: StoredText, table: TableDescriptor, binder: Stateme
     for call in [each for each in tree.find_all(exp.Anonymous) if each.name == "age" and len(each.expressions) == 2]:
         # PostgreSQL takes age(a, b) for immutable, although its months depend on the zone.
         scope = Target(table, binder.database.name).stored_scope
-        if all(type_of(binder.bind_scalar(each, scope, "age")).name is TypeName.TIMESTAMPTZ for each in call.expressions):
+        if all(type_of(binder.bind_scalar(each, scope, "age")).definition.is_utc for each in call.expressions):
             call.set("expressions", [exp.AtTimeZone(this=each, zone=exp.Literal.string("UTC")) for each in call.expressions])
     return not is_same(*[_bound(stored, table, binder.in_zone(zone), tree) for zone in ("UTC", _OTHER_ZONE)])
 

@@ -11,7 +11,7 @@ from sqlglot import exp
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.types.sql_type import VOID, SqlType, TypeName
+from dsdb.sql.types.sql_type import VOID, SqlType
 
 
 class InputName(NamedTuple):
@@ -64,8 +64,8 @@ def result_form(call: RoutineCall, columns: Sequence[SqlType] | None) -> ResultF
 
     if columns is None:
         raise mismatch("Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.")
-    is_row = result.name is TypeName.RECORD
-    is_whole = len(columns) == 1 and (not is_row or (columns[0].name is TypeName.RECORD and not call.routine.is_procedure))
+    is_row = result.is_row
+    is_whole = len(columns) == 1 and (not is_row or (columns[0].is_row and not call.routine.is_procedure))
     if is_whole and _converts(columns[0], result):
         return ResultForm((result,), is_row=False)
     if not is_row:

@@ -38,7 +38,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.sessions.routines import routine_key
 from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, array_of
 
 
 class Resolved(NamedTuple):
@@ -185,7 +185,7 @@ def _fitted(routine: RoutineDescriptor, chosen: Candidate, bound: Sequence[exp.E
 
 def _converted(value: exp.Expr, type_: SqlType) -> exp.Expr:
     assert not is_polymorphic(type_), type_
-    return value if type_ == RECORD and type_of(value).name is TypeName.RECORD else coerce(value, type_, CastContext.ASSIGNMENT)
+    return value if type_ == RECORD and type_of(value).is_row else coerce(value, type_, CastContext.ASSIGNMENT)
 
 
 def _default(text: str | None, binder: Binder) -> exp.Expr:

@@ -7,7 +7,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.row_values import items_of_row
 from dsdb.sql.errors import DatatypeMismatchError
-from dsdb.sql.types.sql_type import RECORD, RowFields, SqlType, TypeName, row_of
+from dsdb.sql.types.sql_type import RECORD, RowFields, SqlType, row_of
 
 
 def common_row_type(left: SqlType, right: SqlType, common: Callable[[SqlType, SqlType], SqlType]) -> SqlType | None:
@@ -29,7 +29,7 @@ def common_row_type(left: SqlType, right: SqlType, common: Callable[[SqlType, Sq
 
 def _are_alike(one: SqlType, other: SqlType) -> bool:
     """Tell whether values of two types keep their texts in their common type."""
-    return TypeName.UNKNOWN in (one.name, other.name) or one.name is other.name or (one.is_integer and other.is_integer)
+    return one.is_unknown or other.is_unknown or one.name is other.name or (one.is_integer and other.is_integer)
 
 
 def with_open_fields(row: exp.Expr) -> SqlType:
@@ -47,7 +47,7 @@ def _check_fields(ours: RowFields | None, theirs: RowFields | None, position: in
     if ours is None or theirs is None:
         return
     for number, (one, other) in enumerate(zip(ours.types, theirs.types), start=1):
-        if TypeName.UNKNOWN not in (one.name, other.name) and str(one.plain) != str(other.plain) and not (one.is_row and other.is_row):
+        if not (one.is_unknown or other.is_unknown) and str(one.plain) != str(other.plain) and not (one.is_row and other.is_row):
             message = f"cannot compare dissimilar column types {one.plain} and {other.plain} at record column {number}"
             raise DatatypeMismatchError(message, position=position)
         _check_fields((one.element or one).fields, (other.element or other).fields, position)

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call, call_of, constant, constant_of, has_value, mark, type_of
-from dsdb.sql.types.sql_type import BOOL, INT, TEXT, SqlType, TypeName, row_of
+from dsdb.sql.types.sql_type import BOOL, INT, TEXT, SqlType, row_of
 
 _ROW = "ROW(each...)"
 
@@ -25,7 +25,7 @@ def make_row(items: Sequence[exp.Expr], type_: SqlType | None = None, *, has_fre
     has_free_items: each item can stand for itself without the others, as the columns of a set-returning function can.
     """
     if type_ is None:
-        types = [TEXT if type_of(item).name is TypeName.UNKNOWN else type_of(item) for item in items]
+        types = [TEXT if type_of(item).is_unknown else type_of(item) for item in items]
         type_ = row_of([f"f{number}" for number in range(1, len(items) + 1)], types)
     return call(exp.Anonymous(this="ROW", expressions=list(items)), _ROW, type_, nullable=False, has_free_items=has_free_items)
 

@@ -29,9 +29,9 @@ from dsdb.sql.types.sql_type import (
     TEXT,
     TIME,
     TIMESTAMP,
+    UNKNOWN,
     VARBIT,
     SqlType,
-    TypeName,
     array_of,
 )
 from dsdb.sql.types.text_format import parse_text
@@ -49,7 +49,7 @@ def _bind_case(node: exp.Expr, binder: Binder) -> exp.Expr:
             conditions.append(compare(exp.EQ, operand.copy(), binder.bind(branch.this), position_of(branch)))
     default = node.args.get("default")
     values = [binder.bind(branch.args["true"]) for branch in node.args["ifs"]]
-    values.append(constant(None, SqlType(TypeName.UNKNOWN)) if default is None else binder.bind(default))
+    values.append(constant(None, UNKNOWN) if default is None else binder.bind(default))
     values, type_ = unify(values, "CASE")
     branches = [exp.If(this=condition, true=value) for condition, value in zip(conditions, values)]
     case = exp.Case(ifs=branches, default=values[-1])
@@ -125,7 +125,7 @@ def _interval_fields(unit: exp.Expr | None) -> tuple[str | None, str | None, int
 @rule(exp.Extract)
 def _bind_extract(node: exp.Expr, binder: Binder) -> exp.Expr:
     field, source, position = node.this.name.lower(), binder.bind(node.args["expression"]), position_of(node)
-    if field in ZONE_FIELDS and type_of(source).name is TypeName.TIMESTAMPTZ:
+    if field in ZONE_FIELDS and type_of(source).definition.is_utc:
         return coerce(zone_field(field, source, lambda name, arguments: make_call(name, arguments, position)), decimal_of(20, 0))
     return make_call("extract", [constant(field, TEXT), source], position)
 

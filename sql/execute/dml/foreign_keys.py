@@ -44,7 +44,6 @@ from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, TableLookup
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
-from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
@@ -384,7 +383,7 @@ async def _scan_table(reference: Reference, keys: Mapping[bytes, Sequence[Datum]
 
 def _arrow_values(column: ColumnDescriptor, values: Sequence[Datum]) -> pa.Array | None:
     """Return values as Arrow compares them with a column; None if it cannot tell whether they are equal."""
-    if column.type.kind not in _EXACT_KINDS or column.type.name is TypeName.CHAR:
+    if column.type.kind not in _EXACT_KINDS or column.type.definition.is_padded:
         return None
     try:
         return datums_to_arrow(layout_column(column.column_id, column.type), values)

@@ -13,11 +13,10 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from dsdb.sql.functions.decimals import engine_name
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.types import sql_type
 from dsdb.sql.types.record_format import shape_of
-from dsdb.sql.types.sql_type import BYTEA, TEXT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import BYTEA, TEXT, SqlType, array_of
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.composite_codec import composite_decoder, encode_composite
 
@@ -41,7 +40,6 @@ _CARRIERS = {
     Kind.ROW: (BYTEA, "BLOB"),
 }
 """The type that holds all values of a kind, with its name in the engine."""
-_NARROWER = {TypeName.SMALLINT: "SMALLINT", TypeName.INT: "INTEGER", TypeName.REAL: "FLOAT", TypeName.TIMESTAMPTZ: "TIMESTAMPTZ"}
 
 
 def engine_rule(name: str, make: Maker) -> Callable[[Sequence[str], Sequence[SqlType], SqlType], str]:
@@ -53,9 +51,8 @@ def engine_rule(name: str, make: Maker) -> Callable[[Sequence[str], Sequence[Sql
         call = base64.b64encode(encode_composite((name, types, result))).decode()
         encoded = ", ".join(map(_encoded, arguments, types))
         value = f"{_APPLIERS[_form(result)]}('{call}', CAST([{encoded}] AS BLOB[]))"
-        item = result.element or result
-        own = engine_name(item) if item.name is TypeName.DECIMAL else _NARROWER.get(item.name)
-        return value if own is None else f"CAST({value} AS {own}{'[]' * result.is_array})"
+        own = result.definition.engine_type(result)
+        return value if own.removesuffix("[]") == _CARRIERS[_form(result)[0]][1] else f"CAST({value} AS {own})"
 
     return printed
 

@@ -22,6 +22,7 @@ class _Float(TypeDefinition):
 
     kind = Kind.FLOAT
     is_float = is_numeric = True
+    is_key_order = False
 
     def __init__(self, name: TypeName, sql_name: str, entry: str, engine: str, form: str, bits: int) -> None:
         super().__init__(name, sql_name, entry)

@@ -56,6 +56,9 @@ class _Varchar(_Text):
 class _Char(_Varchar):
     """Padded with blanks, which a cast to another type of text removes."""
 
+    is_padded = True
+    is_key_order = False
+
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:
         return with_length(self.name, arguments or [1])
 

@@ -174,6 +174,7 @@ class _ZonedTimestamp(_Timestamp):
 class _Interval(_Clock):
     kind = Kind.INTERVAL
     engine = "INTERVAL"
+    is_key_order = False
 
     def _read(self, text: str) -> Datum:
         return parse_interval(text)
