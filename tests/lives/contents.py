@@ -33,6 +33,9 @@ CATALOGUE = {
     "pg_enum": """
         SELECT nspname, typname, pg_get_userbyid(typowner), enumlabel, rank() OVER (PARTITION BY t.oid ORDER BY enumsortorder) AS place
         FROM pg_enum JOIN pg_type t ON t.oid = enumtypid JOIN pg_namespace n ON n.oid = typnamespace""",
+    "pg_type": """
+        SELECT t.oid::regtype::text AS domain, typbasetype::regtype::text, typnotnull, typdefault, conname, pg_get_constraintdef(k.oid)
+        FROM pg_type t LEFT JOIN pg_constraint k ON contypid = t.oid WHERE t.oid >= 16384 AND typtype = 'd'""",
     "pg_namespace": f"SELECT nspname, obj_description(oid, 'pg_namespace') FROM pg_namespace WHERE nspname {_OWN} AND nspname <> 'public'",
     "pg_sequences": f"""
         SELECT schemaname, sequencename, sequenceowner, data_type::text, start_value, min_value, max_value, increment_by, cycle

@@ -119,7 +119,7 @@ class Draw:
     def new_name(self, names: Sequence[str] = RELATION_NAMES) -> str:
         """Name a new object, with or without a schema.  Other schemas may have the name."""
         schema = self.pick(self.schema.schemas) if self.chance(0.4) else None
-        others = (*self.schema.relations, *self.schema.enums)
+        others = (*self.schema.relations, *self.schema.enums, *self.schema.domains)
         name = quoted(self.fresh(names, (each.name for each in others if (each.schema == schema if schema else each.is_visible))))
         return f"{quoted(schema)}.{name}" if schema else name
 
@@ -130,6 +130,8 @@ class Draw:
             return Column(name, self.name(enum), enum.labels)
         if self.schema.of_kind("c") and self.chance(0.15):
             return Column(name, self.name(self.relation("c")), is_row=True)
+        if self.schema.domains and self.chance(0.15):
+            return Column(name, self.name(self.pick(self.schema.domains)), is_domain=True)
         return Column(name, self.pick(TYPES))
 
     def role(self) -> str:

@@ -22,6 +22,9 @@ SELECT json_build_object(
     SELECT json_build_object('schema', s.name, 'name', typname, 'is_visible', pg_type_is_visible(t.oid),
                              'labels', ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder))
     FROM pg_type t JOIN spaces s ON s.oid = typnamespace WHERE t.oid >= 16384 AND typtype = 'e' ORDER BY t.oid),
+  'domains', ARRAY(
+    SELECT json_build_object('schema', s.name, 'name', typname, 'is_visible', pg_type_is_visible(t.oid))
+    FROM pg_type t JOIN spaces s ON s.oid = typnamespace WHERE t.oid >= 16384 AND typtype = 'd' ORDER BY t.oid),
   'relations', ARRAY(
     SELECT json_build_object(
       'oid', c.oid::int8, 'file', relfilenode::int8, 'schema', s.name, 'name', relname, 'kind', relkind,
@@ -36,6 +39,7 @@ SELECT json_build_object(
           'is_required', attnotnull, 'is_generated', attgenerated <> '', 'identity', attidentity,
           'default', coalesce((SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE (adrelid, adnum) = (c.oid, attnum)), ''),
           'is_row', EXISTS (SELECT FROM pg_type WHERE oid = atttypid AND typtype = 'c'),
+          'is_domain', EXISTS (SELECT FROM pg_type WHERE oid = atttypid AND typtype = 'd'),
           'is_key', EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND attnum = ANY (indkey)),
           'is_unique', EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisunique AND indnkeyatts = 1 AND indkey[0] = attnum),
           'labels', ARRAY(SELECT enumlabel FROM pg_enum WHERE enumtypid = atttypid ORDER BY enumsortorder))
@@ -70,6 +74,7 @@ class Column(msgspec.Struct, frozen=True):
     is_key: bool = False
     is_unique: bool = False
     is_row: bool = False
+    is_domain: bool = False
 
     def __str__(self) -> str:
         return quoted(self.name)
@@ -78,7 +83,7 @@ class Column(msgspec.Struct, frozen=True):
     def sort(self) -> str:
         """The class of its type, whose members have the same values and operators: int, text, enum, …"""
         bare = re.sub(r"\(.*\)", "", self.type)
-        return "row" if self.is_row else "enum" if self.labels else _CLASSES.get(bare, bare)
+        return "int" if self.is_domain else "row" if self.is_row else "enum" if self.labels else _CLASSES.get(bare, bare)
 
     @property
     def is_counter(self) -> bool:
@@ -137,6 +142,7 @@ class Schema(msgspec.Struct, frozen=True):
     others_temporary: tuple[str, ...]
     """The kinds of other sessions' temporary relations."""
     enums: tuple[Enum, ...]
+    domains: tuple[Named, ...]
     relations: tuple[Relation, ...]
 
     def of_kind(self, kinds: str) -> list[Relation]:

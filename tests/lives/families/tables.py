@@ -68,7 +68,16 @@ def create_table(draw: Draw) -> Iterator[Steps]:
     for _ in range(draw.random.randint(2, 5)):
         column = draw.new_column(columns)
         parts.append(column_definition(draw, column, columns))
-        columns.append(Column(column.name, column.type, column.labels, is_row=column.is_row, is_generated="STORED" in parts[-1]))
+        columns.append(
+            Column(
+                column.name,
+                column.type,
+                column.labels,
+                is_row=column.is_row,
+                is_domain=column.is_domain,
+                is_generated="STORED" in parts[-1],
+            )
+        )
     if draw.chance(0.08):
         parts.append("n serial")
     if not has_id and keyable(columns) and draw.chance(0.6):
