@@ -17,7 +17,9 @@ _ALL = {entry.oid: entry for entry in (*[each.entry for each in DEFINITIONS.valu
 TYPE_ENTRIES = tuple([_ALL[oid] for oid in sorted(_ALL)])
 """In the order of their oids."""
 
-ENTRIES = {name: DEFINITIONS[TypeName.TEXT if name is TypeName.UNKNOWN else name].entry for name in TypeName if name is not TypeName.ARRAY}
+ENTRIES: dict[TypeName, TypeEntry] = {
+    name: DEFINITIONS[TypeName.TEXT if name is TypeName.UNKNOWN else name].entry for name in TypeName if name is not TypeName.ARRAY
+}
 """By dsdb's type.  No result has a column of type unknown.  Arrays have an entry for each type of items (`entry_of`)."""
 TYPE_IDS: dict[TypeName, int] = {name: entry.oid for name, entry in ENTRIES.items()}
 """Oid of each type."""

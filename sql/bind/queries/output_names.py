@@ -14,7 +14,9 @@ UNNAMED = "?column?"
 TRIM_CALLS = {"BOTH": "btrim", "LEADING": "ltrim", "TRAILING": "rtrim"}
 """The function for each side of TRIM."""
 
-_CAST_NAMES = {name: each.entry.name for name, each in DEFINITIONS.items() if name not in (TypeName.ARRAY, TypeName.ENUM, TypeName.UNKNOWN)}
+_CAST_NAMES: dict[TypeName, str] = {
+    name: each.entry.name for name, each in DEFINITIONS.items() if name not in (TypeName.ARRAY, TypeName.ENUM, TypeName.UNKNOWN)
+}
 
 _NODE_NAMES: tuple[tuple[type[exp.Expr], str], ...] = (
     (exp.Coalesce, "coalesce"),

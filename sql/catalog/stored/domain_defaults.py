@@ -7,17 +7,17 @@ import re
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
 from dsdb.sql.errors import UndefinedObjectError
+from dsdb.sql.ports import CatalogSnapshot
 from dsdb.sql.types.sql_type import SqlType
 
 _NEXT_VALUE = re.compile(r"nextval\('(\d+)'::regclass\)")
 
 
-def domains_of(type_: SqlType, catalog: Catalog) -> list[DomainDescriptor]:
+def domains_of(type_: SqlType, catalog: CatalogSnapshot) -> list[DomainDescriptor]:
     """Return the domain that a type is, then those below it; [] for other types.  Raises UndefinedObjectError."""
     if type_.domain is None:
         return []
@@ -32,7 +32,7 @@ def next_value_text(sequence_id: int) -> str:
     return f"nextval('{object_oid(sequence_id)}'::regclass)"
 
 
-def with_domain_default(column: ColumnDescriptor, catalog: Catalog) -> ColumnDescriptor:
+def with_domain_default(column: ColumnDescriptor, catalog: CatalogSnapshot) -> ColumnDescriptor:
     """Return a column with the default of its domain, unless it has its own."""
     if column.type.domain is None or (column.default, column.identity, column.generated, column.conversion) != (None,) * 4:
         return column
@@ -42,7 +42,7 @@ def with_domain_default(column: ColumnDescriptor, catalog: Catalog) -> ColumnDes
     return msgspec.structs.replace(column, default=default)
 
 
-def with_domain_defaults(table: TableDescriptor, catalog: Catalog) -> TableDescriptor:
+def with_domain_defaults(table: TableDescriptor, catalog: CatalogSnapshot) -> TableDescriptor:
     """Do the same for all columns of a table."""
     if all(column.type.domain is None for column in table.columns):
         return table
