@@ -14,6 +14,8 @@ from typing import Any, NamedTuple
 import psycopg
 
 import dsdb
+from dsdb.sql.types.sql_type import INT, TEXT, row_of
+from dsdb.sql.types.text_format import format_text
 
 DRIVERS = ("psycopg", "native", "binary")
 NO_ANSWER = "no answer"
@@ -114,7 +116,7 @@ class NativeClient:
                     return Answer(tag=f"COPY {count}", names=("line",), rows=tuple((line,) for line in lines))
                 cursor.execute(sql, parameters)
                 names = tuple(column[0] for column in cursor.description or ())
-                rows = _comparable(cursor.fetchall()) if names else ()
+                rows = _comparable([tuple(map(_as_text_if_row, row)) for row in cursor.fetchall()]) if names else ()
                 return Answer(tag=cursor.statusmessage or "", names=names, rows=rows)
         except dsdb.Error as error:
             return Answer(error.sqlstate or NO_ANSWER, str(error).replace("\n", "  "))
@@ -124,6 +126,11 @@ class NativeClient:
 
 
 Client = PsycopgClient | NativeClient
+
+
+def _as_text_if_row(value: Any) -> Any:
+    """Return a value of the composite type as its text, which psycopg gives."""
+    return format_text(value, row_of("nt", (INT, TEXT))) if isinstance(value, tuple) else value
 
 
 def _in_utc(line: bytes) -> bytes:

@@ -119,10 +119,10 @@ def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | N
 def type_node(type_: SqlType) -> exp.DataType:
     """Return the parsed name of a type, for `type_from`."""
     named = named_type(type_)
-    if named is not None and type_.element is not None and type_.domain is None:
+    if type_.element is not None and type_ == array_of(type_.element):
         return exp.DataType(this=exp.DType.ARRAY, expressions=[type_node(type_.element)], nested=True)
     if named is None:
-        return exp.DataType.build("varbit" if type_.is_bits else str(type_), dialect="postgres", udt=type_.is_bits)
+        return exp.DataType.build("varbit" if type_.is_bits else str(type_), dialect="postgres", udt=True)
     node = exp.DataType(this=exp.DType.USERDEFINED, kind=exp.to_identifier(named.name, quoted=True))
     node.meta[_KNOWN_TYPE] = type_  # whatever the search_path is
     return node

@@ -73,3 +73,55 @@ SELECT 1
 SELECT '(1,2)'::vector(2);
 ---
 42601 type modifier is not allowed for type "vector"
+
+# A field that a stored text takes cannot be renamed.
+CREATE FUNCTION length_of(v vector) RETURNS int RETURN v.x;
+---
+CREATE FUNCTION
+
+CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+---
+CREATE FUNCTION
+
+CREATE TRIGGER high BEFORE INSERT ON t FOR EACH ROW WHEN ((new.v).y > 5) EXECUTE FUNCTION nothing();
+---
+CREATE TRIGGER
+
+DROP VIEW ids;
+---
+DROP VIEW
+
+ALTER TYPE vector RENAME ATTRIBUTE x TO w;
+---
+2BP01 cannot alter type "vector" because "length_of" depends on it
+hint: Drop it first, and create it again afterwards.
+
+ALTER TYPE vector RENAME ATTRIBUTE y TO w;
+---
+2BP01 cannot alter type "vector" because "high" depends on it
+hint: Drop it first, and create it again afterwards.
+
+ALTER TYPE vector ADD ATTRIBUTE z int;
+---
+ALTER TYPE
+
+CREATE VIEW keys AS SELECT (x).key FROM (SELECT t FROM t) s(x);
+---
+CREATE VIEW
+
+ALTER TABLE t RENAME COLUMN key TO id;
+---
+2BP01 cannot alter table "t" because "keys" depends on it
+detail: column "key" not found in data type t
+hint: Drop the view, default, constraint or index first, and create it again afterwards.
+
+ALTER TABLE t ADD COLUMN more int;
+---
+ALTER TABLE
+
+SELECT key, length_of((7, 8, 9)) FROM keys ORDER BY key;
+---
+key | length_of
+1 | 7
+2 | 7
+SELECT 2

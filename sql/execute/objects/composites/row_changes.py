@@ -9,7 +9,8 @@ Invariants:
 - Each stored expression and query still binds afterwards, and a view keeps the types of its columns.
 """
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
 
 from dsdb.sql.bind.definitions.named_types import bind_stored, replace_idle
 from dsdb.sql.bind.statements.binder import StatementBinder
@@ -17,19 +18,50 @@ from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.kinds.named_types import contains_type, with_each_type
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.catalog.stored.texts import ids_in, texts_of
+from dsdb.sql.catalog.stored.texts import Use, ids_in, texts_of
 from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, InvalidTableDefinitionError, SqlError, UndefinedColumnError
 from dsdb.sql.types.sql_type import SqlType
 
 
 def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalog) -> bool:
-    """Tell whether the row type of a table changes, and a column has it.  `follow_table_change` then needs a transaction."""
-    if row_type_of(old) == row_type_of(new):
+    """Tell whether the row type of a table changes in a way that concerns others.  `follow_table_change` then needs a transaction."""
+    before, after = row_type_of(old), row_type_of(new)
+    if before == after:
         return False
-    return any(contains_type(column.type, old.table_id) for table in (new, *_tables(old.database_id, catalog)) for column in table.columns)
+    tables = (new, *_tables(old.database_id, catalog))
+    if any(_has_type(table, old.table_id) for table in tables):
+        return True
+    return (
+        any(_reads_lost_field(table.query or "", before, after) for table in tables)
+        or _reader(before, after, old.database_id, catalog) is not None
+    )
+
+
+def _reads_lost_field(text: str, old: SqlType, new: SqlType, rows: Sequence[str] = ()) -> bool:
+    """Tell whether a text may take a field that a type loses.  rows: names that may stand before the field without parentheses."""
+    if old.fields is None or new.fields is None or "." not in text:
+        return False
+    lost, before = set(old.fields.names) - set(new.fields.names), "|".join([r"\)", r"\]", r"\$\d+", *map(re.escape, filter(None, rows))])
+    return any(re.search(rf'(?:{before})"?\s*\.\s*"?{re.escape(name)}(?![\w$])', text, re.IGNORECASE) for name in sorted(lost))
+
+
+def _reader(old: SqlType, new: SqlType, database_id: int, catalog: Catalog) -> str | None:
+    """Return the name of a routine whose standard body, or a trigger whose WHEN, may take a field that a type loses."""
+    for routine in catalog.members(database_id):
+        if isinstance(routine, RoutineDescriptor) and routine.is_standard_body:
+            rows = [each.name for each in routine.arguments if contains_type(each.type, old.row_type_id)]
+            if (rows or routine.table_references or ids_in(routine.body)) and _reads_lost_field(routine.body, old, new, rows):
+                return routine.name
+    tables = [each for each in _tables(database_id, catalog) if each.triggers and _has_type(each, old.row_type_id)]
+    return next((each.name for table in tables for each in table.triggers if _reads_lost_field(each.condition or "", old, new)), None)
+
+
+def _has_type(table: TableDescriptor, type_id: int) -> bool:
+    return any(contains_type(column.type, type_id) for column in table.columns)
 
 
 def follow_table_change(old: TableDescriptor, new: TableDescriptor, editor: CatalogEditor, session: Session) -> None:
@@ -63,13 +95,16 @@ def follow_row_change(old: SqlType, new: SqlType, noun: str, editor: CatalogEdit
             replace_idle(editor, table, with_each_type(table, binder.catalog.present_type))
             editor.excused.add(("table", table.table_id))
     binder = binder.for_catalog(editor.catalog.changed(editor.changes))
+    if (reader := _reader(old, new, binder.database.database_id, binder.catalog)) is not None:
+        raise DependentObjectsError(f'{what} because "{reader}" depends on it', hint="Drop it first, and create it again afterwards.")
     for domain in binder.catalog.members(binder.database.database_id):
         if isinstance(domain, DomainDescriptor):
             _check_domain(domain, what, binder)
     for table in _possible_users(type_id, binder):
         try:
             for stored in texts_of(table):
-                bind_stored(stored, table, binder)
+                if stored.use is not Use.TRIGGER:
+                    bind_stored(stored, table, binder)
         except SqlError as error:
             hint = "Drop the view, default, constraint or index first, and create it again afterwards."
             raise DependentObjectsError(f'{what} because "{table.name}" depends on it', detail=error.message, hint=hint) from None
@@ -91,7 +126,7 @@ def _tables(database_id: int, catalog: Catalog) -> list[TableDescriptor]:
 def _possible_users(type_id: int, binder: StatementBinder) -> Iterator[TableDescriptor]:
     """Yield the tables and views whose stored texts can meet a type: they have it, read a table that has it, or name a type or routine."""
     tables = _tables(binder.database.database_id, binder.catalog)
-    holders = {table.table_id for table in tables if any(contains_type(column.type, type_id) for column in table.columns)}
+    holders = {type_id, *(table.table_id for table in tables if _has_type(table, type_id))}
     for table in tables:
         read = {table.table_id, *(reference.table_id for reference in table.references)}
         if table.policies or not holders.isdisjoint(read) or any(ids_in(stored.text) for stored in texts_of(table)):
