@@ -7,6 +7,7 @@ Invariants:
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from dsdb.sql.bind.routines.polymorphism import is_polymorphic, item_type
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
@@ -21,6 +22,7 @@ from dsdb.sql.execute.plpgsql.statements import compile_block
 from dsdb.sql.execute.plpgsql.variables import opened
 from dsdb.sql.execute.routines.frame import Frame, TriggerEvent
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.plpgsql.statements import parse_program
 from dsdb.sql.types.sql_type import BOOL, INT, NAME, OID, RECORD, TEXT, TRIGGER, VOID, SqlType, array_of
 from dsdb.storage.datum import Datum
@@ -44,8 +46,9 @@ _NEW_SLOT, _OLD_SLOT = 1, 2
 
 
 class _Compiled(NamedTuple):
-    """A compiled body.  values: of the variables when a call begins; of_trigger: the slots of the TG_ variables that it names."""
+    """A compiled body.  name: for contexts; values: of the variables at first; of_trigger: the TG_ variables that it names."""
 
+    name: str
     unit: Unit
     step: Step
     values: list[Any]
@@ -59,7 +62,7 @@ def _compile(call: RoutineCall, binder: StatementBinder, *, is_validating: bool 
         program = parse_program(routine.body)
         unit = Unit(call, program.variable_conflict or binder.session.settings["plpgsql.variable_conflict"], program.print_strict_params)
         unit.binder, unit.is_validating = binder, is_validating
-        scope = Scope(unit, Level(routine.name)).with_name("found", unit.variable("found", BOOL))
+        scope, found = Scope(unit, Level(routine.name)), unit.variable("found", BOOL)
         of_trigger = []
         if call.result == TRIGGER:
             scope = scope.with_name("new", unit.variable("new", RECORD)).with_name("old", unit.variable("old", RECORD))
@@ -68,7 +71,7 @@ def _compile(call: RoutineCall, binder: StatementBinder, *, is_validating: bool 
                     scope = scope.with_name(name, unit.variable(name, type_))
                     of_trigger.append((len(unit.types) - 1, read))
         scope, input_slots = _with_arguments(scope)
-        step = compile_block(program.block, scope)
+        step = compile_block(program.block, scope.with_name("found", found))
     except SqlError as error:
         if not is_validating or error.position is None:
             line = routine.body.count("\n", 0, error.position) + 1 if error.position else 1 if unit is None else unit.line
@@ -76,7 +79,16 @@ def _compile(call: RoutineCall, binder: StatementBinder, *, is_validating: bool 
             error.position = None
         raise
     unit.binder = None
-    return _Compiled(unit, step, [False, *[None] * (len(unit.types) - 1)], input_slots, of_trigger)
+    return _Compiled(_shown_name(routine, binder), unit, step, [False, *[None] * (len(unit.types) - 1)], input_slots, of_trigger)
+
+
+def _shown_name(routine: RoutineDescriptor, binder: StatementBinder) -> str:
+    """Return a routine's signature, with its schema if the search path does not find it."""
+    if not routine.routine_id:
+        return routine.name
+    is_visible = any(each.routine_id == routine.routine_id for each in binder.names.routines((routine.name,)))
+    schema = "" if is_visible else f"{quoted_name(binder.names.schema_of(routine))}."
+    return schema + quoted_name(routine.name) + routine.signature.removeprefix(routine.name)
 
 
 def _with_arguments(scope: Scope) -> tuple[Scope, list[int]]:
@@ -98,7 +110,7 @@ def _with_arguments(scope: Scope) -> tuple[Scope, list[int]]:
             unit.outputs.append(variable)
     if call.result not in (VOID, TRIGGER):
         _check_supported(call.result, "return")
-    if _example_of(call.routine.result) != call.routine.result and not unit.outputs:
+    if is_polymorphic(call.routine.result) and not unit.outputs:
         scope = scope.with_name("$0", unit.variable("$0", call.result))
     return scope, input_slots
 
@@ -110,8 +122,7 @@ def _check_supported(type_: SqlType, verb: str) -> None:
 
 def _example_of(type_: SqlType) -> SqlType:
     """Return a type that may stand for a polymorphic one while a body is checked; any other type as it is."""
-    name = type_.name.name
-    return type_ if not name.startswith("ANY") else array_of(INT) if name.endswith("ARRAY") and "NON" not in name else INT
+    return type_ if not is_polymorphic(type_) else INT if item_type(type_) == type_ else array_of(INT)
 
 
 def _too_deep() -> SqlError:
@@ -146,7 +157,6 @@ class PlpgsqlBody:
 
     def __init__(self, call: RoutineCall) -> None:
         self._call = call
-        self._name = call.routine.signature if call.routine.routine_id else call.routine.name
         self._variants: list[_Compiled] = []
         # The variant that ran last, and what the names of its types depended on.
         self._last: _Compiled | None = None
@@ -170,8 +180,8 @@ class PlpgsqlBody:
         compiled = self._last
         if compiled is None or compiled.unit.lookups:
             compiled = await self._compiled_for(frame)
-        unit, step, values, input_slots, of_trigger = compiled
-        run = Activation(frame, self._name, unit.types.copy(), values.copy())
+        name, unit, step, values, input_slots, of_trigger = compiled
+        run = Activation(frame, name, unit.types.copy(), values.copy())
         types, values, event = run.types, run.values, frame.trigger
         if event is not None:
             types[_NEW_SLOT] = types[_OLD_SLOT] = event.row_type

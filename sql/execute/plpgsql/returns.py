@@ -10,7 +10,7 @@ from dsdb.sql.execute.plpgsql.scopes import Scope, Unit
 from dsdb.sql.execute.plpgsql.variables import converted, nulls_of, opened
 from dsdb.sql.execute.result import Result
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, VOID, SqlType
+from dsdb.sql.types.sql_type import RECORD, TEXT, TRIGGER, UNKNOWN, VOID, SqlType, array_of, plain_type
 
 
 def outputs_of(run: Activation, unit: Unit) -> Any:
@@ -72,9 +72,16 @@ def _has_value(unit: Unit, position: int) -> Exception:
     return DatatypeMismatchError(f"RETURN cannot have a parameter in function {what}", position=position)
 
 
+def _family(type_: SqlType) -> SqlType:
+    """Return one type for those that dsdb does not always tell apart where PostgreSQL does: all texts, and oids with BIGINT."""
+    if type_.element is not None:
+        return array_of(_family(type_.element))
+    return TEXT if type_.is_text else plain_type(type_.base).plain
+
+
 def _check_structure(found: tuple[SqlType, ...], expected: tuple[SqlType, ...], message: str) -> None:
     for number, (given, wanted) in enumerate(zip(found, expected), start=1):
-        if given.plain != wanted.plain and given != UNKNOWN:
+        if _family(given) != _family(wanted) and given != UNKNOWN:
             if given.fields is None or wanted.fields is None:
                 detail = f"Returned type {given} does not match expected type {wanted} in column {number}."
                 raise DatatypeMismatchError(message, detail=detail)

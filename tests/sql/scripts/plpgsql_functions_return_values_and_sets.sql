@@ -147,6 +147,46 @@ describe
 (1,bolt,5,new) 1.5
 SELECT 1
 
+# Variables and results keep the constraints of their domains.  A context has the schema if the search path lacks it.
+CREATE SCHEMA far;
+CREATE DOMAIN positive AS int NOT NULL CHECK (VALUE > 0);
+CREATE FUNCTION far."Less"(n positive) RETURNS SETOF positive LANGUAGE plpgsql AS $$ BEGIN n := n - 1; RETURN NEXT n - 1; END $$;
+---
+CREATE SCHEMA
+CREATE DOMAIN
+CREATE FUNCTION
+
+SELECT far."Less"(3);
+---
+Less
+1
+SELECT 1
+
+SELECT far."Less"(2);
+---
+23514 value for domain positive violates check constraint "positive_check"
+
+DO $$ DECLARE stack text; BEGIN PERFORM far."Less"(1);
+EXCEPTION WHEN check_violation THEN GET STACKED DIAGNOSTICS stack = PG_EXCEPTION_CONTEXT; RAISE NOTICE '%', stack; END $$;
+---
+notice: 00000 PL/pgSQL function far."Less"(positive) line 1 at assignment
+SQL statement "SELECT far."Less"(1)"
+PL/pgSQL function inline_code_block line 1 at PERFORM
+DO
+
+DO $$ DECLARE n positive; BEGIN END $$;
+---
+23502 domain positive does not allow null values
+
+# Any text type fits a column of another.
+CREATE FUNCTION codes() RETURNS SETOF varchar LANGUAGE plpgsql AS $$ BEGIN RETURN QUERY SELECT lag('a'::varchar, 0) OVER (); END $$;
+SELECT codes();
+---
+CREATE FUNCTION
+codes
+a
+SELECT 1
+
 # Procedures assign their outputs to the caller's variables.
 CREATE PROCEDURE swap(INOUT a int, step int, INOUT b int) LANGUAGE plpgsql AS $$ BEGIN SELECT b + step, a INTO a, b; END $$;
 ---
