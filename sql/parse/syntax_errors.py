@@ -28,9 +28,11 @@ _ENDS_LIST = frozenset({TokenType.COMMA, TokenType.FROM, TokenType.R_BRACKET, To
 
 
 def check_lists(tokens: Sequence[Token]) -> None:
-    """Check that an item follows each comma, and FROM each DELETE, which sqlglot does not require.  Raises SqlSyntaxError."""
+    """Check that an item follows each comma, a name each dot, and FROM each DELETE; sqlglot does not.  Raises SqlSyntaxError."""
     for token, following in pairwise(tokens):
         if token.token_type is TokenType.COMMA and following.token_type in _ENDS_LIST:
+            raise syntax_error(following)
+        if token.token_type is TokenType.DOT and following.token_type is TokenType.L_PAREN:
             raise syntax_error(following)
     if tokens[0].token_type is TokenType.DELETE and len(tokens) > 1 and tokens[1].token_type is not TokenType.FROM:
         raise _located(tokens, 1, None)

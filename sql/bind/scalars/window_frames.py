@@ -14,7 +14,7 @@ from dsdb.sql.bind.bound import constant_of, is_constant, type_of
 from dsdb.sql.bind.scalars.binder import Binder, refuse_unread
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.variables import VARIABLE
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, WindowingError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidColumnReferenceError, NullNotAllowedError, SqlSyntaxError, WindowingError
 from dsdb.sql.functions.aggregates.window_errors import FrameOffsetError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import position_of
@@ -54,11 +54,13 @@ def bind_frame(spec: exp.Expr, order: exp.Expr | None, binder: Binder) -> exp.Ex
 
 
 def _check_sides(spec: exp.Expr) -> None:
-    """Check that a frame does not end before it starts.  Raises WindowingError."""
+    """Check that a frame does not end before it starts.  Raises WindowingError, SqlSyntaxError."""
     places = []
     for side in ("start", "end"):
         value, direction = spec.args.get(side), str(spec.args.get(f"{side}_side") or "").upper()
         words = direction if isinstance(value, exp.Expr) else f"{value or 'CURRENT ROW'} {direction}".strip().upper()
+        if words not in _SIDES:
+            raise SqlSyntaxError(f"syntax error in the {side} of a window frame", hint=f"Write one of: {', '.join(_SIDES)}.")
         places.append(_SIDES.index(words))
     start, end = places
     if start == len(_SIDES) - 1 or end == 0:

@@ -286,3 +286,13 @@ INSERT INTO fixed (n) VALUES ('NaN');
 ---
 0A000 NaN is not supported in numeric(5,2)
 hint: A column of type numeric, without precision, can hold it.
+
+# A bound of a frame needs its side, and a dot its name.
+SELECT sum(g) OVER (ORDER BY g ROWS UNBOUNDED) FROM generate_series(1, 2) g;
+---
+42601 syntax error in the start of a window frame
+hint: Write one of: UNBOUNDED PRECEDING, PRECEDING, CURRENT ROW, FOLLOWING, UNBOUNDED FOLLOWING.
+
+SELECT g.(1, 2) FROM generate_series(1, 2) g;
+---
+42601 syntax error at or near "("
