@@ -34,7 +34,7 @@ _LOOP_TITLES = {
 
 def compile_statements(statements: tuple[syntax.Statement, ...], scope: Scope) -> Step:
     """Compile statements that run one after the other."""
-    steps = []
+    steps: list[tuple[str, Step]] = []
     for statement in statements:
         scope.unit.line = statement.line
         title, step = _compile(statement, scope)
