@@ -491,6 +491,6 @@ def _fail(why: str) -> None:
     raise Violation(why)
 
 
-async def _in_the_loop(engine: Any, connection: Any, work: Callable[[], Any]) -> Any:
+async def _in_the_loop(engine: Any, connection: Any, work: Callable[[], Any], stop: object = None) -> Any:
     await trio.lowlevel.checkpoint()
     return work()

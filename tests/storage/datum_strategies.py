@@ -8,6 +8,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 
 from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, Datum, Interval, Kind
+from dsdb.storage.encoding.composite_codec import ValueShape
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 
 D = decimal.Decimal
@@ -96,6 +97,7 @@ PLAIN_SHAPES = st.one_of(
     st.fixed_dictionaries(
         {"kind": st.sampled_from([kind for kind in Kind if kind not in (Kind.INT, Kind.FLOAT, Kind.TIMESTAMP, Kind.ARRAY, Kind.ROW)])}
     ),
+    st.just({"kind": Kind.ROW, "shape": ValueShape(Kind.ROW, (ValueShape(Kind.INT), ValueShape(Kind.ROW, (ValueShape(Kind.TEXT),))))}),
 )
 COLUMN_SHAPES = PLAIN_SHAPES | PLAIN_SHAPES.map(lambda shape: {"kind": Kind.ARRAY, "element": LayoutColumn(column_id=0, **shape)})
 """The fields of a LayoutColumn, without its id."""
@@ -122,6 +124,8 @@ def column_datums(column: LayoutColumn) -> st.SearchStrategy[Any]:
         case Kind.ARRAY:
             assert column.element is not None
             values = st.lists(column_datums(column.element), max_size=4).map(tuple)
+        case Kind.ROW:
+            values = st.tuples(st.none() | INT32, st.none() | st.tuples(st.none() | KEY_DATUMS[Kind.TEXT]))
         case Kind.INTERVAL:
             values = st.tuples(INT32, INT32, st.integers(-(2**63) // 1000 + 1, (2**63 - 1) // 1000))
         case kind if kind in CALENDAR_BOUNDS:

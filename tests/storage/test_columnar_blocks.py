@@ -205,7 +205,7 @@ def test_a_zone_map_never_excludes_a_row_within_the_bounds(
     drawn: tuple[LayoutColumn, list[Any], list[int], list[Any]], data: st.DataObject
 ) -> None:
     column, values, _, _ = drawn
-    if column.kind in (Kind.INTERVAL, Kind.ARRAY):
+    if column.kind in (Kind.INTERVAL, Kind.ARRAY, Kind.ROW):
         return
     array = datums_to_arrow(column, values)
     layout = RowLayout(layout_id=1, columns=(column,))
