@@ -70,7 +70,7 @@ class PythonBody:
             self._source,
             session.caller.number,
             (routine.routine_id, 0 if trigger is None else trigger.table.table_id),
-            [to_python(type_, formats)(value) for type_, value in zip(self._inputs, arguments)],
+            [to_python(type_, formats)(value) for type_, value in await self._shown(frame, arguments)],
             self._shape or shape_of(self._call.result if trigger is None else trigger.row_type),
             routine.returns_set,
             None if trigger is None else _trigger_data(trigger, frame),
@@ -89,10 +89,14 @@ class PythonBody:
         await take(value)
         return [row[0] for row in rows]
 
+    async def _shown(self, frame: Frame, arguments: Sequence[Datum]) -> list[tuple[SqlType, Datum]]:
+        """Return the arguments as clients get them: a regclass as its name."""
+        return [(type_.shown, await frame.convert(value, type_, type_.shown)) for type_, value in zip(self._inputs, arguments)]
+
     async def _datum(self, frame: Frame, value: Any, type_: SqlType) -> Datum:
         try:
-            datum: Datum = from_python(type_, frame.execution.session.settings.formats)(value)
-            return await frame.convert(datum, without_domains(type_), type_)
+            datum: Datum = from_python(type_.shown, frame.execution.session.settings.formats)(value)
+            return await frame.convert(datum, without_domains(type_.shown), type_)
         except SqlError as error:
             error.add_context("while creating return value" if frame.trigger is None else "while modifying trigger row")
             error.add_context(f'PL/Python {self._source.kind} "{self._source.name}"')

@@ -83,7 +83,8 @@ class Requests:
     async def _parameters(self, request: Execute) -> list[Parameter]:
         formats, found = self._frame.execution.session.settings.formats, []
         for type_, value in zip(self._types(request.types), request.values):
-            found.append(Parameter(type_, await self._frame.convert(from_python(type_, formats)(value), without_domains(type_), type_)))
+            datum = from_python(type_.shown, formats)(value)
+            found.append(Parameter(type_, await self._frame.convert(datum, without_domains(type_.shown), type_)))
         return found
 
     async def _execute(self, request: Execute) -> Table:

@@ -50,6 +50,24 @@ SELECT given('1 / 0');
 ---
 38000 ZeroDivisionError: division by zero
 
+CREATE DOMAIN positive AS int CHECK (VALUE > 0);
+CREATE FUNCTION named(r regclass, n int, OUT c text, OUT p positive[]) LANGUAGE plpython3u AS 'return r, [n]';
+CREATE FUNCTION found(name text) RETURNS regclass LANGUAGE plpython3u AS 'return name';
+---
+CREATE DOMAIN
+CREATE FUNCTION
+CREATE FUNCTION
+
+SELECT * FROM named(found('t'), 1);
+---
+c | p
+t | {1}
+SELECT 1
+
+SELECT named('t', 0);
+---
+23514 value for domain positive violates check constraint "positive_check"
+
 CREATE FUNCTION broken() RETURNS int LANGUAGE plpython3u AS 'return 1 +';
 ---
 38000 could not compile PL/Python function "broken"
