@@ -20,8 +20,12 @@ QUERIES = (
 def python_function(draw: Draw) -> Command:
     table = draw.relation()
     first, second = draw.pick(table.columns), draw.pick(table.columns)
-    query = draw.pick(QUERIES).format(f="{f}", table=draw.name(table), a=first.name, b=second.name)
-    return call("query_with_python", draw.pick(BODIES), draw.one("auto", "rows", "engine"), query)
+    language = draw.pick(BODIES)
+    # A join may call a function of plpython3u for each pair of rows.
+    query = draw.pick(QUERIES if language == "plpyarrow" else QUERIES[:2]).format(
+        f="{f}", table=draw.name(table), a=first.name, b=second.name
+    )
+    return call("query_with_python", language, draw.one("auto", "rows", "engine"), query)
 
 
 @command
