@@ -116,6 +116,8 @@ _COUNTS = {
     ("overlay", 3),
 }
 _COUNTS |= {(name, place) for name in ("substring", "substr") for place in (1, 2)}
+_COUNTS |= {(name, place) for name in ("get_byte", "set_byte", "regexp_count", "regexp_instr", "regexp_substr") for place in range(1, 7)}
+_COUNTS |= {("regexp_replace", 3), ("regexp_replace", 4)}
 """Arguments that must be small integers, by function and position."""
 
 
@@ -176,7 +178,7 @@ def _calls_of(overload: Overload) -> Iterator[Case]:
 def _case(overload: Overload, codes: Sequence[str], turn: int) -> Case:
     arguments, columns = [], []
     for place, code in enumerate(codes):
-        literals = _LITERALS.get((overload.name, place))
+        literals = _LITERALS.get((overload.name, place)) if (overload.name, code) != ("regexp_replace", "int4") else None
         if literals:
             arguments.append("'" + literals[turn % len(literals)].replace("'", "''") + "'")
             continue
@@ -189,6 +191,8 @@ def _case(overload: Overload, codes: Sequence[str], turn: int) -> Case:
 def _written(name: str, arguments: Sequence[str]) -> str:
     if name == "extract":
         return f"extract({arguments[0].strip(chr(39))} FROM {arguments[1]})"
+    if name == "normalize":
+        return f'"normalize"({", ".join(arguments)})'  # without quotes, its form is a keyword
     if name == "position":
         return f"position({arguments[1]} IN {arguments[0]})"
     if name in ("neg", "pos", "~") and len(arguments) == 1:
