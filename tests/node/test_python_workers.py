@@ -87,6 +87,31 @@ def test_endless_recursion_meets_the_limit_of_the_node(node: NodeProcess) -> Non
             connection.execute("SELECT deep()")
 
 
+def test_a_replay_does_not_call_a_volatile_function_again(node: NodeProcess) -> None:
+    with connect(node) as connection, connect(node) as other:
+        connection.execute("CREATE TABLE counters (id INT PRIMARY KEY, n INT); INSERT INTO counters VALUES (1, 0), (2, 0)")
+        connection.execute("BEGIN; SELECT n >= 0 FROM counters; SELECT run('GD.update(calls=GD.get(\"calls\", 0) + 1)')")
+        other.execute("UPDATE counters SET n = 1")
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            connection.execute("UPDATE counters SET n = 1 WHERE id = 2; COMMIT")
+        connection.execute("ROLLBACK")
+        assert value(connection, "SELECT run('GD')") == "{'calls': 1}"
+
+
+def test_conflicts_of_single_statements_are_repeated(node: NodeProcess) -> None:
+    body = "n = plpy.execute('SELECT n FROM total')[0]['n']\ntry: plpy.execute(f'UPDATE total SET n = {n + 1}')\nexcept Exception: pass"
+
+    def add(_: int) -> None:
+        with connect(node) as connection:
+            for _ in range(10):
+                connection.execute("SELECT add_one()")
+
+    with connect(node) as connection, ThreadPoolExecutor(3) as threads:
+        connection.execute(f"CREATE TABLE total AS SELECT 0 AS n; CREATE FUNCTION add_one() RETURNS void LANGUAGE plpython3u AS $${body}$$")
+        list(threads.map(add, range(3)))
+        assert value(connection, "SELECT n FROM total") == 30
+
+
 def test_results_are_limited(node: NodeProcess) -> None:
     with connect(node) as connection:
         with pytest.raises(psycopg.errors.ProgramLimitExceeded, match="more than 64 MiB"):
