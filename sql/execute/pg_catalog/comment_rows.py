@@ -77,6 +77,8 @@ def object_comment(shown: Shown, oid: int, catalog: str | None = None) -> str | 
     if catalog == "pg_constraint" and (constraint := shown.row_constraint(oid)) is not None:
         return constraint[1].comment
     index = shown.index(oid)
+    if index is None and catalog == "pg_constraint":
+        return shown.comments.get(catalog, {}).get(oid)
     if index is not None and catalog == "pg_class":
         return index.comment
     return index.index.comment if index is not None and index.is_constraint and catalog == "pg_constraint" else None

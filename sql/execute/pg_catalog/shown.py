@@ -44,6 +44,7 @@ from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
 from dsdb.sql.execute.objects.kinds.catalog_object import Place
+from dsdb.sql.execute.objects.kinds.domains import DomainConstraint
 from dsdb.sql.execute.objects.kinds.graph import KINDS, ObjectGraph
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.names import quoted_name
@@ -121,7 +122,8 @@ class Shown:
     def comments(self) -> dict[str, dict[int, str]]:
         """The comments on other objects than relations and their parts, by the table that lists them and by oid."""
         found: dict[str, dict[int, str]] = {}
-        for each in [each for kind in KINDS if kind.DUMPED_AS not in ("", "sequence") for each in kind.every(self.place)]:
+        kinds = [kind for kind in KINDS if kind.DUMPED_AS not in ("", "sequence")]
+        for each in [each for kind in (*kinds, DomainConstraint) for each in kind.every(self.place)]:
             if each.comment and (address := each.address) is not None:
                 found.setdefault(address.table, {})[address.oid] = each.comment
         return found

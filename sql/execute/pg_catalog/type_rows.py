@@ -7,6 +7,7 @@ from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, OPERATOR_CLAS
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.objects.kinds.composites import Composite
+from dsdb.sql.execute.objects.kinds.domains import Domain
 from dsdb.sql.execute.objects.kinds.user_types import Enum
 from dsdb.sql.execute.pg_catalog.access_lists import object_list
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
@@ -73,6 +74,7 @@ def _domain_types(shown: Shown) -> Rows:
         place: Fields = {"typnamespace": schema_oid(domain.schema_id), "typowner": role_oid(domain.owner_id)}
         category = "A" if base.is_array else "E" if base.labels is not None else "C" if base.is_row else entry_of(base).category
         own: Fields = {"oid": oid, "typname": domain.name, "typarray": array, "typcategory": category}
+        own["typacl"] = object_list(shown, "T", Domain(shown.place, domain))
         yield _type(entry_of(base)) | place | own | domain_fields(shown, domain)
         own = {"oid": array, "typname": f"_{domain.name}", "typelem": oid, "typtype": "b", "typcategory": "A"}
         yield _type(array_entry(entry_of(base))) | place | own

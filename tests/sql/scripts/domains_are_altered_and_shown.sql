@@ -71,7 +71,7 @@ SELECT conname, contypid::regtype, convalidated, pg_get_constraintdef(oid), pg_g
 ---
 conname | contypid | convalidated | pg_get_constraintdef | pg_get_constraintdef | obj_description
 amount_check | app.amount | t | CHECK ((VALUE >= (0)::numeric)) | CHECK (VALUE >= 0::numeric) | NULL
-below | app.amount | f | CHECK ((VALUE < (100)::numeric)) NOT VALID | CHECK (VALUE < 100::numeric) NOT VALID | NULL
+below | app.amount | f | CHECK ((VALUE < (100)::numeric)) NOT VALID | CHECK (VALUE < 100::numeric) NOT VALID | for now
 email_check | email | t | CHECK ((((VALUE)::text ~~ '%@%'::text) AND (length((VALUE)::text) > 3))) | CHECK (VALUE::text ~~ '%@%'::text AND length(VALUE::text) > 3) | NULL
 SELECT 3
 
