@@ -108,7 +108,7 @@ TREE_ATTRIBUTES = {"args", "bfs", "dfs", "find_all", "find_ancestor", "meta", "n
 TEXT_PARSERS = {"parse_statements", "parse_type"}
 """Functions of the parser that execution may call: to run the stored statement of a job, and to check the syntax of a type's name."""
 
-TYPE_TESTERS_MAX = 100
+TYPE_TESTERS_MAX = 70
 """Modules outside `sql/types` that name a member of TypeName.  The number may only shrink."""
 
 PARSER_OF_BODIES = "dsdb.sql.parse.plpgsql"

@@ -1,9 +1,10 @@
-"""The base of all SQL errors, and notices, with the fields that clients receive."""
+"""The base of all SQL errors, with the fields that clients receive."""
 
 from collections.abc import Sequence
-from typing import ClassVar, Protocol, TypeVar
+from typing import TYPE_CHECKING, ClassVar, Protocol, TypeVar
 
-import msgspec
+if TYPE_CHECKING:
+    from dsdb.sql.errors.notice import Notice
 
 CONTEXT_CHARS_MAX = 20_000
 """The context of an error leaves out the outer calls beyond this length."""
@@ -21,20 +22,6 @@ class NamedTable(Protocol):
         """Id of its schema, 0 for `public`."""
 
 
-class Notice(msgspec.Struct, frozen=True, array_like=True):
-    """A message for the user that is no error.  severity: DEBUG, LOG, INFO, NOTICE or WARNING.  The rest is as in `SqlError`."""
-
-    message: str
-    sqlstate: str = "00000"
-    severity: str = "NOTICE"
-    detail: str | None = None
-    hint: str | None = None
-    context: str | None = None
-
-    def __str__(self) -> str:
-        return self.message
-
-
 class SqlError(Exception):
     """Base of all SQL errors.
 
@@ -45,7 +32,7 @@ class SqlError(Exception):
     """
 
     sqlstate: str = "XX000"
-    notices: Sequence[Notice] = ()
+    notices: "Sequence[Notice]" = ()
     """Those of the statement before the error, which the client receives first."""
     routine: ClassVar[str | None] = None
     """The function of PostgreSQL that raises it, if clients tell errors apart by that."""

@@ -99,6 +99,7 @@ CREATE TABLE items (id number PRIMARY KEY, amount app.positive, tags tag[], kind
 """
 
 
+@pytest.mark.long
 def test_domains(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:
     own, other = clients
     own.execute(DOMAINS)

@@ -25,7 +25,7 @@ import msgspec
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.postgres.frames import DROPPED, Fields, NotUtf8Error, decode_text, message
 from dsdb.sql.errors import SqlError
-from dsdb.sql.errors.base import Notice
+from dsdb.sql.errors.notice import Notice
 from dsdb.sql.transaction_status import TransactionStatus
 
 VERSION_3 = 3

@@ -60,7 +60,7 @@ from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
-from dsdb.sql.errors.base import Notice as SqlNotice
+from dsdb.sql.errors.notice import Notice as SqlNotice
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.memory_budget import FREE_BYTES
 from dsdb.sql.notifications import Notification
