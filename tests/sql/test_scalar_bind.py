@@ -51,6 +51,9 @@ class Columns:
             raise UndefinedColumnError(f'column "{name}" does not exist', position=position)
         return ScopeColumn(engine_name=name, type=COLUMNS[name], nullable=True, ordinal=list(COLUMNS).index(name))
 
+    def row_of(self, parts: tuple[str, ...]) -> None:
+        return None
+
 
 def bind(text: str, parameters: ParameterTypes | None = None, **fields: Any) -> Any:
     (statement,) = parse_statements(f"SELECT {text}")
