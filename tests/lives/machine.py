@@ -32,7 +32,7 @@ RULES = 150
 SESSIONS = "abc"
 YOUTH = ("create_schema", "create_enum", "create_role", "create_role", "create_table", "create_table", "create_table")
 """The first kinds of every life, so that the others find something to work on."""
-OLD_AGE = ("compare_rows", "check_cluster")
+OLD_AGE = ("compare_rows", "move_by_pg_dump", "check_cluster")
 """The last ones."""
 
 Counts = collections.defaultdict[str, collections.Counter[str]]

@@ -32,6 +32,7 @@ b> DELETE FROM "Order" WHERE id % 2 = 0
 \increment
 \restore_moment
 \dump parquet
+\pg_dump out ""
 \health
 """
 

@@ -4,7 +4,7 @@ Not here: binding and computing them (`dsdb.sql.bind.writes.target_table`), and 
 """
 
 from collections.abc import Mapping
-from functools import partial
+from functools import lru_cache, partial
 
 import msgspec
 from sqlglot import exp
@@ -19,6 +19,7 @@ from dsdb.sql.parse.parser import parse_expression
 _replace = msgspec.structs.replace
 
 
+@lru_cache(maxsize=1_024)
 def columns_in(text: str) -> frozenset[str]:
     """Return the names of the columns that an expression uses."""
     return frozenset(column.name for column in own_columns(parse_expression(text)))

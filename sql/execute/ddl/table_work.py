@@ -70,8 +70,8 @@ class TableWork:
             case WorkKind.VALIDATE_CHECK:
                 await self._validate_check(str(work.object))
             case WorkKind.VALIDATE_FOREIGN_KEY:
-                name, tables = str(work.object), self._binder.catalog
-                await self._each_part(lambda txn, rows: check_parents(self._table, name, rows, tables, txn))
+                name, tables, present = str(work.object), self._binder.catalog, set[bytes]()
+                await self._each_part(lambda txn, rows: check_parents(self._table, name, rows, tables, txn, present))
             case _:
                 raise FeatureNotSupportedError(f"{work.kind} is not supported")
 

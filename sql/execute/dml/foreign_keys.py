@@ -53,6 +53,8 @@ SPANS_SCANNED_ONE_BY_ONE = 8
 """Up to so many spans are read by the transaction itself, and more by a stage."""
 CHILDREN_LOCKED_MAX = 64
 """A serializable action locks up to so many rows before it changes them."""
+PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
+"""Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""
 KEYS_READ_MAX = 4_096
 """Keys that are read together."""
 
@@ -127,7 +129,7 @@ async def _check_all(table: TableDescriptor | None, name: str, execution: Execut
     rows = rows_of(table)
     rest = rows.span
     while found := await execution.txn.scan(rest, limit=KEYS_READ_MAX):
-        await check_parents(table, name, [rows.decode(value) for _, value in found], execution.catalog, execution.txn)
+        await check_parents(table, name, [rows.decode(value) for _, value in found], execution.catalog, execution.txn, set())
         rest = Span(key_after(found[-1][0]), rest.end)
 
 
@@ -155,16 +157,23 @@ def _by_action(reference: Reference, keys: Mapping[bytes, RemovedKey]) -> dict[F
 # ---- Checks ----
 
 
-async def check_parents(table: TableDescriptor, name: str, rows: Sequence[Row], tables: TableLookup, txn: Transaction) -> None:
-    """Check that some rows of a table satisfy one of its foreign keys.  Raises ForeignKeyViolationError."""
+async def check_parents(
+    table: TableDescriptor, name: str, rows: Sequence[Row], tables: TableLookup, txn: Transaction, present: set[bytes]
+) -> None:
+    """Check that some rows of a table satisfy one of its foreign keys, which writers already obey.  Raises ForeignKeyViolationError.
+
+    present: keys of parents that earlier calls have found, to which this one adds.  No writer can remove one that still has children.
+    """
     key = next(key for key in table.foreign_keys if key.name == name)
     parent = table if key.parent_id == table.table_id else tables.table_by_id(key.parent_id)
     assert parent is not None, "the parent of a foreign key exists"
     reference = Reference(table, key, parent)
-    wanted = {found: row for row in rows if (found := reference.key_of_new(row)) is not None}
+    wanted = {found: row for row in rows if (found := reference.key_of_new(row)) is not None and found not in present}
     for row, exists in zip(wanted.values(), await txn.exist(list(wanted))):
         if not exists:
             raise missing_parent(reference, row)
+    if len(present) < PARENTS_KEPT_MAX:
+        present.update([key for key in wanted if len(key) <= PARENT_KEY_BYTES_MAX])
 
 
 async def _check_present(added: Mapping[tuple[Reference, bytes], Row], execution: Execution) -> None:

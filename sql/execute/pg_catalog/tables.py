@@ -7,7 +7,11 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from itertools import islice
+from typing import TypeVar
+from weakref import WeakKeyDictionary
 
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.pg_catalog import TABLE_OID
 from dsdb.sql.execute.pg_catalog import (
@@ -29,9 +33,12 @@ from dsdb.sql.execute.pg_catalog import (
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.slices import SLICE_ROWS_MAX, pause
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BOOL, SqlType
 from dsdb.storage.datum import Datum
+
+T = TypeVar("T")
 
 _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_aggregate": server_rows.aggregate_rows,
@@ -48,7 +55,6 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_cursors": session_rows.cursor_rows,
     "pg_database": server_rows.database_rows,
     "pg_default_acl": server_rows.default_acl_rows,
-    "pg_depend": dependency_rows.dependency_rows,
     "pg_description": comment_rows.description_rows,
     "pg_enum": type_rows.enum_rows,
     "pg_extension": extension_rows.extension_rows,
@@ -96,6 +102,8 @@ _FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]
     "pg_stat_database": activity_rows.database_rows,
 }
 """The tables whose rows need other nodes.  Tables in neither list are empty."""
+_DEPENDENCIES = WeakKeyDictionary[Catalog, dict[int, list[Fields]]]()
+"""The rows of pg_depend by database id, for as long as their version of the catalogue is in use."""
 _VIEWS_FROM = 12_000
 """The least oid of a view.  Columns of views can be NULL, and most columns of tables cannot."""
 
@@ -105,6 +113,8 @@ async def catalog_rows(execution: Execution, table: TableDescriptor, positions: 
     shown = Shown(execution)
     if table.name in _FETCHED_TABLES:
         rows = iter(await _FETCHED_TABLES[table.name](shown, wanted))
+    elif table.name == "pg_depend":
+        rows = iter(await _dependencies(shown))
     else:
         rows = _TABLES.get(table.name, server_rows.no_rows)(shown, wanted)
     used = [table.columns[position] for position in positions]
@@ -113,7 +123,25 @@ async def catalog_rows(execution: Execution, table: TableDescriptor, positions: 
     for column in table.columns:
         if column.name in wanted and (column.type.is_integer or column.type.is_text):
             rows = _with_values(rows, column.name, wanted[column.name])
-    return list(_chosen(rows, columns))
+    return await _listed(_chosen(rows, columns))
+
+
+async def _dependencies(shown: Shown) -> list[Fields]:
+    """Return pg_depend, which has no cheap parts, and which pg_dump reads ten times."""
+    known = _DEPENDENCIES.setdefault(shown.catalog, {})
+    if shown.database.database_id not in known:
+        known[shown.database.database_id] = await _listed(dependency_rows.dependency_rows(shown, {}))
+    return known[shown.database.database_id]
+
+
+async def _listed(rows: Iterator[T]) -> list[T]:
+    """Make rows, and let other tasks run meanwhile."""
+    found: list[T] = []
+    while part := list(islice(rows, SLICE_ROWS_MAX)):
+        found += part
+        if len(part) == SLICE_ROWS_MAX:
+            await pause(part)
+    return found
 
 
 def _with_values(rows: Rows, name: str, values: Collection[Datum]) -> Rows:

@@ -38,7 +38,8 @@ def _moment(life: Life) -> Moment:
 
 
 @contextlib.contextmanager
-def _copy(life: Life) -> Iterator[None]:
+def copy_of(life: Life) -> Iterator[None]:
+    """Drop the database COPY afterwards."""
     try:
         yield
     finally:
@@ -112,7 +113,7 @@ def restore(life: Life) -> str | None:
     if chain.last is None:
         return "skipped"
     life.ask(f"CHECK BACKUP '{chain.folder}'")
-    with _copy(life):
+    with copy_of(life):
         answer = life.ask(f"RESTORE FROM '{chain.folder}' INTO {COPY}", or_else=_for_dropped_roles(life, chain.last))
         if not answer.sqlstate:
             _compare_copy(life, chain.last, "rvmS")
@@ -131,7 +132,7 @@ def restore_moment(life: Life) -> str | None:
     if chain.last is None or not chain.between or chain.between[0].place > chain.last.place:
         return "skipped"
     wanted = chain.between.pop(0)
-    with _copy(life):
+    with copy_of(life):
         allowed = [NOT_COVERED] if life.has_run(SCHEMA_CHANGES, chain.began) else []
         allowed += _for_dropped_roles(life, wanted)
         answer = life.ask(f"RESTORE FROM '{chain.folder}' AS OF SYSTEM TIME {wanted.timestamp} INTO {COPY}", or_else=allowed)
@@ -151,7 +152,7 @@ def dump(life: Life, file_format: str) -> None:
     """Dump the database and load the dump, by the commands of the nodes' version."""
     folder, address = str(life.directory / f"dump{len(life.script)}"), life.servers.cluster.nodes[len(life.script) % 3].address
     _run_dsdb(life, "dump", folder, "--format", file_format, "--url", f"dsdb://{address}/{DATABASE}")
-    with _copy(life):
+    with copy_of(life):
         life.ask(f"CREATE DATABASE {COPY}")
         _run_dsdb(life, "import", "--dump", folder, "--url", f"dsdb://{address}/{COPY}")
         # As with pg_dump, materialized views are computed anew, and views may read them.
