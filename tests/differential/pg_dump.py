@@ -71,10 +71,10 @@ def new_database(server: str, name: str) -> str:
 
 
 def entries(dump: str) -> dict[str, str]:
-    """Return the statements of a plain dump by their headings.  Rows are sorted, because tables have no order."""
+    """Return the statements of a plain dump by their headings.  Rows and grants are sorted, because they have no order."""
     parts = _ENTRY.split(dump.partition("--\n-- PostgreSQL database dump complete")[0])
     found: dict[str, str] = {}
     for heading, text in zip(parts[1::2], parts[2::2]):
         lines = [line for line in text.split("\n") if line and not line.startswith("SET default_table")]
-        found[heading] = found.get(heading, "") + "\n".join(sorted(lines) if heading.startswith("Data for") else lines)
+        found[heading] = found.get(heading, "") + "\n".join(sorted(lines) if heading.startswith("Data for") or "ACL; " in heading else lines)
     return found

@@ -101,6 +101,50 @@ COMMENT ON COLUMN owed.total IS 'a sum';
 COMMENT ON MATERIALIZED VIEW counted IS 'a count';
 ALTER VIEW by_key OWNER TO "pgdump Bob";
 
+CREATE TYPE archive.pair AS (n int, word varchar(5), feeling mood);
+COMMENT ON TYPE archive.pair IS 'two things';
+COMMENT ON COLUMN archive.pair.n IS 'a number';
+CREATE FUNCTION twice(n int, times int DEFAULT 2) RETURNS int LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE COST 5 RETURN n * times;
+CREATE FUNCTION twice(word text) RETURNS text LANGUAGE sql IMMUTABLE AS 'SELECT word || word';
+CREATE FUNCTION archive.mails(VARIADIC moods mood[]) RETURNS TABLE (id int, "Mail" text) LANGUAGE sql STABLE ROWS 7
+SECURITY DEFINER SET search_path = public, "Odd Place" SET work_mem = '5MB'
+BEGIN ATOMIC SELECT c.id, c.mail FROM customers c WHERE c.feeling = ANY (moods); END;
+CREATE FUNCTION first_of(items anyarray, OUT item anyelement, OUT total int) LANGUAGE sql AS 'SELECT items[1], cardinality(items)';
+CREATE FUNCTION bosses(c customers) RETURNS SETOF customers LANGUAGE plpgsql AS $$
+DECLARE found public.customers;
+BEGIN RETURN QUERY SELECT * FROM public.customers WHERE id = c.boss; END $$;
+CREATE PROCEDURE "Odd Place".bump(INOUT n int, OUT p archive.pair, step mood DEFAULT 'sad') LANGUAGE plpgsql AS $$ BEGIN n := n + 1; END $$;
+CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$;
+COMMENT ON FUNCTION twice(text) IS 'repeats';
+COMMENT ON PROCEDURE "Odd Place".bump IS 'counts';
+ALTER FUNCTION first_of OWNER TO pgdump_ann;
+REVOKE EXECUTE ON FUNCTION archive.mails FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION archive.mails TO "pgdump Bob";
+GRANT USAGE ON TYPE archive.pair TO pgdump_ann;
+
+CREATE TABLE archive.computed (
+    id int PRIMARY KEY DEFAULT twice(21) CHECK (twice(id) < 1000),
+    p archive.pair DEFAULT '(1,a,sad)',
+    pairs archive.pair[],
+    who "Odd Place".customers,
+    doubled int GENERATED ALWAYS AS (twice(id)) STORED,
+    place int UNIQUE DEFERRABLE INITIALLY DEFERRED
+);
+CREATE INDEX ON archive.computed (twice((p).word::text));
+INSERT INTO archive.computed (pairs, who) VALUES (ARRAY[(2, 'a "b', NULL)::archive.pair], ROW(5));
+CREATE VIEW archive.called AS SELECT twice(m.id, times => 3) AS n, (k.p).word, k AS whole FROM archive.mails('sad', 'happy') m, archive.computed k;
+CREATE TRIGGER "Before" BEFORE INSERT OR UPDATE OF id, place ON archive.computed FOR EACH ROW WHEN (twice(NEW.id) > 0) EXECUTE FUNCTION pass('a', 'it''s');
+CREATE TRIGGER changed AFTER UPDATE ON archive.computed REFERENCING OLD TABLE AS before NEW TABLE AS after EXECUTE FUNCTION pass();
+CREATE TRIGGER emptied BEFORE TRUNCATE ON archive.computed EXECUTE FUNCTION pass();
+CREATE CONSTRAINT TRIGGER later AFTER DELETE ON archive.computed DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION pass();
+CREATE TRIGGER instead INSTEAD OF INSERT ON owed FOR EACH ROW EXECUTE FUNCTION pass();
+CREATE TRIGGER idle AFTER INSERT ON "Odd Place"."select" EXECUTE FUNCTION pass();
+CREATE TABLE watched (n int);
+CREATE TRIGGER off AFTER INSERT ON watched EXECUTE FUNCTION pass();
+CREATE TRIGGER always AFTER INSERT ON watched EXECUTE FUNCTION pass();
+ALTER TABLE watched DISABLE TRIGGER off, ENABLE ALWAYS TRIGGER always;
+COMMENT ON TRIGGER changed ON archive.computed IS 'all rows';
+
 GRANT USAGE ON SCHEMA archive TO "pgdump Bob" WITH GRANT OPTION;
 GRANT CREATE ON SCHEMA public TO pgdump_ann;
 GRANT SELECT, INSERT ON customers TO pgdump_ann WITH GRANT OPTION;
@@ -112,9 +156,14 @@ GRANT ALL ON SEQUENCE lines TO "pgdump Bob";
 SET ROLE pgdump_ann;
 GRANT INSERT ON customers TO "pgdump Bob";
 RESET ROLE;
+GRANT SELECT ON every_type TO "pgdump Bob" WITH GRANT OPTION;
+SET ROLE "pgdump Bob";
+GRANT SELECT ON every_type TO pgdump_ann, PUBLIC;
+RESET ROLE;
 ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO pgdump_ann;
 ALTER DEFAULT PRIVILEGES FOR ROLE pgdump_ann IN SCHEMA archive GRANT USAGE ON SEQUENCES TO "pgdump Bob";
 ALTER DEFAULT PRIVILEGES GRANT USAGE ON SCHEMAS TO PUBLIC;
+ALTER DEFAULT PRIVILEGES FOR ROLE pgdump_ann REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC;
 
 ALTER TABLE customers ENABLE ROW LEVEL SECURITY;
 ALTER TABLE orders ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;

@@ -38,3 +38,14 @@ def supported(grants: Sequence[Grant]) -> tuple[Grant, ...]:
         if following == kept:
             return kept
         kept = following
+
+
+def in_order_of_granting(grants: Sequence[Grant]) -> list[Grant]:
+    """Return the grants of an object so that each follows those by which its grantor has the rights."""
+    ordered: list[Grant] = []
+    rest = list(grants)
+    while rest:
+        ready = [grant for grant in rest if not grant.rights & ~grantable(ordered, grant.grantor_id, grant.column_id)] or rest
+        ordered += ready
+        rest = [grant for grant in rest if grant not in ready] if len(ready) < len(rest) else []
+    return ordered

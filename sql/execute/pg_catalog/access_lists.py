@@ -5,6 +5,7 @@ An object that has only its default rights has none.  Clients then ask for the d
 
 from collections.abc import Iterator, Sequence
 
+from dsdb.sql.catalog.grants.chains import in_order_of_granting
 from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
 from dsdb.sql.errors import InvalidTextError
 from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject
@@ -54,7 +55,8 @@ def shown_list(
 
     kind: as of `default_list`; is_always: return also a default list.
     """
-    kept = [grant for grant in grants if grant.column_id == column_id]
+    # pg_dump repeats the grants in the order of the list.
+    kept = [grant for grant in in_order_of_granting(grants) if grant.column_id == column_id]
     if not kept and not is_always:
         return None
     owner = shown.role_text(owner_id)
