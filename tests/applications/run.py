@@ -29,7 +29,6 @@ RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
 LACKING = {
     "langgraph_checkpoints": "arrays of several dimensions",
-    "pg_dump_restore": "what pg_dump queries, functions, triggers",
     "pgvector_search": "the extension vector",
 }
 """Scripts that need a feature which dsdb lacks, with the feature."""
