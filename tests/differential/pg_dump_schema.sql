@@ -122,7 +122,19 @@ REVOKE EXECUTE ON FUNCTION archive.mails FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION archive.mails TO "pgdump Bob";
 GRANT USAGE ON TYPE archive.pair TO pgdump_ann;
 
+CREATE DOMAIN small AS int DEFAULT twice(2) NOT NULL CONSTRAINT low CHECK (twice(VALUE) < 100);
+CREATE DOMAIN archive.tiny AS small CHECK (VALUE < 10);
+CREATE DOMAIN archive.code AS varchar(4) DEFAULT 'a' CHECK (VALUE ~ '^[a-z]+$');
+CREATE DOMAIN archive.feelings AS mood[];
+ALTER DOMAIN archive.code ADD CONSTRAINT later CHECK (VALUE <> 'z') NOT VALID;
+ALTER DOMAIN archive.code OWNER TO pgdump_ann;
+COMMENT ON DOMAIN small IS 'not large';
+COMMENT ON CONSTRAINT low ON DOMAIN small IS 'a bound';
+
 CREATE TABLE archive.computed (
+    tiny archive.tiny,
+    codes archive.code[] DEFAULT '{a}',
+    feelings archive.feelings,
     id int PRIMARY KEY DEFAULT twice(21) CHECK (twice(id) < 1000),
     p archive.pair DEFAULT '(1,a,sad)',
     pairs archive.pair[],
