@@ -472,8 +472,10 @@ def _mark_names(tokens: list[Token]) -> list[Token]:
 
 def _fold(tree: exp.Expr) -> None:
     """Fold unquoted names to lower case and remove their marks, in place.  Mark subscripts as PostgreSQL's, which printing keeps then."""
-    for node in tree.walk():
-        if isinstance(node, exp.Identifier):
+    for node in list(tree.walk()):
+        if isinstance(node, exp.Table) and isinstance(node.this, exp.Values):
+            node.replace(exp.Subquery(**node.args))  # the first item of ((VALUES …) v JOIN …)
+        elif isinstance(node, exp.Identifier):
             name = node.this.removeprefix(NAME_MARK)
             node.set("this", name if node.args.get("quoted") else name.lower())
         elif isinstance(node, exp.Var):

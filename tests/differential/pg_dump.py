@@ -75,6 +75,7 @@ def entries(dump: str) -> dict[str, str]:
     parts = _ENTRY.split(dump.partition("--\n-- PostgreSQL database dump complete")[0])
     found: dict[str, str] = {}
     for heading, text in zip(parts[1::2], parts[2::2]):
-        lines = [line for line in text.split("\n") if line and not line.startswith("SET default_table")]
-        found[heading] = found.get(heading, "") + "\n".join(sorted(lines) if heading.startswith("Data for") or "ACL; " in heading else lines)
+        is_data = heading.startswith("Data for")
+        lines = [line for line in text.strip().split("\n") if (line or is_data) and not line.startswith("SET default_table")]
+        found[heading] = found.get(heading, "") + "\n".join(sorted(lines) if is_data or "ACL; " in heading else lines)
     return found

@@ -72,6 +72,10 @@ CREATE TABLE archive.notes (word text, scan bytea, n bigint DEFAULT nextval('arc
 ALTER SEQUENCE archive.countdown OWNED BY archive.notes.n;
 ALTER TABLE archive.notes OWNER TO pgdump_ann;
 CREATE TABLE "Odd Place"."select" ("a b" int, "Order" bigint, line smallint, FOREIGN KEY ("Order", line) REFERENCES orders MATCH FULL);
+CREATE TABLE archive.bare ();
+INSERT INTO archive.bare SELECT FROM generate_series(1, 2);
+CREATE TABLE archive.derived (n int GENERATED ALWAYS AS (1) STORED);
+INSERT INTO archive.derived DEFAULT VALUES;
 CREATE TABLE "Odd Place".customers (id int PRIMARY KEY);
 
 INSERT INTO customers (mail, tags, joined, born, token, boss)
@@ -88,6 +92,7 @@ SELECT c.mail, sum(o.price) AS total FROM customers c JOIN orders o ON o.custome
 CREATE VIEW by_key AS SELECT c.id, c.mail, count(*) AS n FROM customers c LEFT JOIN orders o ON o.customer = c.id GROUP BY c.id;
 CREATE VIEW archive.glad (who, feeling) WITH (security_barrier, security_invoker) AS
 SELECT mail, feeling FROM customers WHERE feeling > 'sad' WITH LOCAL CHECK OPTION;
+CREATE VIEW listed AS SELECT n, mail FROM (VALUES (1), (99)) v (n) LEFT JOIN customers ON id = n;
 CREATE VIEW chain AS
 WITH RECURSIVE up AS (SELECT id, boss, 1 AS depth FROM customers UNION ALL SELECT c.id, c.boss, depth + 1 FROM up JOIN customers c ON c.id = up.boss)
 SELECT id, max(depth) AS depth, rank() OVER (ORDER BY id DESC) AS place FROM up
@@ -133,7 +138,7 @@ COMMENT ON CONSTRAINT low ON DOMAIN small IS 'a bound';
 
 CREATE TABLE archive.computed (
     tiny archive.tiny,
-    codes archive.code[] DEFAULT '{a}',
+    codes archive.code[],
     feelings archive.feelings,
     id int PRIMARY KEY DEFAULT twice(21) CHECK (twice(id) < 1000),
     p archive.pair DEFAULT '(1,a,sad)',

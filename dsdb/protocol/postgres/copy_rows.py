@@ -210,7 +210,7 @@ class RowReader:
             if self._format.matches_header:
                 self._check_header(self._grammar.fields(header, is_header=True))
         try:
-            batch = self._read_plain(data) if is_plain else self._read_lines(lines)
+            batch = self._read_plain(data) if is_plain and self._columns else self._read_lines(lines)
         except pa.ArrowInvalid:
             batch = self._read_lines(lines)  # it names the line
         self._line += data.count(b"\n")
@@ -248,12 +248,14 @@ class RowReader:
     def _read_lines(self, lines: Iterator[tuple[int, str]]) -> pa.RecordBatch | None:
         rows, wanted = [], len(self._columns)
         for number, line in lines:
-            rows.append(self._grammar.fields(line))
+            rows.append(self._grammar.fields(line) if line or wanted else [])
             if (width := len(rows[-1])) != wanted:
                 what = "extra data after last expected column" if width > wanted else f'missing data for column "{self._columns[width]}"'
                 raise BadCopyFormatError(what, detail=f"Line {number} has {counted(width, 'column')} instead of {wanted}.")
         if not rows:
             return None
+        if not wanted:
+            return pa.record_batch({"": pa.nulls(len(rows))}).select([])
         return pa.RecordBatch.from_arrays([pa.array(column, pa.string()) for column in zip(*rows)], schema=self._schema)
 
     def _read_plain(self, data: bytes) -> pa.RecordBatch | None:

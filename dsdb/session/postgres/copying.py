@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Sequence
 from functools import partial
 from typing import Protocol
 
-import msgspec
 import pyarrow as pa
 
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
@@ -21,6 +20,7 @@ from dsdb.session.session import Session
 from dsdb.sql.errors import QueryCanceledError, SqlSyntaxError
 from dsdb.sql.execute.client_inputs import inputs_of
 from dsdb.sql.execute.result import Parameter, Result
+from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.copy_command import CopyCommand, CopyFormat
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.rows.client_tables import Columns
@@ -85,12 +85,13 @@ class CopyServer:
         if not command.query and not command.columns:
             columns = (await session.executor.describe(session.state, found[0], ())).columns or ()
             if any(column.is_generated for column in columns):
-                command = msgspec.structs.replace(command, columns=tuple([column.name for column in columns if not column.is_generated]))
-                found = await session.executor.prepare_in_thread(command.selection)
+                names = ", ".join([quoted_name(column.name) for column in columns if not column.is_generated])
+                found = await session.executor.prepare_in_thread(f"SELECT {names} FROM {command.table}")
         is_binary = command.format.is_binary
-        rows = OpenRows(await connection.run_statement(found[0], (), is_last=is_last), session.state.settings, (is_binary,))
+        result = await connection.run_statement(found[0], (), is_last=is_last)
+        rows = OpenRows(result, session.state.settings, (is_binary,))
         try:
-            if not rows.columns:
+            if not result.has_rows:
                 raise SqlSyntaxError("COPY … TO takes a query that gives rows")
             writer = RowWriter(command.format, [column.name for column in rows.columns])
             connection.queue(copy_response(is_from_client=False, columns=len(rows.columns), is_binary=is_binary))

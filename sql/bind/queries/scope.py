@@ -92,7 +92,7 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
         type_ = self.row_type
         if isinstance(type_, TableDescriptor):
             type_ = None if is_virtual(type_) or is_given(type_) else row_type_of(type_)
-        is_named = type_ is not None and type_.fields is not None and type_.fields.types == tuple([each.type for each in shown])
+        is_named = type_ is not None and type_.fields is not None and type_.fields.types == tuple([each.declared_type for each in shown])
         return WholeRow(
             names=[each.row_name or each.name for each in shown],
             columns=[each.scope_column() for each in shown],

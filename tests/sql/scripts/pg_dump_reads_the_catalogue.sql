@@ -180,3 +180,29 @@ CREATE EXTENSION IF NOT EXISTS hstore;
 ---
 0A000 extension "hstore" is not supported
 hint: Leave it out: functions such as gen_random_uuid() are built in.
+
+# PostgreSQL prints joins in parentheses, also those that begin with VALUES.
+
+SELECT * FROM ((VALUES (1)) v (n) LEFT JOIN t ON t.a = v.n);
+---
+n | a | b | c
+1 | NULL | NULL | NULL
+SELECT 1
+
+# Comments on the parts of types are listed, and a view can have the rows of a table with a domain.
+
+CREATE TYPE pair AS (n int); CREATE DOMAIN small AS int CONSTRAINT low CHECK (VALUE < 9); COMMENT ON COLUMN pair.n IS 'a field'; COMMENT ON CONSTRAINT low ON DOMAIN small IS 'a bound'; CREATE TABLE u (n small); CREATE VIEW whole AS SELECT u FROM u;
+---
+CREATE TYPE
+CREATE DOMAIN
+COMMENT
+COMMENT
+CREATE TABLE
+CREATE VIEW
+
+SELECT classoid::regclass::text, objsubid, description FROM pg_description WHERE description LIKE 'a %' ORDER BY 3;
+---
+classoid | objsubid | description
+pg_constraint | 0 | a bound
+pg_class | 1 | a field
+SELECT 2
