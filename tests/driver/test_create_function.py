@@ -70,6 +70,7 @@ def test_values_have_the_types_of_the_hints(connection: Connection, side_effects
     assert connection.execute(call, ["2024-01-02 03:00"]).fetchone() == ('{"all": [2024, 7, "3.00", null, 3, 3]}',)
 
 
+@pytest.mark.long
 def test_hints_of_arrays_make_a_vectorised_function(connection: Connection) -> None:
     def lengths(texts: pa.StringArray) -> Annotated[pa.Array, "smallint"]:
         return pc.utf8_length(texts)
@@ -82,6 +83,7 @@ def test_hints_of_arrays_make_a_vectorised_function(connection: Connection) -> N
     assert connection.execute("SELECT lengths(s), root(lengths(s)) FROM t ORDER BY id").fetchall() == [(4, 2.0), (None, None)]
 
 
+@pytest.mark.long
 def test_an_asynchronous_connection_creates_functions() -> None:
     def answer() -> int:
         return plpy.execute("SELECT 42 AS n")[0]["n"]  # noqa: F821 (the database defines it)
