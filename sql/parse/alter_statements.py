@@ -226,7 +226,10 @@ def _using_index(tokens: list[Token]) -> AddIndexConstraint | None:
     if not (is_primary or words.take("UNIQUE")) or not words.take("USING", "INDEX"):
         return None
     found = AddIndexConstraint(name=name, index=words.word(), is_primary=is_primary)
-    words.take("NOT", "DEFERRABLE")
+    if parse_timing(words).is_deferrable:
+        raise FeatureNotSupportedError(
+            "an existing index cannot become a DEFERRABLE constraint", hint="Add the constraint with its columns, and drop the index."
+        )
     words.end()
     return found
 

@@ -224,3 +224,8 @@ indisunique | indisprimary | indimmediate | pg_get_indexdef
 t | t | f | CREATE UNIQUE INDEX k_pkey ON public.k USING btree (v, id)
 t | f | f | CREATE UNIQUE INDEX k_v_key ON public.k USING btree (v)
 SELECT 2
+
+CREATE UNIQUE INDEX i ON p (id); ALTER TABLE p ADD UNIQUE USING INDEX i DEFERRABLE;
+---
+0A000 an existing index cannot become a DEFERRABLE constraint
+hint: Add the constraint with its columns, and drop the index.
