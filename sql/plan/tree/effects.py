@@ -13,7 +13,7 @@ from dsdb.sql.bind.bound import as_output, conjunction, conjuncts_of, mark, type
 from dsdb.sql.bind.queries.outer_aggregates import is_group_aggregate, is_key_aggregate
 from dsdb.sql.bind.queries.select import filler
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, reads_session, rewritten, with_clauses
+from dsdb.sql.bind.rewriting import clause_of, column_names, from_items, is_effect, is_volatile, reads_session, rewritten, with_clauses
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.plan.operators import Filter, Limit, LockedTable, LockRows, Operator, Project, Scan, SkipLocked, Sort
 from dsdb.sql.plan.tree.blocks import Clauses, finished
@@ -104,7 +104,9 @@ def _skip_locked(select: exp.Expr, keys: list[exp.Expr], tables: tuple[LockedTab
     clauses, planning = Clauses(select), scope.planning
     order = exp.Order(expressions=[element.copy() for element in clauses.written_order()]) if clauses.order else None
     candidates = only_rows(select, keys, order=order, limit=exp.Limit(expression=parameter(scope.count + 1, BIGINT)))
-    if scope.has_effects(candidates):
+    if any(is_effect(node) and is_volatile(node) for node in candidates.walk()) or any(
+        cte.has_effects for cte in scope.ctes_in(candidates)
+    ):
         raise FeatureNotSupportedError("SKIP LOCKED is not supported in a query whose conditions or order have locks or effects")
     values = [parameter(number, type_of(key.this)) for number, key in enumerate(keys, scope.count + 1)]
     pinned = [mark(exp.EQ(this=key.this.copy(), expression=value), BOOL) for key, value in zip(keys, values)]

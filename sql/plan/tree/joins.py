@@ -22,7 +22,6 @@ from dsdb.sql.bind.bound import as_output, conjuncts_of, mark, type_of
 from dsdb.sql.bind.rewriting import column_names, from_items, is_volatile, own_nodes, with_clauses
 from dsdb.sql.plan.operators import Estimate, HashJoin, JoinKind, NestedLoop, Operator, Values
 from dsdb.sql.plan.tree.scalars import CONDITION_SHARE, RUN_COST, filtered, plan_scalar, with_scalars
-from dsdb.sql.plan.tree.scans import may_match_index
 from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, NoOrderError, Request, Scope
 from dsdb.sql.types.sql_type import BOOL
 
@@ -77,7 +76,7 @@ def plan_from(select: exp.Expr, scope: Scope, request: Request) -> Operator:
         if extra is not None:
             operands.append((extra[0], JoinKind.INNER, []))
             condition = extra[1]
-        is_last = any(map(is_volatile, condition.walk())) or (scope.has_effects(condition) and not may_match_index(condition, scope))
+        is_last = any(map(is_volatile, condition.walk())) or any(cte.has_effects for cte in scope.ctes_in(condition))
         (last if is_last else joined).append(condition)
     if len(operands) == 1:
         return filtered(scope.plan(operands[0][0], Request(tuple(joined), request.order, request.rows, is_derived=True)), last, scope)

@@ -408,6 +408,18 @@ id | id
 3 | 1
 SELECT 2
 
+EXPLAIN (COSTS OFF) SELECT 1 FROM item a JOIN item b ON half(a.id) = b.price;
+---
+QUERY PLAN
+Hash Join
+  Hash Cond: (half(a.id) = b.price)
+  ->  Seq Scan on item a
+        Executor: rows on the gateway, or the engine if they are many
+  ->  Hash
+        ->  Seq Scan on item b
+              Executor: rows on the gateway, or the engine if they are many
+EXPLAIN
+
 SELECT DISTINCT half(id), rank() OVER (ORDER BY half(id)), stddev(half(id)) OVER () > 0 AS varies FROM item ORDER BY 1;
 ---
 half | rank | varies
