@@ -71,7 +71,8 @@ def routines_for(node: exp.Expr, context: BindContext) -> Sequence[RoutineDescri
     names, parts = context.names, dotted_name(node)
     if (number := routine_id_of(node)) is not None:
         found = None if names is None else names.catalog.routine_by_id(number)
-        if names is None or found is None or found.database_id != names.database_id:
+        # A check of the whole cluster binds the stored texts of other databases.
+        if names is None or found is None or (found.database_id != names.database_id and not _is_marked(node)):
             raise UndefinedObjectError(f"function {number}, which a stored expression uses, does not exist")
         return (found,)
     if names is None or _is_marked(node):

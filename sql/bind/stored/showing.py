@@ -145,11 +145,10 @@ class Display(NamedTuple):
         """Prepare a tree for the printer.  table: the one whose row an expression has, if any; others: the types of other names."""
         root = exp.Paren(this=tree)
         put_routine_names(root, self.names)
-        tree = root.this.pop()
         if self.style is not Style.PLAIN:
-            root = exp.Paren(this=tree)
-            put_implicit_casts(root, _column_types(tree, table, self.names) | (others or {}))
-            tree = root.this.pop()
+            put_implicit_casts(root, _column_types(root.this, table, self.names) | (others or {}))
+        tree = next(root.iter_expressions()).pop()
+        if self.style is not Style.PLAIN:
             for item in [item for select in tree.find_all(exp.Select) for item in select.expressions]:
                 if not isinstance(item, exp.Column | exp.Alias | exp.Star) and (name := output_name(item, None)) != UNNAMED:
                     alias = item.replace(exp.Alias(alias=identifier(name)))

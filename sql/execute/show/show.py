@@ -229,7 +229,7 @@ async def _consistency(statement: ShowStatement, execution: Execution) -> _Table
 async def _index_consistency(execution: Execution, binder: StatementBinder) -> _Table:
     """Compare all indexes of all databases with their tables.  Return a row for each difference."""
     check_superuser(execution.access, "check the cluster")
-    catalog = execution.catalog
+    catalog, binder = execution.catalog, binder.for_catalog(execution.catalog)
     await execution.check_and_release_catalog()
     rows: list[Row] = []
     for database in catalog.databases():

@@ -439,6 +439,12 @@ MERGE INTO item USING ids(3) s ON item.id = half(s.id) WHEN MATCHED AND half(s.i
 ---
 MERGE 1
 
+SELECT id FROM item WHERE half(id) = 1 ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED;
+---
+id
+2
+SELECT 1
+
 UPDATE item SET price = half(id) WHERE id = half(6) RETURNING *;
 ---
 id | name | price
