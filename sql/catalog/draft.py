@@ -25,11 +25,13 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, S
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.rights import InSchema
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports import Transaction
+from dsdb.sql.types.enum_labels import EnumLabels
 
 _AGAIN = "Run the transaction again."
 
@@ -101,7 +103,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         applied = catalog.changed(self.changes)
         for old, new in self.changes.values():
             if isinstance(old, SchemaDescriptor) and new is None:
-                _check_empty(old, applied)
+                _check_empty(old, catalog.changed({key: change for key, change in self.changes.items() if key[0] != "schema"}))
         _check_views(self.changes, applied)
         _check_needs(self.changes, self.catalog, applied)
         check_indexed_routines(catalog, applied, changed_code(self.changes))
@@ -166,36 +168,35 @@ def _place_of(descriptor: AnyDescriptor) -> tuple[int, str]:
     return getattr(descriptor, "schema_id", 0), descriptor.name
 
 
-def _check_empty(schema: SchemaDescriptor, applied: Catalog) -> None:
-    """Check that nothing is left in a dropped schema: others may have created something there."""
-    relations: list[TableDescriptor | SequenceDescriptor | Member] = [
-        *applied.relations(schema.database_id),
-        *applied.members(schema.database_id),
-    ]
-    for relation in relations:
-        if relation.schema_id == schema.schema_id:
-            raise SerializationError(
-                f'could not serialize access: "{relation.name}" was created in schema "{schema.name}" by another transaction', hint=_AGAIN
-            )
+def _check_empty(schema: SchemaDescriptor, left: Catalog) -> None:
+    """Check that nothing is left in a dropped schema: others may have created something there.  left: still has the schema."""
+    database = left.descriptor("database", schema.database_id)
+    enums = database.types if isinstance(database, DatabaseDescriptor) else ()
+    held: list[InSchema | EnumLabels] = [*left.relations(schema.database_id), *left.members(schema.database_id), *enums]
+    for each in held:
+        if each.schema_id == schema.schema_id:
+            message = f'could not serialize access: "{each.name}" was created in schema "{schema.name}" by another transaction'
+            raise SerializationError(message, hint=_AGAIN)
 
 
 def _check_views(changes: Changes, applied: Catalog) -> None:
-    """Check that views still find all that they read: others may have created a view of a table that this draft drops, or the reverse."""
-    tables = [each for change in changes.values() for each in change if isinstance(each, TableDescriptor)]
-    changed = {table.table_id for table in tables}
-    for database_id in sorted({table.database_id for table in tables}):
-        for view in applied.views(database_id):
-            for reference in view.references:
-                if view.table_id in changed or reference.table_id in changed:
-                    _check_reference(reference, view, applied)
+    """Check that views and routines find all that they read: others may have made one of a table that this draft drops, or the reverse."""
+    held = [each for change in changes.values() for each in change if isinstance(each, TableDescriptor | Member)]
+    changed = {key_of(each)[1] for each in held}
+    for database_id in sorted({each.database_id for each in held}):
+        readers: list[TableDescriptor | Member] = [*applied.views(database_id), *applied.members(database_id)]
+        for reader in readers:
+            for reference in reader.table_references if isinstance(reader, Member) else reader.references:
+                if key_of(reader)[1] in changed or reference.table_id in changed:
+                    _check_reference(reference, reader, applied)
 
 
-def _check_reference(reference: ViewReference, view: TableDescriptor, applied: Catalog) -> None:
+def _check_reference(reference: ViewReference, reader: TableDescriptor | Member, applied: Catalog) -> None:
     table = applied.table_by_id(reference.table_id)
     known = () if table is None else {column.column_id for column in table.columns}
     if table is None or any(column_id not in known for column_id, _ in reference.columns):
-        message = f'could not serialize access: view "{view.name}" and its table "{reference.name}" were changed at the same time'
-        raise SerializationError(message, hint=_AGAIN)
+        what = f'{reader.noun if isinstance(reader, Member) else "view"} "{reader.name}" and its table "{reference.name}"'
+        raise SerializationError(f"could not serialize access: {what} were changed at the same time", hint=_AGAIN)
 
 
 def _check_needs(changes: Changes, seen: Catalog, applied: Catalog) -> None:

@@ -235,6 +235,42 @@ def test_a_check_finds_definitions_that_cannot_be_made(node: Connection, tmp_pat
             node.execute(text.format(tmp_path / "b"))
 
 
+ROUTINES = """
+CREATE ROLE caller; CREATE SCHEMA app; CREATE TYPE app.mood AS ENUM ('calm', 'glad'); CREATE TYPE pair AS (n int, m app.mood);
+CREATE FUNCTION twice(n int, m app.mood DEFAULT 'glad') RETURNS int LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN n * 2; END';
+CREATE TABLE z (id int PRIMARY KEY DEFAULT twice(4), p pair, g int GENERATED ALWAYS AS (twice(id)) STORED);
+CREATE FUNCTION id_of(r z) RETURNS int IMMUTABLE RETURN (r).id; CREATE VIEW v AS SELECT id_of(z) FROM z;
+CREATE FUNCTION is_known(n int) RETURNS bool LANGUAGE sql AS 'SELECT n > 0';
+CREATE TABLE a (id int CHECK (is_known(id)), copied v); CREATE FUNCTION app.total() RETURNS bigint RETURN (SELECT sum(id_of) FROM v);
+CREATE TABLE b (n int); CREATE FUNCTION of_b(n int, r b DEFAULT NULL) RETURNS int IMMUTABLE RETURN n; CREATE INDEX ON b (of_b(n));
+CREATE FUNCTION next_id() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.id = NEW.id + 1; RETURN NEW; END';
+CREATE TRIGGER shift BEFORE INSERT ON z FOR EACH ROW EXECUTE FUNCTION next_id(); COMMENT ON FUNCTION twice IS 'doubles';
+REVOKE ALL ON FUNCTION twice FROM PUBLIC; GRANT EXECUTE ON FUNCTION twice TO caller; REVOKE USAGE ON TYPE app.mood FROM PUBLIC;
+INSERT INTO z (p) VALUES ((1, 'calm')); INSERT INTO a VALUES (9, ROW(3))"""
+
+
+def test_routines_and_what_needs_them_are_restored_and_dumped(node: Connection, tmp_path: Path) -> None:
+    with entered(node, "coded", is_new=True) as source, entered(node, "coded_dump", is_new=True) as loaded:
+        source.execute(f"CREATE FUNCTION gone() RETURNS int RETURN 1; {ROUTINES}")
+        source.execute(f"BACKUP INTO '{tmp_path}/b'")
+        source.execute("DROP FUNCTION gone; ALTER FUNCTION twice RENAME TO doubled")
+        source.execute(f"BACKUP INTO '{tmp_path}/b' INCREMENTAL")
+        source.execute(f"RESTORE FROM '{tmp_path}/b' INTO coded_again")
+        list(dump(source, f"{tmp_path}/d", "csv"))
+        list(load(loaded, f"{tmp_path}/d"))
+        with entered(node, "coded_again") as restored:
+            for copy in (restored, loaded):
+                assert rows(copy, "SHOW CREATE DATABASE") == rows(source, "SHOW CREATE DATABASE")
+                copy.execute("INSERT INTO z (id) VALUES (1)")
+                assert rows(copy, "SELECT id, g, app.total() FROM z ORDER BY id") == [(2, 4, 11), (9, 18, 11)]
+        loaded.execute("DROP TABLE z CASCADE; DROP FUNCTION next_id; ALTER TYPE pair DROP ATTRIBUTE n")
+        with pytest.raises(dsdb.DatabaseError, match='type pair differs from that of column "p"'):
+            loaded.execute(f"RESTORE TABLE z FROM '{tmp_path}/b'")
+        loaded.execute("DROP TYPE pair")
+        loaded.execute(f"RESTORE TABLE z FROM '{tmp_path}/b'")
+        assert rows(loaded, "INSERT INTO z (id, p) VALUES (2, (1, 'glad')) RETURNING g, (p).m") == [(6, "glad")]
+
+
 WITHOUT_IDS = {
     "Definitions": "format roles stored",
     "TableDescriptor": "version layout_id next_column_id next_index_id estimated_rows",
@@ -248,6 +284,8 @@ WITHOUT_IDS = {
     "ForeignKeyDescriptor": "columns parent_columns delete_columns",
     "PolicyDescriptor": "columns",
     "TriggerDescriptor": "update_columns condition_columns",
+    "DomainDescriptor": "validations",
+    "DomainName": "validations",
     "ViewReference": "columns",
     "Grant": "rights grantable column_id",
     "SequenceDescriptor": "increment start minimum maximum cache owner_column_id generation",

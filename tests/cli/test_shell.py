@@ -26,6 +26,7 @@ from dsdb.cli.shell import result_formats
 from dsdb.cli.shell.backslash_commands import MetaCommands
 from dsdb.cli.shell.runner import Shell
 from dsdb.cli.shell.statement_text import StatementSplitter, describe_error
+from dsdb.driver.statement_text import has_several
 from dsdb.driver.target import parse_target
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DATE, DOUBLE, INTERVAL, JSON, NUMERIC, TEXT, UUID, SqlType, array_of
@@ -143,6 +144,15 @@ def test_a_script_is_split_into_statements(statements: list[list[str]]) -> None:
     assert found == texts
 
 
+def test_a_standard_body_is_one_statement() -> None:
+    routine = "CREATE OR REPLACE FUNCTION f() RETURNS int BEGIN ATOMIC\nSELECT CASE WHEN true THEN 'end;' END;\nSELECT 1; END"
+    splitter = StatementSplitter()
+    found = [each for line in f"BEGIN; {routine}; END;\n".splitlines(keepends=True) for each in splitter.feed(line)]
+    assert found == ["BEGIN", routine, "END"]
+    assert not has_several(f"{routine};")
+    assert has_several(f"{routine}; END")
+
+
 @pytest.mark.parametrize("text", ["select 1", "select 'a;", "select /* ;", "select $$ ;", 'select "a;', "select E'\\';"])
 def test_an_incomplete_statement_waits_for_more_lines(text: str) -> None:
     splitter = StatementSplitter()
@@ -224,6 +234,12 @@ def test_commands_use_the_statement_before_them(tmp_path: Path) -> None:
     assert listed["dt+"][1].splitlines()[1].startswith("public,t,")
     assert listed["dv"][1].splitlines()[1].startswith("public,v,")
     assert run("\\dt [a-z]*")[1] == "schema_name,table_name\n"
+    assert run("CREATE FUNCTION lowest(a int) RETURNS int RETURN a; CREATE DOMAIN d AS int NOT NULL CHECK (VALUE > 0)")[0]
+    assert run("\\df low*\n")[1].splitlines()[1:] == ["public,lowest,a integer,integer,function"]
+    assert ",sql,volatile," in run("\\df+\n")[1]
+    assert run("\\sf lowest(int)\n")[1].startswith("CREATE OR REPLACE FUNCTION public.lowest(a integer)\n")
+    assert run("\\sf highest\n")[2] == 'ERROR: function "highest" does not exist\n'
+    assert run("\\dD\n")[1].splitlines()[1:] == ["public,d,integer,f,,CHECK (VALUE > 0)"]
     running.close()
 
 

@@ -87,6 +87,8 @@ class Side:
 
     def _value(self, table: str, column: str, row: Row) -> str | None:
         value = row[column]
+        if value is not None and (column == "specific_name" or (table, column) == ("routine_routine_usage", "routine_name")):
+            return value.rpartition("_")[0]  # it ends with the oid
         if column in CLASSES and CLASSES[column] in row:
             target = self._objects["pg_class"].get(row[CLASSES[column]], {}).get("relname")
         elif column == "oid":

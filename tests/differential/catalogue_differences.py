@@ -19,7 +19,7 @@ COLUMNS = {
     r"pg_class\.(relfilenode|relpages|relallvisible|reltoastrelid|relfrozenxid|relminmxid)": _STORAGE,
     r"pg_database\.(datfrozenxid|datminmxid)": _STORAGE,
     r"pg_class\.reltuples|pg_stat_\w+_tables\.n_live_tup": "an estimate, which dsdb collects at other moments",
-    r"pg_aggregate\.\w+|pg_am\.amhandler|pg_language\.lanvalidator|pg_cast\.(castfunc|castmethod)": _C_FUNCTIONS,
+    r"pg_aggregate\.\w+|pg_am\.amhandler|pg_language\.lan(validator|plcallfoid|inline)|pg_cast\.(castfunc|castmethod)": _C_FUNCTIONS,
     r"pg_type\.(typsubscript|typanalyze|typmodin|typmodout)|pg_opclass\.(opcfamily|opckeytype)": _C_FUNCTIONS,
     r"pg_operator\.opr(code|com|negate|rest|join|canmerge|canhash)|pg_constraint\.con(pf|pp|ff)eqop": _C_FUNCTIONS,
     r"pg_proc\.pro(src|lang|sqlbody|cost|support|leakproof|parallel)": _C_FUNCTIONS,
@@ -51,6 +51,7 @@ ROWS = {
     ("*", r"pg_catalog\.pg_default_acl \w"): "default privileges are a part of their database",
     ("*", r"owed (2$|total)"): "a sum of NUMERIC(p, s) has the type NUMERIC(38, s)",
     ("pg_depend", r"pg_attrdef .* public\.mood "): "a default does not name the type of a label",
+    ("element_types", r" of_mood_\d+ "): "only the arrays of columns are listed",
     ("check_constraints", r"_not_null"): "NOT NULL is a property of columns",
     ("table_constraints", r"_not_null"): "NOT NULL is a property of columns",
 }

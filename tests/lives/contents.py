@@ -36,6 +36,10 @@ CATALOGUE = {
     "pg_type": """
         SELECT t.oid::regtype::text AS domain, typbasetype::regtype::text, typnotnull, typdefault, conname, pg_get_constraintdef(k.oid)
         FROM pg_type t LEFT JOIN pg_constraint k ON contypid = t.oid WHERE t.oid >= 16384 AND typtype = 'd'""",
+    "pg_proc": f"""
+        SELECT nspname, proname, prokind, pronargs, pronargdefaults, proretset, prosecdef, pg_get_userbyid(proowner), proconfig::text,
+               has_function_privilege('public', p.oid, 'EXECUTE') AS is_open, obj_description(p.oid, 'pg_proc') AS comment
+        FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname {_OWN}""",
     "pg_namespace": f"SELECT nspname, obj_description(oid, 'pg_namespace') FROM pg_namespace WHERE nspname {_OWN} AND nspname <> 'public'",
     "pg_sequences": f"""
         SELECT schemaname, sequencename, sequenceowner, data_type::text, start_value, min_value, max_value, increment_by, cycle
@@ -65,7 +69,7 @@ CATALOGUE = {
         FROM information_schema.table_privileges WHERE table_schema {_OWN}""",
 }
 """Queries whose answers equal PostgreSQL's.  Expressions are left out: dsdb prints them with other casts and parentheses."""
-_OF_COPIES = ("pg_attribute", "pg_constraint", "pg_enum", "pg_default_acl", "table_privileges")
+_OF_COPIES = ("pg_attribute", "pg_constraint", "pg_enum", "pg_proc", "pg_default_acl", "table_privileges")
 """Those that copies are compared by, besides the statements that create the database."""
 
 

@@ -1,6 +1,7 @@
 """Transactions that change the catalogue, on two nodes: visibility, conflicts and fences."""
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 import pytest
 import trio
@@ -261,3 +262,34 @@ async def _cancelled(one: Client, two: Client) -> None:
 
 
 test_a_cancelled_commit_removes_its_fences = scenario(_cancelled)
+
+
+@pytest.mark.parametrize(
+    ("one_change", "other_change", "message"),
+    [
+        ("CREATE FUNCTION g(int) RETURNS int RETURN 1", "CREATE FUNCTION g(int) RETURNS int RETURN 2", '"g" was created by another'),
+        ("CREATE FUNCTION g(int) RETURNS int RETURN 1", "ALTER FUNCTION f RENAME TO g", '"g" was created by another'),
+        ("CREATE FUNCTION g(int) RETURNS int RETURN 1", "CREATE FUNCTION g(text) RETURNS int RETURN 2", None),
+        ("CREATE FUNCTION g() RETURNS int RETURN f(1)", "DROP FUNCTION f", 'an object that "g" uses was dropped'),
+        ("CREATE FUNCTION g(t) RETURNS int RETURN 1", "DROP TABLE t", 'an object that "g" uses was dropped'),
+        ("CREATE TRIGGER r AFTER INSERT ON t EXECUTE FUNCTION fire()", "DROP FUNCTION fire", 'an object that "t" uses was dropped'),
+        ("CREATE FUNCTION s.g() RETURNS int RETURN 1", "DROP SCHEMA s", "by another transaction"),
+        ("CREATE TABLE s.u ()", "DROP SCHEMA s", "by another transaction"),
+        ("CREATE FUNCTION g() RETURNS int RETURN (SELECT max(n) FROM t)", "ALTER TABLE t DROP n", '"g" and its table "t" were changed'),
+    ],
+)
+def test_concurrent_changes_leave_no_object_without_what_it_needs(one_change: str, other_change: str, message: str | None) -> None:
+    async def test(mine: str, theirs: str, one: Client, two: Client) -> None:
+        await one.run("CREATE SCHEMA s; CREATE FUNCTION f(int) RETURNS int RETURN 1")
+        await one.run("CREATE FUNCTION fire() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'")
+        await one.run(f"BEGIN; {mine}")
+        await two.run(theirs)
+        if message is None:
+            await one.run("COMMIT")
+        else:
+            error = await one.fail("COMMIT")
+            assert error.sqlstate == "40001"
+            assert message in error.message or 'table "t" was' in error.message
+
+    scenario(partial(test, one_change, other_change))()
+    scenario(partial(test, other_change, one_change))()

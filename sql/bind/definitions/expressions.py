@@ -40,11 +40,22 @@ _OTHER_ZONE = "Pacific/Kiritimati"
 """A zone far from UTC.  An expression depends on the time zone if it binds differently there."""
 
 
-def text_to_store(tree: exp.Expr, bind: Bind, binder: StatementBinder, *, is_query: bool = False, keeps_qualifiers: bool = False) -> str:
-    """Return the stored text of an expression or query.  keeps_qualifiers: as for `resolved`.  Raises SqlErrors."""
+def text_to_store(
+    tree: exp.Expr,
+    bind: Bind,
+    binder: StatementBinder,
+    *,
+    is_query: bool = False,
+    has_effects: bool = False,
+    keeps_qualifiers: bool = False,
+) -> str:
+    """Return the stored text of an expression or query.  Raises SqlErrors.
+
+    has_effects: it may call nextval().  keeps_qualifiers: as for `resolved`.
+    """
     if (parameter := tree.find(exp.Parameter)) is not None:
         raise UndefinedParameterError(f"there is no parameter ${parameter.name}", position=position_of(parameter))
-    for call in tree.find_all(exp.Anonymous):
+    for call in () if has_effects else tree.find_all(exp.Anonymous):
         if call.name in _OF_STATEMENTS or any(overload.has_effect for overload in BY_NAME.get(call.name, ())):
             hint = "A whole DEFAULT can be nextval(…)." if call.name == NEXT_VALUE else None
             message = f"{call.name}() is not supported in a stored expression or query"

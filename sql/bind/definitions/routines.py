@@ -13,6 +13,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.definitions.expressions import text_to_store
+from dsdb.sql.bind.definitions.standard_bodies import with_sequence_ids
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.scalar import bind_scalar
@@ -32,6 +33,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
+from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.objects.object_names import ObjectName, take_object_name
 from dsdb.sql.parse.objects.routine_statements import CreateRoutineStatement
@@ -107,7 +109,8 @@ def find_routine(name: ObjectName, names: Names) -> RoutineDescriptor:
             found += [each for each in known if each.is_procedure and each not in found and each.takes(types, with_outputs=True)]
         shown = f"{name}({', '.join(map(str, types))})"
         if not found:
-            raise UndefinedFunctionError(f"{noun} {shown} does not exist")
+            hint = "Built-in functions cannot be changed or dropped." if name.parts[-1] in BY_NAME else None
+            raise UndefinedFunctionError(f"{noun} {shown} does not exist", hint=hint)
         if len(found) == 1 and name.kind not in ("ROUTINE", found[0].noun.upper()):
             raise WrongObjectTypeError(f"{shown} is not a {noun}")
     if len(found) > 1:
@@ -188,7 +191,7 @@ def _default(text: str, argument: RoutineArgument, binder: StatementBinder) -> s
         tree = parse_statements(f"SELECT ({text})")[0].tree
         assert isinstance(tree, exp.Select), text
         node = tree.expressions[0]
-        return text_to_store(node.this if isinstance(node, exp.Paren) else node, bind, binder)
+        return text_to_store(with_sequence_ids(node).this if isinstance(node, exp.Paren) else node, bind, binder, has_effects=True)
     except SqlError as error:
         error.position = None  # it is one in another text
         raise

@@ -57,6 +57,14 @@ def with_stored_body(routine: RoutineDescriptor, binder: StatementBinder) -> Rou
     return msgspec.structs.replace(routine, body=";\n".join([text for text, _ in stored]), references=references)
 
 
+def with_sequence_ids(tree: exp.Expr) -> exp.Expr:
+    """Make the names in nextval() and its relatives constants of type regclass, in place, so that they are stored as ids."""
+    for call in tree.find_all(exp.Anonymous):
+        if call.name in _SEQUENCE_CALLS and call.expressions and (name := call.expressions[0]).is_string:
+            name.replace(exp.Cast(this=name.copy(), to=type_node(REGCLASS)))
+    return tree
+
+
 class _Body:
     """Binds the statements of one body."""
 
@@ -70,9 +78,7 @@ class _Body:
         if not isinstance(tree, (exp.Query, exp.Values, *WRITES)) or statement.as_of is not None:
             words = catalog_change(statement) or statement.text.split()[0].upper()
             raise FeatureNotSupportedError(f"{words} is not yet supported in unquoted SQL function body")
-        for call in tree.find_all(exp.Anonymous):
-            if call.name in _SEQUENCE_CALLS and call.expressions and (name := call.expressions[0]).is_string:
-                name.replace(exp.Cast(this=name.copy(), to=type_node(REGCLASS)))
+        tree = with_sequence_ids(tree)
         tree = resolved(self._with_parameters(tree), self._named_tables, names, self._binder.session.now, is_query=True)
         for conflict in tree.find_all(exp.OnConflict):
             for part in filter(None, [*(conflict.args.get("conflict_keys") or ()), conflict.args.get("index_predicate")]):

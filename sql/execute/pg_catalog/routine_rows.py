@@ -58,6 +58,8 @@ def _built_in_row(entry: FunctionEntry) -> Fields:
         "pronargs": len(entry.arguments),
         "prorettype": entry.result,
         "proargtypes": entry.arguments,
+        "proallargtypes": entry.arguments if entry.overload.variadic else None,
+        "proargmodes": (*["i"] * (len(entry.arguments) - 1), "v") if entry.overload.variadic else None,
         "prosrc": entry.name,
     }
 
