@@ -249,6 +249,7 @@ REVOKE ALL ON FUNCTION twice FROM PUBLIC; GRANT EXECUTE ON FUNCTION twice TO cal
 INSERT INTO z (p) VALUES ((1, 'calm')); INSERT INTO a VALUES (9, ROW(3))"""
 
 
+@pytest.mark.long
 def test_routines_and_what_needs_them_are_restored_and_dumped(node: Connection, tmp_path: Path) -> None:
     with entered(node, "coded", is_new=True) as source, entered(node, "coded_dump", is_new=True) as loaded:
         source.execute(f"CREATE FUNCTION gone() RETURNS int RETURN 1; {ROUTINES}")

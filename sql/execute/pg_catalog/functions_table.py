@@ -14,7 +14,7 @@ from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.types.type_ids import ARRAY_READER, ARRAY_RECEIVER, ARRAY_SENDER, ARRAY_WRITER, ENUM_FUNCTIONS, TYPE_ENTRIES, TYPE_IDS
 
 _FIRST_OID = 8_000
-_WITH_UNDERSCORE = ("date", "time", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb")
+_WITH_UNDERSCORE = ("date", "time", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr")
 """Types whose functions are named like `date_in`, as are those of all pseudo-types."""
 _ANY, _ANY_ELEMENT = 2_276, 2_283
 
@@ -47,7 +47,7 @@ FUNCTION_ENTRIES = tuple([entry for entry in _ENTRIES if entry not in OPERATOR_E
 
 def _names() -> Iterator[tuple[int, str]]:
     yield from ((entry.oid, entry.name) for entry in FUNCTION_ENTRIES)
-    for entry in TYPE_ENTRIES:
+    for entry in [each for each in TYPE_ENTRIES if each.name != "refcursor"]:  # it has those of text
         between = "_" if entry.name in _WITH_UNDERSCORE or entry.category == "P" else ""
         yield entry.reader, f"{entry.name}{between}in"
         yield entry.writer, f"{entry.name}{between}out"

@@ -87,7 +87,7 @@ def _type(entry: TypeEntry) -> Fields:
         "typnamespace": _CATALOG_ID,
         "typowner": ROOT_OID,
         "typlen": entry.size,
-        "typbyval": 0 < entry.size <= 8,
+        "typbyval": entry.size in (1, 2, 4, 8),
         "typtype": "p" if entry.category in "PX" else "b",
         "typcategory": entry.category,
         "typispreferred": entry.is_preferred,

@@ -9,6 +9,7 @@ from functools import cached_property
 
 from dsdb.sql.bind.statements.session import Session, current_database, names_of
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
@@ -17,11 +18,12 @@ from dsdb.sql.execute.objects.kinds.composites import Attribute, Composite
 from dsdb.sql.execute.objects.kinds.containers import Database, PublicSchema, Schema
 from dsdb.sql.execute.objects.kinds.domains import Domain, DomainConstraint
 from dsdb.sql.execute.objects.kinds.members import Routine
-from dsdb.sql.execute.objects.kinds.relations import Sequence, Table, relation_object
-from dsdb.sql.execute.objects.kinds.table_parts import Check, Column, Default, ForeignKey, Index, ViewQuery
+from dsdb.sql.execute.objects.kinds.relations import Sequence, Table, relation_object, tables_of
+from dsdb.sql.execute.objects.kinds.table_parts import Check, Column, Default, ForeignKey, Index, TablePart, ViewQuery
 from dsdb.sql.execute.objects.kinds.table_rules import Policy, Trigger
 from dsdb.sql.execute.objects.kinds.user_types import Enum, UserType
 from dsdb.sql.parse.objects.object_names import ObjectName
+from dsdb.sql.sized_cache import SizedCache
 
 KINDS: tuple[type[CatalogObject], ...] = (
     PublicSchema,
@@ -45,6 +47,10 @@ KINDS: tuple[type[CatalogObject], ...] = (
 )
 """The kinds of objects in a database.  Dumps have them in this order, as far as dependencies allow."""
 _NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)
+_PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
+_COLUMN_BYTES = 500
+_needs_of_parts = SizedCache[tuple[TableDescriptor, tuple[int, ...]]](bytes_max=32 << 20, entries_max=20_000)
+"""By table id: a version of the table, and the ids that its parts need.  So a DROP does not look into the tables that it cannot reach."""
 
 
 def place_of(catalog: Catalog, session: Session) -> Place:
@@ -99,11 +105,39 @@ class ObjectGraph:
 
     @cached_property
     def _users(self) -> dict[int, list[tuple[CatalogObject, str]]]:
+        """The dependents of each id, except for the parts of tables."""
         users: dict[int, list[tuple[CatalogObject, str]]] = {}
-        for each in self.objects:
+        for each in [each for kind in KINDS if kind not in _PART_KINDS for each in kind.every(self.place)]:
             for need in each.needs():
                 users.setdefault(need.object_id, []).append((each, need.strength))
         return users
+
+    @cached_property
+    def _tables(self) -> dict[int, list[TableDescriptor]]:
+        """By id, the tables that have a part which needs it."""
+        tables: dict[int, list[TableDescriptor]] = {}
+        for table in tables_of(self.place):
+            known = _needs_of_parts.get(table.table_id)
+            if known is None or known[0] is not table:
+                known = (table, tuple({need.object_id: None for part in self._parts(table) for need in part.needs()}))
+                _needs_of_parts.keep(table.table_id, known, _COLUMN_BYTES * len(table.columns))
+            for number in known[1]:
+                tables.setdefault(number, []).append(table)
+        return tables
+
+    def _parts(self, table: TableDescriptor) -> list[CatalogObject]:
+        return [kind(self.place, table, held) for kind in _PART_KINDS for held in kind.parts_of(table)]
+
+    def _users_of(self, number: int) -> list[tuple[CatalogObject, str]]:
+        parts = [part for table in self._tables.get(number, ()) for part in self._parts(table)]
+        return [
+            *self._users.get(number, ()),
+            *[(part, need.strength) for part in parts for need in part.needs() if need.object_id == number],
+        ]
+
+    def _all(self) -> Iterator[CatalogObject]:
+        """Yield `objects`, which are listed only if the caller asks for the first."""
+        yield from self.objects
 
     def dependents(self, needed: CatalogObject) -> list[tuple[CatalogObject, str]]:
         """Return the objects that directly depend on one, oldest first, each with the strength."""
@@ -114,8 +148,8 @@ class ObjectGraph:
     def _direct(self, needed: CatalogObject) -> Iterator[tuple[CatalogObject, str]]:
         if isinstance(needed, Column):
             column = (needed.table.table_id, needed.held.column_id)
-            for user in {each.key: each for each, _ in self._users.get(column[0], ())}.values():
+            for user in {each.key: each for each, _ in self._users_of(column[0])}.values():
                 yield from ((user, need.strength) for need in user.needed_columns() if (need.object_id, need.column_id) == column)
         elif needed.object_id:
-            yield from self._users.get(needed.object_id, ())
-            yield from ((user, NORMAL) for user in needed.unlisted_dependents(self.objects))
+            yield from self._users_of(needed.object_id)
+            yield from ((user, NORMAL) for user in needed.unlisted_dependents(self._all()))
