@@ -74,15 +74,8 @@ async def run_attempt(
             await finishing
         if audit is not None and audit.is_on and not execution.is_replay:
             note_statement(audit, execution, statement, cached.tables)
-    except BlockNeededError:
-        if execution.nesting is not None:
-            planner.needing_blocks.add(cached.plan)
-        raise
-    except UnknownLayoutError as error:
-        await _retry_unknown_layout(error, execution, catalog)
-        raise
-    except SqlError as error:
-        await _fail(error, execution, statement)
+    except (BlockNeededError, UnknownLayoutError, SqlError) as error:
+        await _note_failure(error, planner, execution, statement)
         raise
     finally:
         if arrays is not None:
@@ -124,6 +117,16 @@ async def _check_tables_again(cached: CachedPlan, execution: Execution, catalog:
     if cached.plan.is_writing:
         await take_implicit(execution.session, execution.services, execution)
     execution.session.locks.check()
+
+
+async def _note_failure(error: Exception, planner: StatementPlanner, execution: Execution, statement: ParsedStatement) -> None:
+    """Deal with the error that ends an attempt.  Raises another one if the statement must be repeated."""
+    if isinstance(error, UnknownLayoutError):
+        await _retry_unknown_layout(error, execution, execution.held)
+    elif isinstance(error, SqlError):
+        await _fail(error, execution, statement)
+    elif execution.nesting is not None and execution.plan is not None:
+        planner.needing_blocks.add(execution.plan)
 
 
 async def _fail(error: SqlError, execution: Execution, statement: ParsedStatement) -> None:

@@ -61,6 +61,13 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
     """The types of those columns that have a domain, by position."""
 
     @property
+    def only_value(self) -> exp.Expr | None:
+        """The scalar of a query that is `SELECT expression`; None for any other."""
+        tree = self.tree
+        is_bare = type(tree) is exp.Select and sum(map(bool, tree.args.values())) == 1
+        return tree.selects[0].unalias() if is_bare and len(tree.selects) == len(self.columns) == 1 else None
+
+    @property
     def locks_result(self) -> bool:
         """Whether its outermost SELECT has FOR UPDATE or a relative."""
         return bool(self.tree.args.get("locks"))

@@ -1,4 +1,4 @@
-"""Binds the variables of routines, which are parameters of their statements (`dsdb.sql.execute.routines.nested`).
+"""Binds the variables of routines, which are parameters of their statements (`dsdb.sql.bind.routines.nested`).
 
 Invariants:
 - Only queries and changes of rows have variables, also within EXPLAIN, DECLARE, CALL and CREATE TABLE … AS.
@@ -57,7 +57,7 @@ def mark_variables(
             if not is_variable(name):
                 raise UndefinedParameterError(f"there is no parameter {name[0]}", position=position_of(node))
             node.this.set("this", str(numbers.setdefault(name, len(numbers) + 1)))
-        elif is_variable(name := tuple([each.name for each in node.parts])):
+        elif isinstance(node, exp.Column) and is_variable(name := tuple([each.name for each in node.parts])):
             _mark(node, numbers.setdefault(name, len(numbers) + 1), conflict)
     return _replace(statement, parameters=len(numbers)), tuple(numbers)
 

@@ -53,11 +53,8 @@ def has_effects(scalars: Iterable[exp.Expr]) -> bool:
 
 def compile_single_value(query: WholeQuery) -> Compiled | None:
     """Compile a query that is `SELECT expression` and need not wait; None for any other."""
-    tree = query.tree
-    if type(tree) is not exp.Select or len(tree.expressions) != 1 or len(query.columns) != 1 or sum(map(bool, tree.args.values())) != 1:
-        return None
-    value = tree.expressions[0].unalias()
-    return compile_scalar(value, {}) if is_immediate(value) and is_evaluable(value) else None
+    value = query.only_value
+    return compile_scalar(value, {}) if value is not None and is_immediate(value) and is_evaluable(value) else None
 
 
 def compile_awaited(node: exp.Expr, columns: Sequence[str], compile_: Compile) -> Awaited:

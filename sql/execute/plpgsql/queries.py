@@ -10,6 +10,7 @@ from contextlib import aclosing
 from functools import lru_cache, partial
 from typing import Any, NamedTuple, TypeVar
 
+from dsdb.sql.bind.routines.nested import NestedStatement, for_variables, nested_statements
 from dsdb.sql.errors import CardinalityViolationError, NullNotAllowedError, SqlError, SqlSyntaxError, UndefinedParameterError
 from dsdb.sql.errors.conditions import condition_error
 from dsdb.sql.execute.cursors.cursor import Cursor
@@ -18,7 +19,6 @@ from dsdb.sql.execute.plpgsql.activation import Activation, Typed
 from dsdb.sql.execute.plpgsql.scopes import Scope
 from dsdb.sql.execute.plpgsql.variables import Reader, converted, reader_of
 from dsdb.sql.execute.result import Parameter, Result
-from dsdb.sql.execute.routines.nested import NestedStatement, for_variables, nested_statements
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.plpgsql.zero_based import with_zero_based
 from dsdb.sql.types.sql_type import BOOL, INT, TEXT, TRIGGER, SqlType, row_of

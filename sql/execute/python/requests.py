@@ -10,13 +10,13 @@ from functools import lru_cache
 from itertools import count
 from typing import Any
 
+from dsdb.sql.bind.routines.nested import NestedStatement, nested_statements
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import SqlSyntaxError, UndefinedParameterError
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.python.values import from_python, shape_of, to_python, without_domains
 from dsdb.sql.execute.result import Notice, Parameter, Result
 from dsdb.sql.execute.routines.frame import Frame
-from dsdb.sql.execute.routines.nested import NestedStatement, nested_statements
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.python.messages import ROWS_PER_MESSAGE, EndTransaction, Execute, Log, MoreRows, Prepare, Table

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, cast
 
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.routines.computed_calls import Compute
+from dsdb.sql.bind.routines.nested import NestedStatement
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.bind.statements.binder import Compiled, StatementBinder
 from dsdb.sql.bind.statements.bound_statement import bind_statement
@@ -30,7 +31,6 @@ from dsdb.sql.execute.operators.run import ALL, Meter, Producer, Reader, Run, co
 from dsdb.sql.execute.result import Notice, Parameter, Result, type_of_parameter, value_of_parameter
 from dsdb.sql.execute.routines.frame import Frame
 from dsdb.sql.execute.routines.languages import Body, language_named
-from dsdb.sql.execute.routines.nested import NestedStatement
 from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState

@@ -11,6 +11,7 @@ from typing import Protocol, cast
 
 import msgspec
 
+from dsdb.sql.bind.routines.nested import NestedStatement, assignment_to
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -22,7 +23,6 @@ from dsdb.sql.execute.cursors.cursor import Cursor
 from dsdb.sql.execute.cursors.open_cursors import OpenCursors
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.result import Notice, Parameter, Result
-from dsdb.sql.execute.routines.nested import NestedStatement, assignment_to
 from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.routines.pauses import leave_catalog, yield_now
 from dsdb.sql.execute.routines.subtransactions import subtransaction

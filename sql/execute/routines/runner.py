@@ -17,6 +17,7 @@ from copy import copy
 
 import pyarrow as pa
 
+from dsdb.sql.bind.routines.nested import KnownScalar, NestedStatement
 from dsdb.sql.bind.scalars.session_formats import enter_formats, leave_formats
 from dsdb.sql.bind.statements.effects import catalog_change, check_reads_only, is_always_serializable, may_use_rows, must_be_alone
 from dsdb.sql.catalog.catalog import Catalog
@@ -36,7 +37,6 @@ from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Parameter, Result, as_batches, type_of_parameter, value_of_parameter
 from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.execute.routines.frame import WORK_MAX, Frame, no_query
-from dsdb.sql.execute.routines.nested import KnownScalar, NestedStatement
 from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.routines.pauses import commits_with_catalog, leave_catalog, yield_now
 from dsdb.sql.execute.routines.subtransactions import InnerSavepoint
@@ -47,7 +47,7 @@ from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.settings import ShowStatement
-from dsdb.sql.parse.transaction_statements import TransactionStatement
+from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
 from dsdb.sql.parse.transfer.import_statement import ImportStatement
 from dsdb.sql.ports import Isolation, RowLockedError, StatementRetryError
 from dsdb.sql.table.table_rows import Row
@@ -193,6 +193,8 @@ def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:
     """Refuse a statement that no routine can run, or not this one."""
     tree, session, change = statement.tree, frame.execution.session, catalog_change(statement)
     if isinstance(tree, TransactionStatement):
+        if tree.verb in (Verb.SET_TRANSACTION, Verb.SET_CHARACTERISTICS):
+            raise FeatureNotSupportedError("SET TRANSACTION is not supported in a routine", hint="Set default_transaction_isolation.")
         raise FeatureNotSupportedError(f"{tree.tag} is not allowed in a function", hint="Use a block with an EXCEPTION clause instead.")
     if isinstance(tree, CopyStatement | ImportStatement):
         raise FeatureNotSupportedError("cannot COPY to/from client in a function")

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.bind.routines.bodies import InputName, ResultForm, input_named, result_form
+from dsdb.sql.bind.routines.nested import NestedStatement, nested_statement
 from dsdb.sql.bind.routines.polymorphism import is_polymorphic
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import result_columns
@@ -19,7 +20,6 @@ from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.execute.routines.frame import Frame
-from dsdb.sql.execute.routines.nested import NestedStatement, nested_statement
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.parse.transaction_statements import TransactionStatement

@@ -23,7 +23,9 @@ class InnerSavepoint:
         self._draft, self._catalog, self._settings = root.draft, root.catalog, session.settings
         self._cursors, self._locks = session.cursors.opened, len(session.locks.of_transaction)
         transaction = session.transaction
-        self._savepoint = transaction and transaction.new_savepoint("", session.settings, cursors=self._cursors, locks=self._locks)
+        self._savepoint = (
+            None if transaction is None else transaction.new_savepoint("", session.settings, cursors=self._cursors, locks=self._locks)
+        )
         self._mark = self._txn.savepoint() if self._savepoint is None else self._savepoint.mark
 
     async def roll_back(self, *, keeps_locks: bool = False) -> None:

@@ -10,15 +10,13 @@ Invariants:
 
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.variables import assignment_query, keeping_oids, mark_variables
 from dsdb.sql.bind.statements.binder import Compiled
-from dsdb.sql.bind.statements.effects import catalog_change
-from dsdb.sql.execute.result import Parameter
 from dsdb.sql.parse.parser import ParsedStatement, parse_general
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
@@ -40,7 +38,7 @@ class KnownScalar(msgspec.Struct, frozen=True):
     context: tuple[object, ...]
     type: SqlType
     compute: Compiled | None
-    values: Callable[[Sequence[Parameter], int, int], tuple[Datum, ...]]
+    values: Callable[[Sequence[Any], int, int], tuple[Datum, ...]]
 
 
 class NestedStatement(msgspec.Struct, eq=False):
@@ -60,11 +58,6 @@ class NestedStatement(msgspec.Struct, eq=False):
     def is_query(self) -> bool:
         """Whether it is a SELECT, VALUES or TABLE."""
         return isinstance(self.parsed.tree, exp.Query | exp.Values)
-
-    @property
-    def changes_catalog(self) -> bool:
-        """Whether it is a schema change."""
-        return catalog_change(self.parsed) is not None
 
 
 def nested_statements(text: str, *, is_variable: Callable[[VariableName], bool], conflict: str = "error") -> tuple[NestedStatement, ...]:
