@@ -1,7 +1,7 @@
 """Names of functions that dsdb lacks.  Their error says "not supported", not "does not exist"."""
 
 _NAMES = """
-    array_fill array_sample array_shuffle xmlagg similar_to_escape inet_client_addr
+    array_fill array_sample array_shuffle xmlagg inet_client_addr
     txid_current_snapshot txid_snapshot_xmin txid_snapshot_xmax txid_snapshot_xip txid_visible_in_snapshot txid_status
     pg_current_snapshot pg_snapshot_xmin pg_snapshot_xmax pg_snapshot_xip pg_visible_in_snapshot pg_xact_status
     range_agg int4range numrange tsrange daterange lower_inc upper_inc isempty crypt digest gen_salt

@@ -81,14 +81,22 @@ def similar_pattern(pattern: str) -> str:
     characters = iter(pattern)
     for character in characters:
         if character == "\\":
-            parts.append(re.escape(next(characters, "\\")))
+            parts.append(f"\\{escaped}" if (escaped := next(characters, "")) else "")
         elif in_set:
             in_set = character != "]"
             parts.append(character)
         else:
             in_set = character == "["
-            parts.append({"%": ".*", "_": ".", ".": "\\.", "^": "\\^", "$": "\\$"}.get(character, character))
+            parts.append({"%": ".*", "_": ".", "(": "(?:", ".": "\\.", "^": "\\^", "$": "\\$"}.get(character, character))
     return f"^(?:{''.join(parts)})$"
+
+
+def _like_escape(pattern: str, escape: str) -> str:
+    """Return a pattern of LIKE with the backslash in place of another escape character, or of none."""
+    if len(escape) > 1:
+        raise InvalidEscapeError("invalid escape string", hint="Escape string must be empty or one character.")
+    special = rf"{re.escape(escape)}(.?)|\\" if escape else r"\\"
+    return re.sub(special, lambda found: "\\" + (found[1] if found.lastindex else "\\"), pattern, flags=re.DOTALL)
 
 
 def _split_part(text: str, delimiter: str, field: int) -> str:
@@ -318,8 +326,9 @@ def _define_patterns() -> None:
     for name, engine, ignore in (("~~", "LIKE", False), ("~~*", "ILIKE", True)):
         define(f"{name}(text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE '\\')", evaluate=like(ignore))
         define(f"{name}(text, text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
-    # The pattern of SIMILAR TO as one for `~`.  Users cannot call a function with a name in upper case.
-    define("SIMILAR_PATTERN(text) -> text", engine="{udf}", evaluate=similar_pattern)
+    # PostgreSQL prints SIMILAR TO and ESCAPE with these functions.
+    define("like_escape(text, text) -> text", engine="{udf}", evaluate=_like_escape)
+    define("similar_to_escape(text) -> text", engine="{udf}", evaluate=similar_pattern)
     define("~(text, text) -> bool", engine=_engine_matches, evaluate=matches(ignores_case=False))
     define("~*(text, text) -> bool", engine=_engine_matches_any_case, evaluate=matches(ignores_case=True))
     define("regexp_like(text, text) -> bool", engine=_engine_matches, evaluate=regexp_like)

@@ -475,6 +475,8 @@ def _fold(tree: exp.Expr) -> None:
     for node in list(tree.walk()):
         if isinstance(node, exp.Table) and isinstance(node.this, exp.Values):
             node.replace(exp.Subquery(**node.args))  # the first item of ((VALUES …) v JOIN …)
+        elif isinstance(node, exp.Cast) and isinstance(node.this, exp.Null) and node.to.this is exp.DType.UNKNOWN:
+            node.replace(node.this)  # as PostgreSQL prints a NULL that has got no type
         elif isinstance(node, exp.Identifier):
             name = node.this.removeprefix(NAME_MARK)
             node.set("this", name if node.args.get("quoted") else name.lower())

@@ -93,6 +93,10 @@ CREATE VIEW by_key AS SELECT c.id, c.mail, count(*) AS n FROM customers c LEFT J
 CREATE VIEW archive.glad (who, feeling) WITH (security_barrier, security_invoker) AS
 SELECT mail, feeling FROM customers WHERE feeling > 'sad' WITH LOCAL CHECK OPTION;
 CREATE VIEW listed AS SELECT n, mail FROM (VALUES (1), (99)) v (n) LEFT JOIN customers ON id = n;
+CREATE VIEW spelt AS
+SELECT mail SIMILAR TO 'c(1|2)%' AS near, mail LIKE 'c#_%' ESCAPE '#' AS plain, facts @? '$.a' AS has, facts @@ '$.a > 1' AS above,
+       jsonb_path_query_first(facts, '$.a') AS first, json_build_array(NULL, id)::text AS pair, t.tag, t.n
+FROM customers, unnest(tags) WITH ORDINALITY AS t (tag, n);
 CREATE VIEW chain AS
 WITH RECURSIVE up AS (SELECT id, boss, 1 AS depth FROM customers UNION ALL SELECT c.id, c.boss, depth + 1 FROM up JOIN customers c ON c.id = up.boss)
 SELECT id, max(depth) AS depth, rank() OVER (ORDER BY id DESC) AS place FROM up

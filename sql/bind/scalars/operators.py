@@ -521,7 +521,7 @@ def _pattern(node: exp.Expr, binder: Binder, escape: str | None) -> exp.Expr:
         # A constant pattern lets the engine match without calls of Python.
         known = constant_of(operands[1]) if is_constant(operands[1]) else None
         operands[1] = (
-            constant(similar_pattern(known), TEXT) if isinstance(known, str) else make_call("SIMILAR_PATTERN", operands[1:], position)
+            constant(similar_pattern(known), TEXT) if isinstance(known, str) else make_call("similar_to_escape", operands[1:], position)
         )
     if escape is not None:
         operands.append(constant(escape, TEXT))

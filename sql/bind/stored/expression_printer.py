@@ -113,6 +113,8 @@ _KEYWORD_VALUES = frozenset({"user", "current_role", "default"})
 """Keywords that the parser takes for columns."""
 
 
+IS_JSON_PATH = "is_json_path"
+"""Key in the `meta` of a type TEXT that PostgreSQL would call jsonpath."""
 IS_DOMAIN_VALUE = "is the value of a domain"
 """Mark of a column that is printed as VALUE."""
 
@@ -160,6 +162,8 @@ class ExpressionPrinter:
 
     def type_name(self, node: exp.Expr) -> str:
         """Print a type: one of PostgreSQL by its standard name, any other as the tree names it."""
+        if IS_JSON_PATH in node.meta:
+            return "jsonpath"
         if node.this is exp.DType.ARRAY:
             return self.type_name(node.expressions[0]).removesuffix("[]") + "[]"
         try:
@@ -318,6 +322,8 @@ class ExpressionPrinter:
                 return Printed(self._call(node))
             case exp.Parameter():
                 return Printed(f"${node.name}")
+            case exp.Kwarg() if isinstance(node.expression, exp.Variadic):
+                return Printed(f"VARIADIC {quoted_name(node.name)} => {self.text(node.expression.this)}")
             case exp.Kwarg():
                 return Printed(f"{quoted_name(node.name)} => {self.text(node.expression)}")
             case exp.Variadic():

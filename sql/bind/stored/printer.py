@@ -254,6 +254,7 @@ class _Printer(ExpressionPrinter):
             text += " WITH ORDINALITY"
         if alias is not None:
             # The parser takes the last name of an alias of unnest() for that of the row numbers.
+            numbers = node.this.args.get("offset") if isinstance(node, exp.Lateral) else numbers
             more = [numbers] if isinstance(numbers, exp.Identifier) else []
             text += f"{' AS ' if self.style is Style.PLAIN or is_written or not alias.name else ' '}{self._alias(alias, more)}"
         if (sample := node.args.get("sample")) is not None:

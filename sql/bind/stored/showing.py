@@ -19,7 +19,7 @@ from sqlglot import ErrorLevel, exp
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.routines.arguments import call_in
-from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, Level, Style
+from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, Level, Style
 from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, resolve_types, stored_types, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, query_text
@@ -50,7 +50,7 @@ from dsdb.sql.functions.time_zones import moment_in_zone, text_in_zone
 from dsdb.sql.names import quoted_name, quoted_text
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.writes.parts import WRITES
-from dsdb.sql.types.sql_type import TIMESTAMPTZ, SqlType
+from dsdb.sql.types.sql_type import TEXT, TIMESTAMPTZ, SqlType
 from dsdb.sql.types.time_format import CLOCK_WORDS
 
 
@@ -159,7 +159,21 @@ class Display(NamedTuple):
         put_constant_names(tree, self.names)
         put_type_names(tree, self.names)
         _Tables(tree, self.names).put_names()
+        if self.style is not Style.PLAIN:
+            _cast_json_paths(tree)
         return tree
+
+
+def _cast_json_paths(tree: exp.Expr) -> None:
+    """Give the paths of JSON functions and operators PostgreSQL's type.  In dsdb they are texts, which PostgreSQL would refuse."""
+    paths = [node.expression for node in tree.find_all(exp.JSONBPathExists)]
+    paths += [node.expression for node in tree.find_all(exp.Operator) if node.args["operator"] == "@@"]
+    paths += [path for node in tree.find_all(exp.Anonymous) if node.name.startswith("jsonb_path_") for path in node.expressions[1:2]]
+    for path in paths:
+        if not isinstance(path, exp.Kwarg):
+            is_text = isinstance(path, exp.Cast) and type_of_name(path.to) == TEXT
+            cast = path if is_text else path.replace(exp.Cast(this=path.copy(), to=exp.DataType.build("text")))
+            cast.args["to"].meta[IS_JSON_PATH] = True
 
 
 def _with_argument_names(tree: exp.Expr, routine: RoutineDescriptor) -> exp.Expr:

@@ -4,10 +4,9 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TypeAlias
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import domain_check_oids, object_oid, role_oid, row_constraint_oids, schema_oid
+from dsdb.sql.catalog.object_ids import object_oid, role_oid, row_constraint_oids, schema_oid
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
-from dsdb.sql.execute.pg_catalog.domain_rows import domains
 from dsdb.sql.execute.pg_catalog.extension_rows import extensions
 from dsdb.sql.execute.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted, relation_oid
@@ -52,9 +51,6 @@ def description_rows(shown: Shown, wanted: Wanted) -> Rows:
     for composite in composites(shown, wanted, "objoid"):
         for name, text in composite.comments:
             yield from row(object_oid(composite.type_id), PG_CLASS, composite.names.index(name) + 1, text)
-    for domain in domains(shown):
-        for oid, check in domain_check_oids(domain):
-            yield from row(oid, PG_CONSTRAINT, 0, check.comment)
     for found in shown.indexes(wanted, "objoid", ""):
         yield from row(found.oid, PG_CLASS, 0, found.comment)
         if found.is_constraint:

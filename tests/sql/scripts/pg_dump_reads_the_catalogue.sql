@@ -206,3 +206,23 @@ classoid | objsubid | description
 pg_constraint | 0 | a bound
 pg_class | 1 | a field
 SELECT 2
+
+# Views come in PostgreSQL's spelling, and leave in one that it takes.
+
+CREATE FUNCTION total(VARIADIC parts int[]) RETURNS int LANGUAGE sql RETURN parts[1]; CREATE VIEW spelt AS SELECT 'a_' ~~ like_escape('a#_', '#') AS a, 'ab' ~ similar_to_escape('a%') AS b, json_build_array(NULL::unknown) AS c, '{}'::jsonb @? '$.a' AS d, total(VARIADIC parts => '{4}'), n FROM (VALUES (ARRAY[7])) v (items), LATERAL unnest(items) WITH ORDINALITY p (item, n);
+---
+CREATE FUNCTION
+CREATE VIEW
+
+SELECT *, pg_get_viewdef('spelt') FROM spelt;
+---
+a | b | c | d | total | n | pg_get_viewdef
+t | t | [null] | f | 4 | 1 |  SELECT ('a_'::text ~~ like_escape('a#_'::text, '#'::text)) AS a,
+    ('ab'::text ~ similar_to_escape('a%'::text)) AS b,
+    json_build_array(NULL) AS c,
+    ('{}'::jsonb @? '$.a'::jsonpath) AS d,
+    total(VARIADIC parts => '{4}'::integer[]) AS total,
+    p.n
+   FROM ( VALUES (ARRAY[7])) v(items),
+    LATERAL unnest(v.items) WITH ORDINALITY p(item, n);
+SELECT 1
