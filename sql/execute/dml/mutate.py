@@ -165,8 +165,8 @@ class _Mutation:
             return
         if action.action.old_checks:
             await action.check_old(rows, run)
-        olds = () if command == INSERT else [row[:width] for row in rows]
-        news = () if command == DELETE else await action.proposed(rows, run, changes.source_rows)
+        olds: Sequence[Row] = () if command == INSERT else [row[:width] for row in rows]
+        news: Sequence[Row] = () if command == DELETE else await action.proposed(rows, run, changes.source_rows)
         if self._is_row_by_row:
             kept = await changes.rows.before(command, olds[0] if olds else None, news[0] if news else None)
             if kept is None:

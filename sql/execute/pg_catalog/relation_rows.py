@@ -276,7 +276,8 @@ def constraint_rows(shown: Shown, wanted: Wanted) -> Rows:
                 yield common | own | _timing(found.index)
         for trigger in table.triggers if "t" in kinds else ():
             if trigger.is_constraint:
-                yield common | {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"} | _timing(trigger)
+                own = {"oid": trigger_oid(table, trigger), "conname": trigger.name, "contype": "t"}
+                yield common | own | _timing(trigger)
         for oid, constraint in row_constraint_oids(table) if "c" in kinds or "f" in kinds else ():
             if isinstance(constraint, ForeignKeyDescriptor):
                 yield common | {"oid": oid} | _foreign_key(shown, table, constraint)
