@@ -56,7 +56,7 @@ def rows(connection: Connection, text: str) -> list[tuple[Any, ...]]:
     return connection.execute(text).fetchall()
 
 
-@pytest.mark.parametrize("executor", ["rows", "engine"])
+@pytest.mark.parametrize("executor", ["rows", pytest.param("engine", marks=pytest.mark.long)])
 def test_the_driver_gives_tuples_and_structs(connection: Connection, executor: str) -> None:
     connection.execute(f"SET executor = {executor}")
     assert rows(connection, "SELECT item, ROW((item).*), (item).id FROM t WHERE n = 1") == [(ITEM, ITEM, ID)]
@@ -92,6 +92,7 @@ def test_psycopg_registers_composite_types(connection: Connection, url: str, bin
         assert client.execute("SELECT ROW(1, NULL::text)", binary=binary).fetchall() == [((1 if binary else "1", None),)]
 
 
+@pytest.mark.long
 def test_asyncpg_learns_nested_types(connection: Connection, url: str) -> None:
     async def main() -> None:
         client = await asyncpg.connect(f"postgresql://{url}")
