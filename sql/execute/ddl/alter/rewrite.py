@@ -11,10 +11,12 @@ Invariants:
 
 import copy
 import re
+from collections.abc import Set
 
 import msgspec
 
 from dsdb.sql.bind.definitions.type_changes import bind_old_rows
+from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_writer
 from dsdb.sql.catalog.code.triggers import Firing
@@ -73,9 +75,9 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     table = execution.catalog.table_by_id(old.table_id)
     assert table is not None, "replaced above"
     binder = binder.for_catalog(execution.catalog).as_root()
-    target = Target(_for_old_rows(table, alteration), binder.database.name)
     kept = {(column.column_id, column.type) for column in old.columns if column.column_id not in values}
     assigned = [at for at, column in enumerate(new.columns) if (column.column_id, column.type) not in kept]
+    target = Target(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
     whole = WholeRows(target, [new.columns.index(column) for column in copied], types, binder, binder.sequence, assigned=assigned)
     try:
         await write_new(found, whole, bind_writer(target, binder), execution)
@@ -84,18 +86,20 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     execution.note_changed(table, found.num_rows)
 
 
-def _for_old_rows(table: TableDescriptor, alteration: Alteration) -> TableDescriptor:
-    """Return a table with the rules for rows that were stored before.
+def _for_old_rows(table: TableDescriptor, alteration: Alteration, assigned: Set[str]) -> TableDescriptor:
+    """Return a table with the rules for rows that were stored before.  assigned: names of the columns that get new values.
 
     These leave out NOT VALID constraints, defer no new ones, check foreign keys in every session, and have the first defaults of new
-    columns.
+    columns.  They also leave out the checks that the rows have passed, whose functions or time zone may differ by now.
     """
+    changed = {*assigned, *(column.name for column in table.columns if assigned and column.generated)}
+    passed = [check for check in alteration.first.checks if changed.isdisjoint(columns_in(check.expression))]
     first = [alteration.added.get(column.column_id, column) for column in table.columns]
     keys = [key if key in alteration.first.foreign_keys else _replace(key, is_deferrable=False) for key in table.foreign_keys]
     return _replace(
         table,
         columns=tuple([_replace(column, default=was.default, identity=was.identity) for column, was in zip(table.columns, first)]),
-        checks=tuple([check for check in table.checks if check.is_valid]),
+        checks=tuple([check for check in table.checks if check.is_valid and check not in passed]),
         foreign_keys=tuple([key for key in keys if key.is_valid]),
         key_firing=Firing.ALWAYS,
     )
