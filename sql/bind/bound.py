@@ -30,6 +30,9 @@ from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, UNKNOWN, SqlType, TypeNam
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum
 
+IS_IN_POLICY = "is in policy"
+"""Mark of a call of a user's function, which then reads the present also in a statement about the past."""
+
 
 def type_of(node: exp.Expr) -> SqlType:
     """Return the type of a bound node."""

@@ -1,4 +1,4 @@
-"""In a read of the past, the sub-queries of policies read the present."""
+"""In a read of the past, the sub-queries and functions of policies read the present."""
 
 from tests.sql.test_statement_transactions import Client, scenario
 
@@ -30,3 +30,20 @@ async def _membership_ends(root: Client, ann: Client) -> None:
 
 
 test_access_ends_with_the_membership = scenario(_membership_ends)
+
+
+async def _function_reads_the_present(root: Client, ann: Client) -> None:
+    await root.run(SETUP)
+    await root.run("""
+        CREATE FUNCTION is_listed(wanted int) RETURNS bool LANGUAGE sql AS 'SELECT EXISTS (SELECT FROM members WHERE id = wanted)';
+        CREATE FUNCTION listed_id() RETURNS int LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT id FROM members); END'
+    """)
+    await ann.run("SET ROLE ann")
+    query = f"SELECT n FROM t AS OF SYSTEM TIME {root.database.store.clock}"
+    await root.run("UPDATE members SET id = 2")
+    for condition in ("is_listed(id)", "id = listed_id()"):
+        await root.run(f"ALTER POLICY listed ON t USING ({condition})")
+        assert await ann.run(query) == [(20,)], condition
+
+
+test_functions_of_policies_read_the_present = scenario(_function_reads_the_present)

@@ -13,7 +13,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, conjunction, constant, mark, type_of
+from dsdb.sql.bind.bound import IS_IN_POLICY, as_output, conjunction, constant, mark, routine_of, type_of
 from dsdb.sql.bind.queries.computed_values import with_computed_values
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.references import reference_of
@@ -220,7 +220,11 @@ class QueryState:
         scope = QueryScope((Relation(alias=table.name, columns=columns),), columns)
         outside, self.row_access = self.row_access, source.access
         self.policy_tables.append(table.table_id)
+        known = len(self.computed or ())
         bound = conjunction([self.condition(tree, scope, Clause.POLICY) for tree in trees])
+        for part in filter(None, [bound, *(self.computed or ())[known:]]) if self.context.called else ():
+            for call in filter(routine_of, part.walk()):
+                call.meta[IS_IN_POLICY] = True
         self.policy_tables.pop()
         self.row_access = outside
         return bound

@@ -12,12 +12,11 @@ from typing import Any, TypeAlias, assert_never, cast
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call_of, column, routine_of, type_of, vector_function_of
+from dsdb.sql.bind.bound import IS_IN_POLICY, call_of, column, routine_of, type_of, vector_function_of
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.rewriting import is_effect, rewritten, written_at
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.bind.statements.binder import Compiled
-from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import call_in_step
 from dsdb.sql.execute.operators.effects import effect_of
@@ -118,7 +117,7 @@ def _call(node: exp.Expr, operands: Sequence[Awaited], results_at: int | None) -
         if origin not in results:
             values = [await operand(row, run) for operand in operands]
             if routine is not None:
-                results[origin] = await await_routine(routine, values, run)
+                results[origin] = await await_routine(node, values, run)
             elif effect is not None:
                 results[origin] = None if overload.strict and None in values else await effect(run.execution, *values)
         return results[origin]
@@ -133,11 +132,12 @@ def _vector_call(function: VectorFunction, operands: Sequence[Awaited]) -> Await
     return evaluate
 
 
-async def await_routine(routine: RoutineCall, arguments: Sequence[Any], run: Run) -> Any:
+async def await_routine(call: exp.Expr, arguments: Sequence[Any], run: Run) -> Any:
     """Call a user's function."""
     if run.meter.spend(ROUTINE_COST):
         await run.pause()
-    return await run.execution.services.call_routine(run.execution, routine, arguments)
+    execution = run.present() if IS_IN_POLICY in call.meta and run.execution.session.reads_past else run.execution
+    return await execution.services.call_routine(execution, routine_of(call), arguments)
 
 
 def _connector(operands: Sequence[Awaited], *, decisive: bool) -> Awaited:

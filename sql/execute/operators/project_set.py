@@ -12,7 +12,6 @@ from typing import Any
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import call_of, routine_of
-from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.execute.operators.expressions import Compile, await_routine, has_effects
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import projecting
@@ -40,7 +39,7 @@ class _CompiledProjectSet:
         self._places = list(map(slice, [0, *ends], ends))
         """For each call, the place of its arguments among those of all."""
         self._functions = [OVERLOADS[call_of(call) or ""].elements for call in project.calls]
-        self._routines = [(at, routine) for at, call in enumerate(project.calls) if (routine := routine_of(call)) is not None]
+        self._routines = [(at, call) for at, call in enumerate(project.calls) if routine_of(call) is not None]
         self._number_at = next((at for at, call in enumerate(project.calls) if call.name == ORDINALITY), None)
         self._unmatched: list[Row] = [(None,) * len(project.calls)] if project.is_outer else []
 
@@ -53,7 +52,7 @@ class _CompiledProjectSet:
             for part in [(row,) for row in rows] if self._is_lazy else (rows,):
                 given = await self._arguments(part, run)
                 # With a user's function, a part is one row.
-                awaited = {at: await _rows(routine, given[0][self._places[at]], run) for at, routine in self._routines}
+                awaited = {at: await _rows(call, given[0][self._places[at]], run) for at, call in self._routines}
                 made = (row + values for row, arguments in zip(part, given) for values in self._values(arguments, awaited, run, wanted))
                 while wanted > 0 and (batch := list(itertools.islice(made, min(wanted, BATCH_ROWS_MAX)))):
                     if run.meter.spend(len(batch)):
@@ -80,9 +79,9 @@ class _CompiledProjectSet:
             yield from self._unmatched
 
 
-async def _rows(routine: RoutineCall, arguments: Row, run: Run) -> Sequence[Any]:
-    found = await await_routine(routine, arguments, run)
-    return found or () if routine.routine.returns_set else (found,)
+async def _rows(call: exp.Expr, arguments: Row, run: Run) -> Sequence[Any]:
+    found, called = await await_routine(call, arguments, run), routine_of(call)
+    return (found or ()) if called is not None and called.routine.returns_set else (found,)
 
 
 def _size(value: object) -> int:

@@ -96,6 +96,13 @@ class Run(msgspec.Struct, eq=False):
         values = self.values
         return Run(self.execution, (*values[:after], *arguments, *values[after:]), self.reader, self.meter, self.shared, self.ctes)
 
+    def present(self) -> Execution:
+        """Return the execution that reads the present, for the policies of a statement about the past."""
+        if Execution not in self.shared:
+            self.shared[Execution] = self.execution.within(self.execution.services.begin())
+        found: Execution = self.shared[Execution]
+        return found
+
     async def pause(self) -> None:
         """Let other tasks run."""
         await trio.lowlevel.checkpoint()

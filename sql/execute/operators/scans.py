@@ -42,10 +42,8 @@ def compile_read_present(present: ReadPresent, compile_: Compile) -> Producer:
     source = compile_(present.source)
 
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        if ReadPresent not in run.shared:
-            run.shared[ReadPresent] = run.execution.within(run.execution.services.begin())
         now = run.fork()
-        now.execution = run.shared[ReadPresent]
+        now.execution = run.present()
         now.reader = now.execution.txn
         return await source(now, consume, wanted)
 

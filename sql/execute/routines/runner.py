@@ -321,7 +321,7 @@ def _execution_within(caller: Execution, is_volatile: bool) -> Execution:
     """Return the execution of a nested statement.  It shares the notices and the written tables with its caller."""
     root, execution = caller.root, copy(caller)
     execution.outermost, execution.caller = root, caller
-    execution.txn = root.whole_txn if is_volatile else caller.txn
+    execution.txn = root.whole_txn if is_volatile and not caller.session.reads_past else caller.txn
     execution.catalog, execution.draft = root.catalog, root.draft
     execution.holds_catalog = execution.is_alone = execution.has_locked = False
     execution.forget_statement()
