@@ -19,7 +19,7 @@ from dsdb.sql.parse.alter_statements import AlterStatement
 from dsdb.sql.parse.analyze_statement import AnalyzeStatement
 from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.object_statements import TruncateStatement
-from dsdb.sql.parse.objects.common_statements import AlterObject, DropObjects
+from dsdb.sql.parse.objects.kind_statements import AlterObject, DropObjects
 from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
 from dsdb.sql.parse.roles.policy_statements import PolicyStatement
 from dsdb.sql.parse.table_statements import CommentStatement, DropIndexStatement, ReindexStatement

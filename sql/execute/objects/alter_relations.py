@@ -23,8 +23,8 @@ from dsdb.sql.errors import (
     UndefinedTableError,
     WrongObjectTypeError,
 )
-from dsdb.sql.execute.objects.common_plans import move
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
+from dsdb.sql.execute.objects.kind_plans import move
 from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject
 from dsdb.sql.execute.objects.kinds.graph import place_of
 from dsdb.sql.execute.objects.kinds.relations import relation_object

@@ -4,12 +4,12 @@ from collections.abc import Callable, Mapping
 from typing import Any, assert_never
 
 from dsdb.sql.bind.statements.binder import StatementBinder
-from dsdb.sql.execute.objects.common_plans import plan_alter, plan_comment, plan_drop
 from dsdb.sql.execute.objects.composites.statements import CompositePlan
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.domains import DomainPlan
 from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type
 from dsdb.sql.execute.objects.extensions import plan_extension
+from dsdb.sql.execute.objects.kind_plans import plan_alter, plan_comment, plan_drop
 from dsdb.sql.execute.objects.routines.create import CreateRoutinePlan, plan_alter_routine
 from dsdb.sql.execute.objects.schemas import (
     plan_create_database,
@@ -28,11 +28,11 @@ from dsdb.sql.parse.object_statements import (
     ObjectStatement,
     TruncateStatement,
 )
-from dsdb.sql.parse.objects.common_statements import AlterObject, CommentOnObject, DropObjects
 from dsdb.sql.parse.objects.composite_statements import CompositeStatement
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.domain_statements import DomainStatement
 from dsdb.sql.parse.objects.extension_statements import ExtensionStatement
+from dsdb.sql.parse.objects.kind_statements import AlterObject, CommentOnObject, DropObjects
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement
 from dsdb.sql.parse.objects.trigger_statements import CreateTriggerStatement
 

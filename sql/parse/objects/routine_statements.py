@@ -4,7 +4,7 @@
         { AS 'body' | RETURN expression | BEGIN ATOMIC statement; … END }
     ALTER FUNCTION | PROCEDURE | ROUTINE f[(arguments)] options [RESTRICT]
 
-Not here: DROP, RENAME, OWNER TO and SET SCHEMA (`common_statements`).
+Not here: DROP, RENAME, OWNER TO and SET SCHEMA (`kind_statements`).
 """
 
 from typing import Any

@@ -1,10 +1,10 @@
 """Finds the parser of a statement that is a `Definition`."""
 
-from dsdb.sql.parse.objects.common_statements import parse_common
 from dsdb.sql.parse.objects.composite_statements import parse_composite
 from dsdb.sql.parse.objects.definition import Definition
 from dsdb.sql.parse.objects.domain_statements import parse_domain
 from dsdb.sql.parse.objects.extension_statements import parse_extension
+from dsdb.sql.parse.objects.kind_statements import parse_common
 from dsdb.sql.parse.objects.routine_statements import parse_routine
 from dsdb.sql.parse.objects.trigger_statements import parse_create_trigger
 from dsdb.sql.parse.word_reader import Words

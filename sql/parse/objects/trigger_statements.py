@@ -1,6 +1,6 @@
 """Parses CREATE TRIGGER.
 
-Not here: DROP, ALTER and COMMENT ON (`common_statements`), and ENABLE or DISABLE (`alter_statements`).
+Not here: DROP, ALTER and COMMENT ON (`kind_statements`), and ENABLE or DISABLE (`alter_statements`).
 """
 
 from typing import NamedTuple

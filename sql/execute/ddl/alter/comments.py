@@ -1,6 +1,6 @@
 """COMMENT ON tables, views, columns, indexes and constraints.
 
-Not here: comments on other objects (`objects.common_plans`).
+Not here: comments on other objects (`objects.kind_plans`).
 """
 
 import msgspec

@@ -31,7 +31,7 @@ from dsdb.sql.execute.objects.removal import remove_objects
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.owners import new_owner_id
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.parse.objects.common_statements import AlterObject, CommentOnObject, DropObjects
+from dsdb.sql.parse.objects.kind_statements import AlterObject, CommentOnObject, DropObjects
 from dsdb.sql.parse.objects.object_names import ObjectName
 
 _MISSING = (InvalidSchemaNameError, UndefinedFunctionError, UndefinedObjectError, UndefinedTableError)
