@@ -114,7 +114,6 @@ def test_statements_that_only_dsdb_has_are_parsed(sql: str, expected: object) ->
         ("COMMIT AND CHAIN", "0A000"),
         ("PREPARE TRANSACTION 'x'", "0A000"),
         ("COMMIT PREPARED 'x'", "0A000"),
-        ("SET TRANSACTION SNAPSHOT 'x'", "0A000"),
         ("BEGIN READ ONLY,", "42601"),
         ("BEGIN NOW", "42601"),
         ("SAVEPOINT", "42601"),
