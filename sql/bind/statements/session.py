@@ -1,6 +1,6 @@
 """The session as the binder sees it, and the names that it can use."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol
 
 from dsdb.sql.catalog.catalog import Catalog
@@ -19,6 +19,7 @@ class Session(Protocol):
     product: str
     now: int
     pid: int
+    random_values: Iterator[float] | None
 
     @property
     def current_user(self) -> str:

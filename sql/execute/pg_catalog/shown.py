@@ -123,7 +123,8 @@ class Shown:
         """The comments on other objects than relations and their parts, by the table that lists them and by oid."""
         found: dict[str, dict[int, str]] = {}
         kinds = [kind for kind in KINDS if kind.DUMPED_AS not in ("", "sequence")]
-        for each in [each for kind in (*kinds, DomainConstraint) for each in kind.every(self.place)]:
+        kinds.append(DomainConstraint)
+        for each in [each for kind in kinds for each in kind.every(self.place)]:
             if each.comment and (address := each.address) is not None:
                 found.setdefault(address.table, {})[address.oid] = each.comment
         return found
