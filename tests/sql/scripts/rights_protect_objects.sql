@@ -637,7 +637,7 @@ RESET
 SELECT relacl::text[], (SELECT attacl::text[] FROM pg_attribute WHERE attrelid = c.oid AND attname = 'b') FROM pg_class c WHERE relname = 'passed';
 ---
 relacl | attacl
-{root=arwdDxt/root,cy=r*/bob,ann=r*/root,ann=r*/bob,bob=r*/ann} | {ann=w*/root,bob=w*/ann}
+{root=arwdDxt/root,ann=r*/root,bob=r*/ann,cy=r*/bob,ann=r*/bob} | {ann=w*/root,bob=w*/ann}
 SELECT 1
 
 REVOKE SELECT ON passed FROM ann;
