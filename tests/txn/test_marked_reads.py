@@ -25,6 +25,7 @@ Rows = dict[bytes, int]
 
 async def split(cluster: Cluster, key: bytes) -> None:
     """Split at the second node, so that the first one has stale descriptors."""
+    await cluster.wait_balanced()  # a range refuses a split while its replicas are being changed
     await cluster.of(cluster.hosts[1]).router.send(key, lambda desc: SplitRequest(desc.range_id, key, RangeId(600 + key[-1])))
 
 
