@@ -110,7 +110,11 @@ def test_a_restore_replaces_objects_rows_and_databases(servers: Servers, ours: s
     assert servers.loaded(tools.dump(target)) == servers.expected
     tools.load(target, revoke)
     tools.run("pg_restore", "--clean", "--schema-only", "-d", target, archive)
+    tools.load(target, 'ALTER TABLE "Odd Place"."select" DROP CONSTRAINT later')  # NOT VALID, and a row violates it
     tools.run("pg_restore", "--data-only", "--disable-triggers", "-d", target, archive)
+    tools.load(target, 'ALTER TABLE "Odd Place"."select" ADD CONSTRAINT later CHECK ("a b" > 0) NOT VALID')
+    # In PostgreSQL too, ENABLE TRIGGER ALL resets the modes of triggers.
+    tools.load(target, "ALTER TABLE watched DISABLE TRIGGER off, ENABLE ALWAYS TRIGGER always")
     assert servers.loaded(tools.dump(target)) == servers.expected
     tools.load(servers.postgres, tools.dump(ours, "--create", "--clean", "--if-exists"))
     assert entries(servers.versions[0].dump(make_conninfo(servers.postgres, dbname="made"))) == servers.expected
