@@ -62,8 +62,9 @@ def change_setting(execution: Execution, name: str, value: str | None, *, is_loc
     """Change any setting; None resets it.  Raises InsufficientPrivilegeError, and as `SessionState.change_setting` does."""
     session, catalog, key = execution.session, execution.catalog, name.lower()
     nesting = execution.root.nesting
-    if key in ("role", "session_authorization") and nesting is not None and nesting.security_definers:
-        raise InsufficientPrivilegeError(f'cannot set parameter "{key}" within security-definer function')
+    if key in ("role", "session_authorization") and nesting is not None and (nesting.security_definers or nesting.restrictions):
+        place = "security-restricted operation" if nesting.restrictions else "security-definer function"
+        raise InsufficientPrivilegeError(f'cannot set parameter "{key}" within {place}')
     if key == "role":
         # The role with which the session began was checked for the user who logged in.
         first = session.defaults["role"] if session.user == session.login_user else "none"

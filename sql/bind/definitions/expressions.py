@@ -78,6 +78,8 @@ def stored_expression(
         bound = binder.bind_for(tree, use, QueryScope((), ()) if use is Use.DEFAULT else target.scope, column)
         if use in _NOT_IMMUTABLE and _volatilities(bound) - {Volatility.IMMUTABLE} and len(binder.context.called) > known:
             raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[use])
+        if use is not Use.DEFAULT:
+            binder.check_calls(known)  # the node computes it, whoever writes the row
         # Writes await the users' functions of a default.
         if use is not Use.DEFAULT or len(binder.context.called) == known:
             binder.compile(bound, target.columns)

@@ -22,7 +22,7 @@ from dsdb.sql.bind.routines.arguments import standing_for
 from dsdb.sql.bind.routines.bodies import input_named, is_star_of_input, result_form
 from dsdb.sql.bind.routines.calls import Resolved, call_node
 from dsdb.sql.bind.routines.computed_calls import IS_FIXED
-from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn
+from dsdb.sql.bind.scalars.binder import BindContext, Binder, ScopeColumn
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import is_null_with
 from dsdb.sql.bind.scalars.row_values import field_of
@@ -31,6 +31,8 @@ from dsdb.sql.bind.scalars.variables import VARIABLE
 from dsdb.sql.bind.stored.reading import body_statements, with_present_types
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.references import ViewReference
+from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.indexed_routines import fixed_names
 from dsdb.sql.errors import SqlError, UndefinedColumnError, UndefinedParameterError
@@ -78,13 +80,23 @@ def bind_routine_call(resolved: Resolved, binder: Binder, position: int | None) 
     query = None if routine.returns_set else simple_query(routine, binder.context.names)
     if isinstance(query, exp.Select) and _is_expression(query) and resolved.call.result != VOID:
         with suppress(SqlError), inlining(routine):
+            known = len(binder.context.called)
             if (value := _bound_expression(query.expressions[0].unalias(), resolved, binder)) is not None:
+                _check_owner_may_call(routine, binder.context.called[known:], binder.context)
                 return value
     node = call_node(resolved, position, is_set=routine.returns_set)
     node.meta[IS_FIXED] = binder.context.is_fixed
     if routine.language == VECTOR_LANGUAGE and _varies_by_row(resolved.arguments, binder):
         node.meta.update(call=VECTOR_KEY, vector=vector_function(resolved.call))
     return node
+
+
+def _check_owner_may_call(routine: RoutineDescriptor, called: Sequence[RoutineDescriptor], context: BindContext) -> None:
+    """Where no rights are checked, inline only a body whose calls its owner could make.  Raises InsufficientPrivilegeError."""
+    if called and context.names is not None and (context.access is None or context.access.role.is_superuser):
+        owner = Access(context.names.catalog, "").of_role(routine.owner_id)
+        for each in called:
+            owner.check_reached(each, Right.EXECUTE)
 
 
 def _varies_by_row(arguments: Sequence[exp.Expr], binder: Binder) -> bool:

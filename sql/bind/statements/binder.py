@@ -108,11 +108,16 @@ class StatementBinder:
         binder.access = binder.context.access = Access(catalog, self.session.current_user)
         return binder
 
-    def with_current_user(self, name: str) -> "StatementBinder":
-        """Return a binder of the same statement in whose expressions current_user is another role.  The rights stay the same."""
-        binder = self.for_catalog(self.catalog)
-        binder.context.settings = lambda: {**self._session_values(), "current_user": name, "user": name}
-        return binder
+    def for_session(self, session: Session, catalog: Catalog) -> "StatementBinder":
+        """Return a binder of the same statement for the present role and settings of a session."""
+        binder = copy(self)
+        binder.session = session
+        return binder.for_catalog(catalog)
+
+    def check_calls(self, start: int = 0) -> None:
+        """Check that the user may execute the functions that were bound without rights, from a place in `context.called` on."""
+        for routine in self.context.called[start:]:
+            self.access.check_reached(routine, Right.EXECUTE)
 
     def as_root(self) -> "StatementBinder":
         """Return a binder of the same statement for work on all rows of a table, which policies would hide from its owner."""

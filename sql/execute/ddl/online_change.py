@@ -47,6 +47,7 @@ from dsdb.sql.execute.ddl.work_parts import ChangeGoneError, OnlineParts
 from dsdb.sql.execute.port_failures import to_sql_error
 from dsdb.sql.execute.services import Services
 from dsdb.sql.execute.session_state import SessionState
+from dsdb.sql.execute.setting_values import RoleIds
 from dsdb.sql.ports import PortError
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import MIN_TIMESTAMP
@@ -321,7 +322,7 @@ class OnlineChange:
         try:
             whole = table.pending[0].whole
             if whole is None:
-                binder = StatementBinder(catalog, SessionState(database=database.name), (), 0)
+                binder = StatementBinder(catalog, _owners_session(table, database.name, catalog), (), 0).as_root()
                 parts = OnlineParts(self._services, is_due, self._note, self._job.began_us)
                 await TableWork(table, binder, self._services, parts).do(work)
                 return
@@ -445,3 +446,10 @@ def _error_of(job: SchemaJob) -> SqlError:
     """Return the error that ended a job on another node."""
     kinds = {kind.sqlstate: kind for kind in SqlError.__subclasses__()}
     return kinds.get(job.sqlstate, SqlError)(job.why)
+
+
+def _owners_session(table: TableDescriptor, database: str, catalog: Catalog) -> SessionState:
+    """Return the session in which a job calls the functions of a table: one with the role of its owner."""
+    session, owner = SessionState(database=database), catalog.role_by_id(table.owner_id) or ROOT
+    session.act_as(session.user, owner.name, RoleIds(role=owner.role_id), is_superuser=owner.is_superuser)
+    return session

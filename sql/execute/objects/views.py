@@ -5,6 +5,7 @@
 
 Invariants:
 - A materialised view is replaced as a whole: each transaction reads the rows of one REFRESH.
+- REFRESH runs the query, and all its functions, as the view's owner.
 """
 
 from collections.abc import Sequence
@@ -25,6 +26,7 @@ from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidObjectDefinitionError,
     InvalidTableDefinitionError,
+    ObjectInUseError,
     ObjectNotInStateError,
     WrongObjectTypeError,
 )
@@ -35,6 +37,7 @@ from dsdb.sql.execute.objects.new_tables import fill_table
 from dsdb.sql.execute.query.query_plan import QueryPlan
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.roles.ownership import check_changes
+from dsdb.sql.execute.routines.restricted import restricted_to
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.parse.view_statements import CreateViewStatement, RefreshStatement
 
@@ -203,14 +206,18 @@ class RefreshPlan:
         binder = self._binder.for_catalog(execution.catalog)
         view = binder.names.table(self._statement.name)
         self._check(view, binder.names)
-        # The rows must not depend on who refreshes them.
-        binder = binder.with_current_user(binder.access.of_role(view.owner_id).role.name)
-        query = QueryPlan(binder.bind_view(view))
-        found = await query.snapshot_table(execution) if self._statement.has_data else None
+        binder.access.check_owner(view)
+        with restricted_to(view.owner_id, execution):
+            binder = binder.for_session(execution.session, execution.catalog)
+            query = QueryPlan(binder.bind_view(view))
+            found = await query.snapshot_table(execution) if self._statement.has_data else None
+        if execution.catalog.table_by_id(view.table_id) != view:
+            raise ObjectInUseError(f'cannot change materialized view "{view.name}" while it is being refreshed')
         editor = CatalogEditor(execution.catalog, execution.services.catalogs.take_id)
         editor.replace_table(view, _replace(with_new_indexes(view), version=view.version + 1, is_populated=found is not None))
         check_changes(editor, execution.session)
         execution.note_edited(editor)
         if found is not None:
-            await fill_table(view.table_id, found, query, binder, execution)
+            with restricted_to(view.owner_id, execution):
+                await fill_table(view.table_id, found, query, binder, execution)
         return Result("REFRESH MATERIALIZED VIEW")

@@ -4,7 +4,7 @@ The compiled body is the usual one.  Its frame plans each query for the row exec
 coroutines never wait, so they are driven here, and not by trio.
 
 Invariants:
-- A function whose results are stored has the default settings, its own search path, and no clock.
+- A function whose results are stored has the default settings, its own search path, the rights of its owner, and no clock.
 - A call does at most WORK_MAX work, because other tasks cannot run meanwhile.
 """
 
@@ -96,6 +96,8 @@ class _Function:
         if key not in self._plans:
             binder = StatementBinder(self.catalog, self.session, types, len(types))
             binder.context.is_fixed = self.is_fixed
+            if self.is_fixed:
+                binder.context.access = binder.access.of_role(self.call.routine.owner_id)
             query = bind_statement(statement.parsed, binder)
             if not isinstance(query, WholeQuery) or query.sources or not query.effects.calls.isdisjoint(EFFECTS):
                 raise _cannot_wait(self.call.routine)

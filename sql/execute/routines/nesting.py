@@ -36,6 +36,8 @@ class Nesting(msgspec.Struct, eq=False):
     subtransactions: int = 0
     trigger_depth: int = 0
     security_definers: int = 0
+    restrictions: int = 0
+    """Number of the operations in progress that run as an owner (`restricted`)."""
     notice_chars: int = 0
     work: int = 0
     """Work since other tasks have last run, in turns of a loop."""

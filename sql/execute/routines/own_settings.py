@@ -23,9 +23,7 @@ def own_settings(execution: Execution, routine: RoutineDescriptor, nesting: Nest
     nesting.security_definers += routine.is_security_definer
     try:
         if routine.is_security_definer:
-            owner = execution.root.catalog.role_by_id(routine.owner_id)
-            role, ids = owner or ROOT, RoleIds(before.role_ids.user, None if owner is None else owner.role_id)
-            session.act_as(session.user, role.name, ids, is_superuser=role.is_superuser, is_local=True)
+            act_as_owner(execution, routine.owner_id)
         for name, value in routine.settings:
             change_setting(execution, name, value, is_local=True)
         entered = session.settings
@@ -33,6 +31,13 @@ def own_settings(execution: Execution, routine: RoutineDescriptor, nesting: Nest
     finally:
         nesting.security_definers -= routine.is_security_definer
         session.restore_settings(before if session.settings is entered else _after_call(session, routine, before))
+
+
+def act_as_owner(execution: Execution, owner_id: int) -> None:
+    """Give the session the role that owns an object.  The caller restores the settings."""
+    session, owner = execution.session, execution.root.catalog.role_by_id(owner_id)
+    role, ids = owner or ROOT, RoleIds(session.settings.role_ids.user, None if owner is None else owner.role_id)
+    session.act_as(session.user, role.name, ids, is_superuser=role.is_superuser, is_local=True)
 
 
 def _after_call(session: SessionState, routine: RoutineDescriptor, before: Settings) -> Settings:

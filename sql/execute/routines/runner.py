@@ -39,6 +39,7 @@ from dsdb.sql.execute.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.execute.routines.frame import WORK_MAX, Frame, no_query
 from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.routines.pauses import commits_with_catalog, leave_catalog, yield_now
+from dsdb.sql.execute.routines.restricted import check_unrestricted
 from dsdb.sql.execute.routines.subtransactions import InnerSavepoint
 from dsdb.sql.execute.services import BlockNeededError, Execution, Plan
 from dsdb.sql.execute.transactions.statement_snapshots import RUNS_MAX
@@ -198,6 +199,8 @@ def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:
         raise FeatureNotSupportedError(f"{tree.tag} is not allowed in a function", hint="Use a block with an EXCEPTION clause instead.")
     if isinstance(tree, CopyStatement | ImportStatement):
         raise FeatureNotSupportedError("cannot COPY to/from client in a function")
+    if frame.nesting.restrictions:
+        check_unrestricted(statement)
     if statement.as_of is not None:
         raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a function", hint="Give it to the calling statement.")
     if change is not None and must_be_alone(change):

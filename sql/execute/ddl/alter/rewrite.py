@@ -63,8 +63,9 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     old, new, values, editor = alteration.first, with_new_indexes(alteration.table), alteration.values, alteration.editor
     known = {column.column_id for column in old.columns}
     copied = [column for column in new.columns if column.column_id in known or column.column_id in values]
-    root = binder.for_catalog(execution.catalog).as_root()
-    query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, root))
+    invoker = binder.for_catalog(execution.catalog)
+    query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root()))
+    invoker.check_calls()
     types = [stored_type(column.type) for column in query.columns]
     found = await query.table(execution)
     execution.note_job_rows(found.num_rows)
@@ -79,6 +80,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     assigned = [at for at, column in enumerate(new.columns) if (column.column_id, column.type) not in kept]
     target = Target(_for_old_rows(table, alteration, {new.columns[at].name for at in assigned}), binder.database.name)
     whole = WholeRows(target, [new.columns.index(column) for column in copied], types, binder, binder.sequence, assigned=assigned)
+    invoker.check_calls()
     try:
         await write_new(found, whole, bind_writer(target, binder), execution)
     except SqlError as error:
