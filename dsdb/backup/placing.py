@@ -61,6 +61,8 @@ class Placing:
         """The types in the target, by old id."""
         self._existing: dict[int, TableDescriptor] = {}
         """Tables of the target that stand for those which restored ones read, by old id."""
+        self.routines: list[RoutineDescriptor] = []
+        """The new routines."""
         self.notices: list[Notice] = []
 
     async def edit(self, editor: CatalogEditor) -> None:
@@ -75,6 +77,7 @@ class Placing:
         database = definitions.database if self._only is None else None
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
         made = [self._owned(new_ids.renumbered(self._with_labels(part))) for part in parts]
+        self.routines = [part for part in made if isinstance(part, RoutineDescriptor)]
         for part in self._with_free_names(_with_children(made)):
             if isinstance(part, TableDescriptor):
                 editor.add_table(part)

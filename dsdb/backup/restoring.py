@@ -51,6 +51,7 @@ from dsdb.sql.errors import (
     UndefinedTableError,
 )
 from dsdb.sql.execute.copy.ingest import open_ingest
+from dsdb.sql.execute.python.trust import check_restored
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.ownership import check_changes
 from dsdb.sql.execute.sequences.counting import counting_of
@@ -215,6 +216,7 @@ class Restore:
         placing = Placing(_replace(definitions, tables=tuple(tables)), only, catalog, target, execution.access)
         editor = CatalogEditor(catalog, execution.services.catalogs.take_id)
         await placing.edit(editor)
+        placing.notices += check_restored(placing.routines, self._execution)
         # The check would also give the objects to the user, with the target's default privileges.
         changes = dict(editor.changes)
         check_changes(editor, execution.session)

@@ -592,9 +592,9 @@ def connect_to(target: Target) -> Connection:
     """Connect to a parsed target."""
     if not target.is_embedded:
         return Connection(target)
-    node, address = open_node(target.directory)
+    node, target = open_node(target)
     try:
-        return Connection(msgspec.structs.replace(target, hosts=(address,), directory=None), node)
+        return Connection(target, node)
     except BaseException:
         node.close()
         raise

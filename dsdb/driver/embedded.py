@@ -7,15 +7,21 @@ import importlib
 import sys
 from typing import Protocol
 
+import msgspec
+
 from dsdb.driver.errors import OperationalError
+from dsdb.driver.passwords import Password
+from dsdb.driver.target import Target
 
 _CHECK_DIRECTORY = "Check that the directory is writable and that no other process uses it.  To share it, serve it with `dsdb start`."
+_CHECK_MACHINE = "Check that the machine has free memory, and allows listening at 127.0.0.1."
 
 
 class EmbeddedNode(Protocol):
     """A reference to the node in this process.  The node stops when the last reference is closed."""
 
     address: tuple[str, int]
+    owner_token: str
 
     def share(self) -> "EmbeddedNode":
         """Return another reference to the node."""
@@ -24,8 +30,8 @@ class EmbeddedNode(Protocol):
         """Close this reference."""
 
 
-def open_node(directory: str | None) -> tuple[EmbeddedNode, tuple[str, int]]:
-    """Start the node of a directory (None: one in memory), or share it if it runs.  Returns the node and its address.
+def open_node(target: Target) -> tuple[EmbeddedNode, Target]:
+    """Start the node of an embedded target, or share it if it runs.  Returns the node, and the target that reaches it.
 
     Raises OperationalError.
     """
@@ -35,9 +41,9 @@ def open_node(directory: str | None) -> tuple[EmbeddedNode, tuple[str, int]]:
     embedded = importlib.import_module("dsdb.node.embedded")
     start_error: type[Exception] = importlib.import_module("dsdb.node.node_config").StartError
     try:
-        node: EmbeddedNode = embedded.open_embedded(directory)
+        node: EmbeddedNode = embedded.open_embedded(target.directory)
     except start_error as error:
-        hint = _CHECK_DIRECTORY if directory is not None else "Check that the machine has free memory, and allows listening at 127.0.0.1."
+        hint = _CHECK_DIRECTORY if target.directory is not None else _CHECK_MACHINE
         raise OperationalError(f"the embedded node did not start: {error}", sqlstate="08001", hint=hint) from error
     host, port = node.address
-    return node, (host, port)
+    return node, msgspec.structs.replace(target, hosts=((host, port),), directory=None, owner_token=Password(node.owner_token))

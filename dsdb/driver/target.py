@@ -54,7 +54,7 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     hosts: (host, port) in the order of the URL; empty for an embedded database.  directory: None for a database in memory.
     load_balance: see `hosts`.  weights: one for each host, for load_balance=weighted.  options: settings of the session.
     sslrootcert, sslcert, sslkey: paths of certificate files.  Empty ones are looked for in certs_dir.  password: empty for one from
-    elsewhere (`passwords`).
+    elsewhere (`passwords`).  owner_token: of the embedded node, once it runs.
     """
 
     hosts: tuple[tuple[str, int], ...] = ()
@@ -72,6 +72,7 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     sslkey: str = ""
     certs_dir: str | None = None
     password: str = Password()
+    owner_token: str = Password()
 
     @property
     def is_embedded(self) -> bool:

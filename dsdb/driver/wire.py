@@ -220,6 +220,7 @@ class Wire:
             scram=first,
             takes_notifications=True,
             last_type=int(max(TypeName)),
+            owner_token=str(target.owner_token),
         )
         self._socket.sendall(SQL_MAGIC + encode_message(hello))
         message = self.receive()

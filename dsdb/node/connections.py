@@ -17,7 +17,6 @@ import logging
 import trio
 
 from dsdb.env import NodeListener, NodeStream
-from dsdb.env.local_users import is_other_user
 from dsdb.env.network import TcpStream
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.env.tls import UntrustedError, accept_tls, linger
@@ -69,18 +68,14 @@ class ConnectionDispatcher:
         self.refused = 0
         """Connections refused because of a wrong or missing certificate."""
 
-    async def accept(self, listener: NodeListener, nursery: trio.Nursery, *, is_private: bool = False) -> None:
-        """Accept connections until cancelled.  is_private: close those of the machine's other users."""
+    async def accept(self, listener: NodeListener, nursery: trio.Nursery) -> None:
+        """Accept connections until cancelled."""
         while True:
             try:
                 stream = await listener.accept()
             except OSError as error:
                 log.warning("a connection was not accepted: %s", error)  # out of file descriptors; open connections go on
                 await trio.sleep(0.1)
-                continue
-            if is_private and _is_of_other_user(stream):
-                self._log_refusal(stream, "an embedded node serves only the user of its process")
-                await stream.aclose()
                 continue
             self._tasks.start_job(nursery, "connections served", self.greet, stream)
             # Let each connection start before the next.  Trio starts tasks in random order, and a busy node may find many connections
@@ -200,14 +195,6 @@ async def _read_magic(stream: NodeStream) -> bytes:
             break
         data += bytes(more)
     return data
-
-
-def _is_of_other_user(stream: NodeStream) -> bool:
-    assert isinstance(stream, TcpStream), stream
-    try:
-        return is_other_user(stream.sock.getsockname(), stream.sock.getpeername())
-    except OSError:
-        return True  # it is closed already
 
 
 def _peer_of(stream: NodeStream) -> str:

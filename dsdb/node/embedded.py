@@ -4,7 +4,7 @@ The node runs in its own thread and listens on the loopback address.  A process 
 directory share the node, which stops when the last one closes.
 
 Invariants:
-- On Linux other users of the machine cannot connect.  They could run Python as this process's user.
+- Every user of the machine can connect, but the node runs only the Python of connections that show `owner_token`.
 - Opening a directory that another process has open is an error.
 - When the process exits, every node stops within EXIT_S.  The node changes one setting of the process: it raises the limit of open files.
 - If a node stops or has ended on its own, the next connection to its directory waits for its end and starts a new one.
@@ -14,6 +14,7 @@ Invariants:
 
 import atexit
 import os
+import secrets
 import threading
 from pathlib import Path
 from weakref import WeakValueDictionary
@@ -57,6 +58,7 @@ class EmbeddedNode:
 
     def __init__(self, directory: Path | None) -> None:
         self.address: tuple[str, int] = ("127.0.0.1", 0)
+        self.owner_token = secrets.token_hex()
         self._directory = directory
         self._users = 1
         self._is_stopping = False
@@ -125,7 +127,8 @@ class EmbeddedNode:
 
     async def _main(self) -> None:
         install_poller()
-        config = NodeConfig(store=self._directory, listen=Address("127.0.0.1", 0), http=None, python=PythonConfig(), is_private=True)
+        listen = Address("127.0.0.1", 0)
+        config = NodeConfig(store=self._directory, listen=listen, http=None, python=PythonConfig(), owner_token=self.owner_token)
         self._token = trio.lowlevel.current_trio_token()
         self._node = node = Node(config)
         if self._is_stopping:

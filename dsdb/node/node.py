@@ -175,8 +175,7 @@ class Node:
                     self.has_founded = True
                     parts.rpc.on_misplaced = partial(self._stop_misplaced, parts)
                     await parts.found()  # the first session needs its database
-                accept = partial(parts.dispatcher.accept, listener, nursery, is_private=self._config.is_private)
-                parts.tasks.start_soon(nursery, "connections accepted", accept)
+                parts.tasks.start_soon(nursery, "connections accepted", partial(parts.dispatcher.accept, listener, nursery))
                 log.info("node %d serves at %s", self.node_id, self.address)
                 task_status.started()
                 try:

@@ -62,8 +62,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     transactions: TxnLimits = TxnLimits()
     python: PythonConfig | None = None
     """None: the node runs no functions in Python."""
-    is_private: bool = False
-    """Whether it serves only its own user of the machine, where the system tells it.  It must listen at 127.0.0.1."""
+    owner_token: str = ""
+    """Of an embedded node: the secret by which its process's connections prove themselves.  The node runs only their Python."""
 
 
 class StartError(Exception):

@@ -69,6 +69,7 @@ from dsdb.node.statistics_service import NodeStatistics
 from dsdb.node.store_directory import capacity_bytes
 from dsdb.node.timestamps import DeferredTimestamps, SystemRange
 from dsdb.node.transport import RpcTransport
+from dsdb.node.trusted_code import trusted_code
 from dsdb.oracle import Issuer, OracleClient
 from dsdb.ranges import Router
 from dsdb.rpc import Peers, Registry, RpcError, RpcServer
@@ -265,7 +266,7 @@ class NodeParts:
     def _wire_flow(self, worker: Offload) -> None:
         """Create the query engine, distributed stages, catalogue leases and table statistics."""
         limits = EngineLimits(memory_bytes_max=self._config.query_bytes, exchange_bytes_max=self._config.query_bytes)
-        python = WorkerPool(python_workers(self._config.python), self.identity.node_id)
+        python = WorkerPool(python_workers(self._config.python, trusted_code(self._config)), self.identity.node_id)
         self.engine = QueryEngine(limits, spill_directory=new_spill_directory(self._config.store), python=python)
         self.exchange_buffers = ExchangeBuffers(self.engine, self._clock)
         self.joiner = PartJoiner(
@@ -423,6 +424,7 @@ class NodeParts:
         self.sessions = SessionServer(
             self.executor, node_id=self.identity.node_id, server_version=version, limits=limits, roles=roles, audit=self.audit
         )
+        self.sessions.log_ins.owner_token = self._config.owner_token
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
 
     async def start(self, nursery: trio.Nursery, run_store: Work) -> None:

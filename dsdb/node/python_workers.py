@@ -24,7 +24,7 @@ import trio
 
 from dsdb.node.node_config import PythonConfig
 from dsdb.sql.python.messages import LENGTH_BYTES, MESSAGE_BYTES_MAX
-from dsdb.sql.python.port import WorkerLostError, Workers
+from dsdb.sql.python.port import TrustedCode, WorkerLostError, Workers
 
 INHERITED = ("PATH", "HOME", "TMPDIR", "TZ", "LANG", "LC_ALL", "LD_LIBRARY_PATH", "PYTHONHOME")
 _SETTINGS = {
@@ -37,11 +37,11 @@ _SETTINGS = {
 _FIRST_READ_BYTES = 64 << 10
 
 
-def python_workers(config: PythonConfig | None) -> Workers | None:
+def python_workers(config: PythonConfig | None, trusted: TrustedCode | None = None) -> Workers | None:
     """Return the port for a node's settings; None if it runs no functions in Python."""
     if config is None or sys.platform == "win32":
         return None
-    return Workers(partial(Process, config.memory_bytes), config.workers, config.timeout_s, config.memory_bytes)
+    return Workers(partial(Process, config.memory_bytes), config.workers, config.timeout_s, config.memory_bytes, trusted)
 
 
 class Process:

@@ -66,7 +66,7 @@ def make_engine(directory: Path, fill: Callable[[Engine], None]) -> RocksEngine:
         if (directory / ENGINE).exists():
             raise StoreLockedError("another process has just made a store there")
         new.rename(directory / ENGINE)
-        _sync(directory)
+        sync_directory(directory)
         return RocksEngine.open(directory / ENGINE, create=False, open_files_max=store_files_max())
 
 
@@ -93,7 +93,7 @@ def replace_engine(directory: Path, fill: Callable[[Engine, Engine], bool]) -> P
         kept = next(path for number in count(1) if not (path := directory / f"damaged-{number}").exists())
         for source, target in ((new, salvaged), (directory / ENGINE, kept), (salvaged, directory / ENGINE)):
             source.rename(target)
-            _sync(directory)
+            sync_directory(directory)
         return kept
 
 
@@ -125,7 +125,8 @@ def _locked(directory: Path) -> Iterator[None]:
         os.close(handle)
 
 
-def _sync(directory: Path) -> None:
+def sync_directory(directory: Path) -> None:
+    """Make the names in a directory durable.  Raises OSError."""
     if sys.platform != "win32":
         handle = os.open(directory, os.O_RDONLY)
         try:

@@ -81,7 +81,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     options: settings, as SET takes them; scram: the first message of SCRAM-SHA-256 (`dsdb.sql.scram`), empty without a password;
     takes_notifications: the client knows the messages Listening and Notification.  Otherwise the node refuses LISTEN.
     last_type: the greatest number of a type that the client knows.  It gets values of later types as text.  Released drivers send none,
-    and also get rows as text.
+    and also get rows as text.  owner_token: proves to an embedded node that the client is its own process.
     """
 
     user: str
@@ -90,6 +90,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     scram: str = ""
     takes_notifications: bool = False
     last_type: int = RELEASED_LAST_TYPE
+    owner_token: str = ""
 
 
 class Execute(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=2):

@@ -93,7 +93,13 @@ class LogIns:
 
     def __init__(self, source: RoleSource | None) -> None:
         self.source = source
+        self.owner_token = ""
+        """As in `NodeConfig`."""
         self._failed = FailedLogIns()
+
+    def is_owner(self, token: str) -> bool:
+        """Tell whether a client's token is that of the process that embeds the node."""
+        return bool(token) and hmac.compare_digest(token.encode(), self.owner_token.encode())
 
     async def check(self, user: str, client: Client, prove: Prove | None) -> RoleDescriptor:
         """Return the role of a user who may log in.  Raises InvalidAuthorizationError, InvalidPasswordError, CannotConnectNowError."""

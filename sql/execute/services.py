@@ -319,6 +319,8 @@ class Execution(msgspec.Struct, eq=False):
     """Of a nested statement, or a copy: the execution of the client's statement, and the one from which it was made."""
     nesting: Nesting | None = None
     """Of the client's statement, once it has called a routine."""
+    own_block: object = None
+    """Of DO: the descriptor of its block, which needs no further trust."""
 
     @property
     def root(self) -> "Execution":

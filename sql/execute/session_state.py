@@ -46,6 +46,8 @@ class SessionState:
     """Process id, by which other sessions cancel this one."""
     host = ""
     """The client's address, without its port; empty if unknown."""
+    is_of_owner = False
+    """Whether the client is the process that embeds the node."""
     product = "dsdb"
     """For `version()`."""
 

@@ -24,14 +24,25 @@ class WorkerProcess(Protocol):
         """End the worker and the processes that it has started, without waiting.  May be repeated."""
 
 
+class TrustedCode(Protocol):
+    """The functions that a node may run, by `code_digest`."""
+
+    def __contains__(self, digest: str) -> bool:
+        """Tell whether the node may run a function."""
+
+    async def add(self, digest: str) -> None:
+        """Trust a function from now on, also after a restart.  Raises OSError."""
+
+
 class Workers(NamedTuple):
     """How a node runs functions in Python.
 
     start: starts a worker, and may raise OSError; count_max: of workers for plpython3u, and as many for plpyarrow; timeout_s: for one
-    call without its queries, and for the wait for a worker; memory_bytes: of one worker.
+    call without its queries, and for the wait for a worker; memory_bytes: of one worker; trusted: None if all functions are.
     """
 
     start: Callable[[], WorkerProcess]
     count_max: int
     timeout_s: float
     memory_bytes: int
+    trusted: TrustedCode | None = None

@@ -10,7 +10,7 @@ Invariants:
 
 import hashlib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -36,6 +36,17 @@ class VectorFunction(msgspec.Struct, frozen=True, array_like=True, weakref=True)
     def engine_name(self) -> str:
         """Its name in the engine's SQL."""
         return _PREFIX + hashlib.sha256(msgspec.msgpack.encode(self)).hexdigest()[:24]
+
+    @property
+    def digest(self) -> str:
+        """Its `code_digest`."""
+        return code_digest(VECTOR_LANGUAGE, self.source, self.arguments)
+
+
+def code_digest(language: str, source: Source, inputs: Iterable[SqlType]) -> str:
+    """Identify the code of a function: its body, and the names and built-in types of its inputs.  Embedded nodes store the result."""
+    types = [(type_.is_array, int((type_.element or type_).name)) for type_ in inputs]
+    return hashlib.sha256(msgspec.msgpack.encode((language, source.body, source.names, types))).hexdigest()
 
 
 _bound: WeakValueDictionary[str, VectorFunction] = WeakValueDictionary()

@@ -24,7 +24,6 @@ import pytest
 import sqlalchemy
 
 import dsdb
-from dsdb.cli.processes import NodeProcess
 from dsdb.node.embedded import open_embedded
 from tests.clients.install import JDBC, NODE_MODULES
 from tests.differential.postgres import NoPostgresError, run_postgres
@@ -222,20 +221,8 @@ def test_jdbc(port: int) -> None:
     ]
 
 
-@pytest.fixture
-def server_port(tmp_path: Path) -> Iterator[int]:
-    """The port of a node that `dsdb start` runs.  An embedded one would refuse PostgreSQL, which may run as another user."""
-    node = NodeProcess(tmp_path / "store")
-    try:
-        node.start()
-        yield int(str(node.address).rpartition(":")[2])
-    finally:
-        node.terminate()
-
-
-def test_postgres_fdw(server_port: int) -> None:
+def test_postgres_fdw(port: int) -> None:
     """Another PostgreSQL reads tables, by a cursor."""
-    port = server_port
     with dsdb.connect(f"dsdb://root@127.0.0.1:{port}/defaultdb", autocommit=True) as connection:
         connection.execute("CREATE TABLE foreign_rows (id INT PRIMARY KEY, word TEXT)")
         connection.execute("INSERT INTO foreign_rows SELECT g, 'w' || g FROM generate_series(1, 250) AS s(g)")

@@ -1,8 +1,5 @@
 """A directory can always be opened again: after dropped connections, while its node stops, and after a start that took too long."""
 
-import contextlib
-import os
-import socket
 import subprocess
 import sys
 import threading
@@ -81,24 +78,3 @@ def test_python_exits_silently_with_an_open_connection() -> None:
     program = "import dsdb, os; os.kept = dsdb.connect()"
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stderr) == (0, "")
-
-
-@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="only root can make a socket of another user")
-def test_other_users_of_the_machine_cannot_connect() -> None:
-    node = embedded.open_embedded(None)
-
-    def answer(user: int) -> bytes:
-        with socket.socket() as client:
-            os.fchown(client.fileno(), user, user)
-            client.settimeout(60)
-            client.connect(node.address)
-            with contextlib.suppress(ConnectionError):
-                client.sendall(b"who is there?")
-                return client.recv(100)
-        return b""
-
-    try:
-        assert answer(0)
-        assert not answer(65_534)
-    finally:
-        node.close()

@@ -17,7 +17,6 @@ from typing import Any, TypeVar
 
 import anyio
 import anyio.to_thread
-import msgspec
 
 from dsdb.driver.aio.change_stream import AsyncChangeStream
 from dsdb.driver.aio.cursor import AsyncCursor
@@ -153,8 +152,7 @@ async def connect_async(
     """Connect as `dsdb.connect` does, for use in asyncio or trio."""
     parsed, node = target_of(target, autocommit=autocommit, password=password), None
     if parsed.is_embedded:
-        node, address = await anyio.to_thread.run_sync(open_node, parsed.directory)
-        parsed = msgspec.structs.replace(parsed, hosts=(address,), directory=None)
+        node, parsed = await anyio.to_thread.run_sync(open_node, parsed)
     try:
         return AsyncConnection(await in_greenlet(Connection, parsed, None, AsyncIo()), parsed, node)
     except BaseException:

@@ -58,6 +58,7 @@ class _Greeting:
         self._first = hello.scram
         admission = self._admission
         session = await admission.open(user=hello.user, database=hello.database, settings=hello.options, client=client, prove=self._prove)
+        session.state.is_of_owner = admission.log_ins.is_owner(hello.owner_token)
         if hello.takes_notifications:
             session.allow_listening()
         welcome = Welcome(

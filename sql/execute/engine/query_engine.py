@@ -152,6 +152,8 @@ class QueryEngine:
         functions = functions_in(sql) if functions is None else functions
         if not functions:
             return await self._run(sql, inputs, None)
+        for function in functions:
+            self.python.check_trust(function.source.name, function.digest)
         is_large = sum(table.num_rows for table in inputs.values()) >= PARALLEL_ROWS_MIN
         async with engine_workers(self.python, self._limits.threads if is_large else 1) as workers:
             return await self._run(sql, inputs, (functions, workers))

@@ -15,7 +15,7 @@ from dsdb.sql.execute.python.values import from_python, shape_of, to_python, wit
 from dsdb.sql.execute.python.vectors import call_for_rows
 from dsdb.sql.execute.routines.frame import Frame, TriggerEvent
 from dsdb.sql.execute.services import BlockNeededError, Execution
-from dsdb.sql.functions.python.sources import source_of, vector_function
+from dsdb.sql.functions.python.sources import digest_of, source_of, vector_function
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.python.messages import Call, Check
 from dsdb.sql.table.table_rows import Row
@@ -55,12 +55,15 @@ class PythonBody:
     def __init__(self, call: RoutineCall) -> None:
         self._call = call
         self._source = source_of(call.routine)
+        self._digest = digest_of(call.routine)
         self._inputs = [type_ for type_, argument in zip(call.types, call.routine.arguments) if argument.is_input]
         self._shape = None if call.result == TRIGGER else shape_of(call.result)
 
     async def run(self, frame: Frame, arguments: Sequence[Datum]) -> Any:
         """Return its value, its set, or the row of its trigger."""
         routine, session, trigger = self._call.routine, frame.execution.session, frame.trigger
+        if frame.execution.root.own_block != routine:
+            frame.execution.services.python.check_trust(routine.name, self._digest)
         if frame.is_volatile and session.transaction is not None:
             session.transaction.journal.close()
         elif frame.is_volatile and not session.reads_past:

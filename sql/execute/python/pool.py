@@ -11,12 +11,13 @@ Invariants:
 import msgspec
 import trio
 
-from dsdb.sql.errors import ObjectNotInStateError, ProgramLimitError, SqlError
+from dsdb.sql.errors import InsufficientPrivilegeError, ObjectNotInStateError, ProgramLimitError, SqlError
 from dsdb.sql.errors.python import ExternalRoutineError, InsufficientResourcesError
 from dsdb.sql.python.messages import Failure, ToNode, decode_to_node
 from dsdb.sql.python.port import WorkerLostError, WorkerProcess, Workers
 
 ERROR_FIELDS = ("detail", "hint", "schema", "table", "column", "datatype", "constraint")
+CREATE_AGAIN = "Read its code with pg_get_functiondef(), and run that statement on a connection of dsdb.connect() to this directory."
 
 
 class Worker(msgspec.Struct, eq=False):
@@ -46,6 +47,8 @@ class WorkerPool:
 
     def __init__(self, workers: Workers | None, node_id: int) -> None:
         self.port = workers
+        self.trusted = None if workers is None else workers.trusted
+        """The functions that the node runs; None: all."""
         self._node_id = node_id
         self._workers: list[Worker] = []
         self._waiters: list[_Waiter] = []
@@ -61,6 +64,12 @@ class WorkerPool:
             hint = "Start all nodes with --python."
             raise ObjectNotInStateError(f"node {self._node_id} does not run functions in Python", hint=hint)
         return self.port
+
+    def check_trust(self, name: str, digest: str) -> None:
+        """Check that the node may run a function (`trust`).  Raises InsufficientPrivilegeError."""
+        if self.trusted is not None and digest not in self.trusted:
+            message = f"embedded node {self._node_id} does not run {name}, because its own process has not created it"
+            raise InsufficientPrivilegeError(message, hint=CREATE_AGAIN)
 
     async def borrow(self, session: int | None = None) -> Worker:
         """Wait for a worker, which the caller gives back.  Raises ObjectNotInStateError, InsufficientResourcesError."""

@@ -35,7 +35,7 @@ class Messages:
     """Writes the calls of a function, and reads their results."""
 
     def __init__(self, function: VectorFunction) -> None:
-        self.name = function.source.name
+        self.name, self.digest = function.source.name, function.digest
         self.arguments = [ResultColumn(f"a{at}", type_) for at, type_ in enumerate(function.arguments)]
         self.result = ResultColumn("result", function.result)
         self.schema, self._result_schema = arrow_schema(self.arguments), arrow_schema([self.result])
@@ -82,6 +82,7 @@ messages_of = lru_cache(FUNCTIONS_MAX)(Messages)
 async def call_for_rows(pool: WorkerPool, function: VectorFunction, rows: Sequence[Row]) -> list[Datum]:
     """Return a function's value for each row of arguments.  Raises SqlErrors."""
     messages = messages_of(function)
+    pool.check_trust(messages.name, messages.digest)
     call, worker = messages.call(batch_of_rows(rows, messages.arguments)), await pool.borrow()
     is_answered = False
     try:

@@ -10,6 +10,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.operators.compiler import compile_operator
 from dsdb.sql.execute.operators.expressions import compile_awaited
 from dsdb.sql.execute.operators.run import begin_run
+from dsdb.sql.execute.python.trust import check_author
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.routines.invoke import call_routine
 from dsdb.sql.execute.routines.languages import check_body, language_named
@@ -62,6 +63,8 @@ class DoPlan:
     async def run(self, execution: Execution) -> Result:
         """Run the block."""
         execution.access.check_language(self._routine.language)
+        check_author(self._routine.language, execution)
+        execution.own_block = self._routine
         await check_body(self._routine, execution)
         await call_routine(execution, RoutineCall(self._routine, (), VOID), ())
         return Result("DO")

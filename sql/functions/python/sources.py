@@ -4,7 +4,7 @@ from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.errors.definitions import InvalidFunctionDefinitionError
 from dsdb.sql.python.messages import Source
-from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE, VectorFunction, registered
+from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE, VectorFunction, code_digest, registered
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
@@ -40,6 +40,11 @@ def source_of(routine: RoutineDescriptor) -> Source:
     """Return the text of a routine, or of the block of DO."""
     kind = "block" if not routine.routine_id else "procedure" if routine.is_procedure else "function"
     return Source(kind, routine.name, routine.body, tuple([argument.name for argument in routine.inputs]))
+
+
+def digest_of(routine: RoutineDescriptor) -> str:
+    """Return the `code_digest` of a routine."""
+    return code_digest(routine.language, source_of(routine), [argument.type for argument in routine.inputs])
 
 
 def vector_function(call: RoutineCall) -> VectorFunction:

@@ -7,6 +7,7 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 
@@ -26,6 +27,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.errors.definitions import DuplicateFunctionError, InvalidFunctionDefinitionError
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.new_place import names_for_new
+from dsdb.sql.execute.python.trust import trust
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.routines.languages import check_body
 from dsdb.sql.execute.services import BlockNeededError, Execution
@@ -40,7 +42,7 @@ class CreateRoutinePlan(DdlPlan):
     """A planned CREATE FUNCTION or PROCEDURE."""
 
     def __init__(self, statement: CreateRoutineStatement, binder: StatementBinder) -> None:
-        super().__init__(statement.tag, lambda execution: self._create)
+        super().__init__(statement.tag, lambda execution: partial(self._create, execution))
         self._statement = statement
         self._binder = binder
         self._routine_id = 0
@@ -56,7 +58,7 @@ class CreateRoutinePlan(DdlPlan):
             await check_body(routine, execution)
         return result
 
-    async def _create(self, editor: CatalogEditor) -> tuple[Notice, ...]:
+    async def _create(self, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         statement, session = self._statement, self._binder.session
         names = await names_for_new(statement.name, editor, session)
         schema, binder = names.new_place(statement.name), self._binder.for_catalog(editor.catalog)
@@ -91,6 +93,7 @@ class CreateRoutinePlan(DdlPlan):
             _check_replacement(old, new)
             new = _replace(new, routine_id=old.routine_id, owner_id=old.owner_id, grants=old.grants, comment=old.comment)
             new = _replace(new, is_temporary=old.is_temporary)
+        await trust(new, execution)
         editor.put(new)
         self._routine_id = new.routine_id
         written = [each for each in (*[argument.type for argument in statement.arguments], statement.result) if each and each.column]
