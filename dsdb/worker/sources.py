@@ -21,8 +21,11 @@ _LINE_END = re.compile(r"\r\n?|\n")
 @lru_cache(COMPILED_MAX)
 def compiled(body: str, parameters: str = "") -> CodeType:
     """Compile the definition of a function with a body.  Like PostgreSQL, this indents all lines, also those within strings."""
-    indented = "\n\t".join(_LINE_END.split(body))
-    return compile(f"def {ENTRY}({parameters}):\n\t{indented}\n\tpass\n", _FILE, "exec", dont_inherit=True)
+    lines = _LINE_END.split(body)
+    # Only a body without a statement gets one, because any other may have an indentation of its own.
+    is_empty = all(line.lstrip()[:1] in ("", "#") for line in lines)
+    indented = "\n\t".join(["pass"] if is_empty else lines)
+    return compile(f"def {ENTRY}({parameters}):\n\t{indented}\n", _FILE, "exec", dont_inherit=True)
 
 
 def check(source: Source) -> Returned | Failure:

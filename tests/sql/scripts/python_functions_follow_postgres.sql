@@ -242,3 +242,20 @@ SELECT factorial_of(3);
 factorial_of
 6
 SELECT 1
+
+# A body may have any indentation, or no statement.
+RESET ROLE; CREATE FUNCTION on_one_line() RETURNS int LANGUAGE plpython3u AS $$ return 1 $$;
+CREATE FUNCTION indented() RETURNS int LANGUAGE plpython3u AS $$
+    n = 2
+    return n
+$$;
+CREATE FUNCTION only_comment() RETURNS int LANGUAGE plpython3u AS $$ # nothing $$;
+SELECT on_one_line(), indented(), only_comment();
+---
+RESET
+CREATE FUNCTION
+CREATE FUNCTION
+CREATE FUNCTION
+on_one_line | indented | only_comment
+1 | 2 | NULL
+SELECT 1
