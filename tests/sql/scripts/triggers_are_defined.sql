@@ -156,6 +156,11 @@ SET session_replication_role = replica;
 42501 permission denied to set parameter "session_replication_role"
 hint: It takes a superuser.
 
+CREATE FUNCTION pg_temp.unchecked() RETURNS int SET session_replication_role = replica RETURN 1;
+---
+42501 permission denied to set parameter "session_replication_role"
+hint: It takes a superuser.
+
 RESET ROLE; GRANT TRIGGER ON t TO triggers_ann; SET ROLE triggers_ann; CREATE TRIGGER g AFTER INSERT ON t EXECUTE FUNCTION f();
 ---
 RESET

@@ -32,6 +32,7 @@ from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.routines.languages import check_body
 from dsdb.sql.execute.services import BlockNeededError, Execution
 from dsdb.sql.execute.session_state import SessionState, changeable_setting
+from dsdb.sql.execute.setting_changes import check_may_set
 from dsdb.sql.parse.objects.routine_statements import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions
 from dsdb.sql.parse.session.settings import SetStatement
 
@@ -90,7 +91,7 @@ class CreateRoutinePlan(DdlPlan):
             raise DuplicateFunctionError(f'function "{new.name}" already exists with same argument types')
         else:
             binder.access.check_owner(old)
-            _check_replacement(old, new)
+            check_replacement(old, new)
             new = _replace(new, routine_id=old.routine_id, owner_id=old.owner_id, grants=old.grants, comment=old.comment)
             new = _replace(new, is_temporary=old.is_temporary)
         await trust(new, execution)
@@ -134,6 +135,9 @@ def _with_options(routine: RoutineDescriptor, options: RoutineOptions, session: 
         raise InsufficientPrivilegeError("only superuser can define a leakproof function")
     if "rows" in fields and not routine.returns_set:
         raise InvalidParameterError("ROWS is not applicable when function does not return a set")
+    for clause in options.settings:
+        if clause.value is not None or clause.is_current:
+            check_may_set(clause.name, access.role)
     return _replace(routine, settings=_with_settings(routine.settings, options.settings, session), **fields)
 
 
@@ -152,7 +156,7 @@ def _with_settings(known: Sequence[tuple[str, str]], clauses: Sequence[SetStatem
     return tuple(settings.items())
 
 
-def _check_replacement(old: RoutineDescriptor, new: RoutineDescriptor) -> None:
+def check_replacement(old: RoutineDescriptor, new: RoutineDescriptor) -> None:
     """Check that all calls of a routine stay valid.  Raises WrongObjectTypeError, InvalidFunctionDefinitionError."""
     if old.is_procedure != new.is_procedure:
         raise WrongObjectTypeError("cannot change routine kind", detail=f'"{old.name}" is a {old.noun}.')
