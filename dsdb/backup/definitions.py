@@ -17,6 +17,7 @@ from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.stored_kinds import AnyMember
+from dsdb.sql.catalog.stored.indexed_routines import routines_of_indexes
 from dsdb.sql.catalog.transition import completed, decode_target, has_work
 from dsdb.storage import formats
 from dsdb.storage.timestamp import Timestamp
@@ -118,7 +119,11 @@ def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collect
 def needed_by(definitions: Definitions, table_ids: Collection[int]) -> set[int]:
     """Return the ids of some tables, of the objects that they need or own, and of the schemas of all these."""
     needed = set(table_ids)
-    needed.update(ids_in(tuple([each for each in definitions.tables if each.table_id in table_ids]), OBJECT_FIELDS))
+    tables = tuple([each for each in definitions.tables if each.table_id in table_ids])
+    needed.update(ids_in(tables, OBJECT_FIELDS))
+    # A restore fills the indexes, so it also needs the functions that theirs call by name.
+    catalog = definitions.catalog()
+    needed.update(number for table in tables for number in routines_of_indexes(table, catalog))
     members = {each.object_id: each for each in definitions.members}
     while following := [members.pop(number) for number in sorted(needed & members.keys())]:
         needed.update(ids_in(tuple(following), OBJECT_FIELDS))

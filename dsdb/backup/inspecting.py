@@ -11,9 +11,10 @@ import msgspec
 import trio
 
 from dsdb.backup.chain import Link, Rows, read_chain, rows_at
-from dsdb.backup.definitions import Definitions
+from dsdb.backup.definitions import Definitions, Part
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import SavedColumn, TableFile, sizes_differ
+from dsdb.backup.new_ids import OBJECT_FIELDS, ids_in
 from dsdb.backup.old_backups import OldBackup
 from dsdb.backup.placing import Placing, warning
 from dsdb.backup.restoring import index_writer, unfinished_warning
@@ -23,9 +24,11 @@ from dsdb.backup.threads import in_thread
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, FIRST_DATABASE_ID, DatabaseDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
+from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors import DataCorruptedError, InvalidDataError, SqlError
 from dsdb.sql.execute.result import Notice, Result
 from dsdb.sql.execute.services import Execution
@@ -137,9 +140,25 @@ async def _made(definitions: Definitions, *, is_whole: bool) -> Catalog:
     catalog = Catalog(-1, [database], (), (), roles=roles)
     editor = CatalogEditor(catalog, new_id)
     if not is_whole:
-        # The tables that they read are in another database, which only a restore names.
-        own = [each for each in definitions.tables if each.table_id in definitions.stored]
-        tables = [msgspec.structs.replace(each, policies=(), references=(), triggers=()) for each in own]
-        definitions = definitions.with_parts([*definitions.schemas, *tables, *definitions.sequences, *definitions.members])
+        definitions = _without_other_tables(definitions)
     await Placing(definitions, None if is_whole else definitions.stored, catalog, database, Access(catalog, ROOT.name, ROOT)).edit(editor)
     return catalog.changed(editor.changes)
+
+
+def _without_other_tables(definitions: Definitions) -> Definitions:
+    """Return definitions that need no table but those with rows: the others are in a database that only a restore names.
+
+    Composite types stand for the row types of the others.
+    """
+    replace = msgspec.structs.replace
+    known = {*definitions.parts, *[labels.type_id for labels in definitions.database.types]}
+    parts: list[Part] = [*definitions.schemas, *definitions.sequences]
+    parts += [replace(each, references=()) if each.table_references else each for each in definitions.members]
+    for table in definitions.tables:
+        row = row_type_of(table).fields
+        if table.table_id in definitions.stored:
+            parts.append(replace(table, policies=(), references=(), triggers=()))
+        elif row is not None and known.issuperset(ids_in(row, OBJECT_FIELDS)):
+            type_ = CompositeDescriptor(type_id=table.table_id, database_id=table.database_id, name=table.name, schema_id=table.schema_id)
+            parts.append(replace(type_, names=row.names, types=row.types))
+    return definitions.with_parts(parts)

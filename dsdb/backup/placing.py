@@ -2,7 +2,7 @@
 
     a whole database    everything is created
     some tables         they and their own sequences are created; schemas, types, routines and other sequences unless the database has their
-                        names; tables that their policies or queries read must be there
+                        names; tables that their policies or queries read, or whose row types they use, must be there
 
 Invariants:
 - Roles are found by name.  A missing one gets nothing, but is an error in a policy: without the policy, others could see more rows.
@@ -13,13 +13,16 @@ Invariants:
 
 from collections.abc import Collection, Sequence
 from itertools import count
+from typing import TypeVar
 
 import msgspec
 
 from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
+from dsdb.backup.existing_members import check_domain, check_routine
 from dsdb.backup.new_ids import ROLE_FIELDS, NewIds, ids_in
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
@@ -34,6 +37,7 @@ from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.roles.type_owners import FORMAT_OF_TYPE_OWNERS, give_types
 from dsdb.sql.types.enum_labels import EnumLabels
 
+_PartT = TypeVar("_PartT", bound=Part)
 _replace = msgspec.structs.replace
 
 
@@ -89,7 +93,9 @@ class Placing:
             editor.replace_database(self._target, self._with_types(types))
             if editor.catalog.format >= FORMAT_OF_TYPE_OWNERS:
                 give_types([labels.type_id for labels in types], self._access.role.role_id, self._target, editor)
-        self._check_types(made, editor.catalog.changed(editor.changes))
+        draft = editor.catalog.changed(editor.changes)
+        self._check_types(made, draft)
+        self._check_existing(wanted, new_ids, draft)
 
     def _check_types(self, made: Sequence[Part], draft: Catalog) -> None:
         """Check that the types of the target which restored tables use are those of their rows.  Raises DatatypeMismatchError."""
@@ -98,6 +104,19 @@ class Placing:
                 if draft.present_type(column.type) != column.type:
                     message = f'type {column.type} differs from that of column "{column.name}" of "{table.name}" in the backup'
                     raise DatatypeMismatchError(message, hint="Rename the type, or restore into another database.")
+
+    def _check_existing(self, wanted: Sequence[Part], new_ids: NewIds, draft: Catalog) -> None:
+        """Check the domains and routines of the target that stand for those of the backup.  Raises SqlErrors."""
+        for part in wanted:
+            existing = self._catalog.member(self.ids[id_of(part)])
+            if isinstance(part, DomainDescriptor) and isinstance(existing, DomainDescriptor):
+                check_domain(with_each_type(new_ids.renumbered(self._with_labels(part)), draft.present_type), existing)
+            elif isinstance(part, RoutineDescriptor) and isinstance(existing, RoutineDescriptor):
+                # The columns that the backup's body reads need not exist.
+                saved = with_each_type(new_ids.renumbered(_replace(part, references=())), draft.present_type)
+                check_routine(saved, existing)
+                if (saved.language, saved.body) != (existing.language, existing.body):
+                    self.notices.append(warning(f"{existing.noun} {existing.signature} is kept, although the backup has another body"))
 
     def _with_types(self, types: Sequence[EnumLabels]) -> DatabaseDescriptor:
         """Return the target with new types and their comments."""
@@ -151,7 +170,7 @@ class Placing:
             return None
         table = self._catalog.table(place, part.name)
         if table is None:
-            message = f'relation "{self._path(part)}" does not exist, which a policy or the query of a restored table reads'
+            message = f'relation "{self._path(part)}" does not exist, which a restored table reads or has as a type'
             raise UndefinedTableError(message, hint="Restore it, too, or create it first.")
         self._existing[part.table_id] = table
         return table
@@ -169,7 +188,7 @@ class Placing:
             self._types[labels.type_id], self.ids[labels.type_id] = found, found.type_id
         return new
 
-    def _with_labels(self, part: Part) -> Part:
+    def _with_labels(self, part: _PartT) -> _PartT:
         """Give the labels in a table's expressions the numbers that they have in the target's types.  Raises InvalidTextError."""
         old = {labels.type_id: labels for labels in self._definitions.database.types}
         if not isinstance(part, TableDescriptor | Member):

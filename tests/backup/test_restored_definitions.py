@@ -312,3 +312,35 @@ def test_every_field_that_may_hold_an_id_is_renumbered_or_known_to_hold_none() -
                 unknown.append(f"{struct.__name__}.{field.name}")
     assert len(structs) > len(WITHOUT_IDS)
     assert unknown == []
+
+
+NEEDED = """
+CREATE DOMAIN small AS int CHECK (VALUE < 10); CREATE TABLE place (n small); CREATE TABLE counted (n int);
+CREATE FUNCTION inner_step(n int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n * 2';
+CREATE FUNCTION outer_step(n int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN inner_step(n); END';
+CREATE FUNCTION total() RETURNS bigint RETURN (SELECT count(*) FROM counted);
+CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TABLE t (n small); CREATE INDEX ON t (outer_step(n)); CREATE TRIGGER g AFTER INSERT ON t EXECUTE FUNCTION audit();
+CREATE TABLE holder (p place, c bigint DEFAULT total()); INSERT INTO t VALUES (7)"""
+
+
+def test_single_tables_are_restored_only_with_domains_and_functions_that_fit(node: Connection, tmp_path: Path) -> None:
+    restore = f"RESTORE TABLE t FROM '{tmp_path}/b'"
+    with entered(node, "needing", is_new=True) as source, entered(node, "needing_again", is_new=True) as target:
+        source.execute(NEEDED)
+        source.execute(f"BACKUP TABLE t, holder INTO '{tmp_path}/b'; CHECK BACKUP '{tmp_path}/b'")
+        for kind, name, definition in (
+            ("DOMAIN", "small", "AS int CHECK (VALUE < 5)"),
+            ("DOMAIN", "small", "AS int NOT NULL"),
+            ("FUNCTION", "audit()", "RETURNS int RETURN 1"),
+            ("FUNCTION", "inner_step(n int)", "RETURNS int VOLATILE RETURN n"),
+        ):
+            target.execute(f"CREATE {kind} {name} {definition}")
+            with pytest.raises(dsdb.DatabaseError, match="differs from that in the backup"):
+                target.execute(restore)
+            target.execute(f"DROP {kind} {name}")
+        target.execute("CREATE DOMAIN small AS int CHECK (VALUE < 10)")
+        target.execute("CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END'")
+        target.execute(restore)
+        assert target.notices[-1] == "function audit() is kept, although the backup has another body"
+        assert rows(target, "SELECT n FROM t WHERE outer_step(n) = 14") == [(7,)]

@@ -41,6 +41,11 @@ def has_indexed_routines(table: TableDescriptor) -> bool:
     return any(indexed_routine_ids(index) for index in table.indexes if index.expressions or index.predicate)
 
 
+def routines_of_indexes(table: TableDescriptor, catalog: CatalogSnapshot) -> list[int]:
+    """Return the ids of all functions that may run when the entries of a table's indexes are computed."""
+    return list(_reached({number for index in table.indexes for number in indexed_routine_ids(index)}, catalog))
+
+
 def _reached(ids: Iterable[int], catalog: CatalogSnapshot) -> dict[int, object]:
     """Return all that decides the results of some functions and of those that they may call, by id."""
     found: dict[int, object] = {}
