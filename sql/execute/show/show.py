@@ -38,6 +38,8 @@ from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT, TIMESTAMPTZ, SqlType
 from dsdb.storage.keys import EVERYTHING
 
+_REPLICAS_ONLY = Notice("this compares replicas; SHOW CONSISTENCY FROM INDEXES compares indexes with their tables")
+
 
 class ShowPlan:
     """A planned SHOW."""
@@ -65,7 +67,8 @@ class ShowPlan:
         else:
             columns, rows = _SUBJECTS.get(statement.subject, _setting)(statement, execution)
         described = tuple(ResultColumn(name, type_) for name, type_ in columns)
-        return Result("SHOW", columns=described, rows=rows, row_count=len(rows))
+        notices = (_REPLICAS_ONLY,) if statement.subject == "consistency" and statement.table is not None else ()
+        return Result("SHOW", columns=described, rows=rows, row_count=len(rows), notices=notices)
 
 
 _OF_CATALOG = ("create database", "sequences")
