@@ -191,3 +191,14 @@ ALTER TABLE orders ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
 CREATE POLICY own ON customers TO pgdump_ann, "pgdump Bob" USING (name = current_user) WITH CHECK (feeling <> 'sad');
 CREATE POLICY known ON orders AS RESTRICTIVE FOR SELECT USING (customer IN (SELECT id FROM customers WHERE score > 1));
 COMMENT ON POLICY own ON customers IS 'by name';
+
+CREATE TABLE tally (name text PRIMARY KEY, code int CONSTRAINT one_code UNIQUE, n int);
+CREATE FUNCTION count_name(text) RETURNS void BEGIN ATOMIC
+    INSERT INTO tally (name, n) VALUES ($1, 1) ON CONFLICT (name) DO UPDATE SET n = tally.n + 1;
+END;
+CREATE FUNCTION take_code(int) RETURNS void BEGIN ATOMIC
+    INSERT INTO tally (name, code) VALUES ('new', $1) ON CONFLICT ON CONSTRAINT one_code DO NOTHING;
+END;
+CREATE DOMAIN circular AS int;
+CREATE FUNCTION is_circular(circular) RETURNS bool LANGUAGE sql AS 'SELECT true';
+ALTER DOMAIN circular ADD CONSTRAINT round CHECK (is_circular(NULL));

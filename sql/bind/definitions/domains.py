@@ -130,6 +130,16 @@ def create_domain_text(domain: DomainDescriptor, names: Names) -> str:
     return " ".join(clauses)
 
 
+def later_domain_texts(domain: DomainDescriptor, first: DomainDescriptor, names: Names) -> list[str]:
+    """Return the statements that add the default and the valid constraints which the first form of a domain lacks."""
+    start, display = f"ALTER DOMAIN {qualified_type(domain.defined_type, names)}", Display(names)
+    checks = [check for check in domain.checks if check.is_valid and check not in first.checks]
+    texts = [f"{start} ADD CONSTRAINT {quoted_name(check.name)} {check_text(domain, check, display)}" for check in checks]
+    if domain.default is not None and first.default is None:
+        texts.append(f"{start} SET DEFAULT {display.of_domain(domain.default, domain.base, Level.SUM)}")
+    return texts
+
+
 def unchecked_constraint_texts(domain: DomainDescriptor, names: Names) -> list[str]:
     """Return the statements that add the constraints which are NOT VALID.  They must follow the rows, which may violate them."""
     start, display = f"ALTER DOMAIN {qualified_type(domain.defined_type, names)} ADD CONSTRAINT", Display(names)

@@ -23,10 +23,12 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.bind.stored.object_names import used_types
 from dsdb.sql.bind.stored.printer import parse_query
-from dsdb.sql.bind.stored.reading import stored_tree
+from dsdb.sql.bind.stored.reading import stored_tree, trigger_condition
 from dsdb.sql.bind.stored.writing import resolved, stored_text
 from dsdb.sql.bind.writes.target_table import Target
+from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
@@ -107,6 +109,9 @@ def _tree_and_binding(stored: StoredText, table: TableDescriptor, binder: Statem
 
 def bind_stored(stored: StoredText, table: TableDescriptor, binder: StatementBinder) -> None:
     """Check that a stored text binds.  Raises SqlErrors."""
+    if isinstance(stored.holder, TriggerDescriptor):
+        binder.bind_condition(trigger_condition(table, stored.holder, binder.names), condition_scope(table), stored.use.value)
+        return
     tree, bind = _tree_and_binding(stored, table, binder)
     bind(tree)
 

@@ -6,7 +6,7 @@
 Not here: reading it (`dsdb.sql.bind.stored.reading`), and showing it (`dsdb.sql.bind.stored.showing`).
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 import msgspec
 from sqlglot import exp
@@ -25,7 +25,8 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.effects import catalog_change
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types
-from dsdb.sql.bind.stored.printer import parse_query
+from dsdb.sql.bind.stored.printer import exact_text, parse_query
+from dsdb.sql.bind.stored.reading import body_statements, with_present_types
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
 from dsdb.sql.bind.stored.writing import identifier, resolved, stored_text
 from dsdb.sql.bind.writes.statement import bind_writing
@@ -33,6 +34,7 @@ from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, position_of
+from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.writes.parts import WRITES, target_of, writes_in
 from dsdb.sql.types.sql_type import REGCLASS
 
@@ -55,6 +57,21 @@ def with_stored_body(routine: RoutineDescriptor, binder: StatementBinder) -> Rou
                 f'an unquoted body cannot use temporary table "{table.name}"', hint="Write the body as a string."
             )
     return msgspec.structs.replace(routine, body=";\n".join([text for text, _ in stored]), references=references)
+
+
+def bind_stored_body(routine: RoutineDescriptor, binder: StatementBinder) -> None:
+    """Check that a stored body binds.  Raises SqlErrors."""
+    with binder.formats():
+        for statement in body_statements(routine.body, routine.references):
+            assert isinstance(statement.tree, exp.Expr), statement.text
+            _Body(routine, binder).bind(with_present_types(statement.tree, binder.names))
+
+
+def with_changed_body(routine: RoutineDescriptor, change: Callable[[list[exp.Expr]], object]) -> RoutineDescriptor:
+    """Return a routine after a function has changed the parsed statements of its stored body, but not their tables."""
+    trees = [each.tree for each in parse_general(with_stored_escapes(routine.body)) if isinstance(each.tree, exp.Expr)]
+    change(trees)
+    return msgspec.structs.replace(routine, body=";\n".join([exact_text(tree, is_query=True) for tree in trees]))
 
 
 def with_sequence_ids(tree: exp.Expr) -> exp.Expr:
@@ -89,14 +106,14 @@ class _Body:
         resolve_types(tree, stored_types(None, names))
         mark_stored_calls(tree)
         with noting() as notes:
-            state, used = self._bind(tree)
+            state, used = self.bind(tree)
         return text, references_in(tree, state, used | notes.used | _written_columns(tree, state), self._binder)
 
-    def _bind(self, tree: exp.Expr) -> tuple[QueryState, set[str]]:
+    def bind(self, tree: exp.Expr) -> tuple[QueryState, set[str]]:
         """Bind a statement without rights and policies.  Also return the engine names of the columns that it reads."""
         binder = self._binder.as_root()
         context = binder.context.within("this clause")
-        context.access = None
+        context.access, context.is_trial = None, True
         state = query_state(binder.catalog, binder.database.database_id, context)
         state.is_definition = state.is_body = True
         inputs = enumerate(self._call.routine.inputs, start=1)
@@ -110,12 +127,12 @@ class _Body:
         return state, column_names([bound.tree, *[condition for source in state.sources for condition in source.filters]])
 
     def _named_tables(self, tree: exp.Expr) -> Mapping[int, NamedTable]:
-        return self._bind(tree)[0].named
+        return self.bind(tree)[0].named
 
     def _with_parameters(self, tree: exp.Expr) -> exp.Expr:
         """Replace the names that stand for arguments by `$1` and its like."""
         with noting() as notes:
-            self._bind(tree)
+            self.bind(tree)
         for node in list(tree.find_all(exp.Column)):
             found = input_named(self._call, [part.name for part in node.parts])
             if found is None or not (position_of(node) in notes.variables or is_star_of_input(node)):

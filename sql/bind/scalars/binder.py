@@ -110,6 +110,8 @@ class BindContext:
         self.access = access
         self.is_seeded = is_seeded
         self.names = names
+        self.is_trial = False
+        """Whether the statement is only checked, as a part of a new routine's body.  Its indexes may be created later."""
         self.called: list[RoutineDescriptor] = []
         """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
         self.is_fixed = False
@@ -135,7 +137,7 @@ class BindContext:
             is_seeded=self.is_seeded,
             names=self.names,
         )
-        context.called, context.is_fixed = self.called, self.is_fixed
+        context.called, context.is_fixed, context.is_trial = self.called, self.is_fixed, self.is_trial
         return context
 
 

@@ -23,9 +23,10 @@ from dsdb.sql.bind.bound import TESTED, call, call_of, column, conjunction, cons
 from dsdb.sql.bind.rewriting import is_volatile
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
-from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.errors import FeatureNotSupportedError, StatementTooComplexError
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.domains.checks import RULE, TESTED_ITEMS, TESTED_VALUE
 from dsdb.sql.names import quoted_name
@@ -49,6 +50,7 @@ class DomainBinder(Protocol):
 
 
 _binder: ContextVar[DomainBinder | None] = ContextVar("binder of domains", default=None)
+_checking: ContextVar[tuple[int, ...]] = ContextVar("domains whose constraints are being bound", default=())
 
 
 @contextmanager
@@ -121,8 +123,19 @@ def _rules(type_: SqlType, value: exp.Expr, binder: DomainBinder, is_for_engine:
         yield rule(mark(exp.Not(this=_is_null(value)), BOOL, nullable=False), "", f"domain {name} does not allow null values")
     for domain in reversed(domains):
         for check in domain.checks:
-            holds = binder.bind_domain_check(check.expression, domain.base)
+            holds = _bound_check(domain, check.expression, binder)
             yield rule(holds, check.name, f'value for domain {name} violates check constraint "{check.name}"')
+
+
+def _bound_check(domain: DomainDescriptor, text: str, binder: DomainBinder) -> exp.Expr:
+    """Bind a constraint.  Raises StatementTooComplexError if it converts a value to its own domain, which would never end."""
+    if domain.type_id in _checking.get():
+        raise StatementTooComplexError("stack depth limit exceeded", detail=f"A constraint of domain {domain.name} uses that domain.")
+    token = _checking.set((*_checking.get(), domain.type_id))
+    try:
+        return binder.bind_domain_check(text, domain.base)
+    finally:
+        _checking.reset(token)
 
 
 def _is_null(value: exp.Expr) -> exp.Expr:

@@ -13,7 +13,7 @@ from dsdb.sql.bind.routines.arguments import call_in
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
 from dsdb.sql.bind.scalars.coerce import as_shown, coerce_exactly
 from dsdb.sql.bind.scalars.row_values import field_of, make_row, null_unless_joined
-from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.bind.stored.notes import SELECTION, current_notes
 from dsdb.sql.errors import (
     AmbiguousColumnError,
     DatatypeMismatchError,
@@ -88,6 +88,8 @@ def _bind_dot(node: exp.Expr, binder: Binder) -> exp.Expr:
     place = node.meta.get(_PLACE)
     place = place_of_field(type_of(row), named.name, position_of(node)) if place is None else place
     if place is not None:
+        if SELECTION in node.meta and (notes := current_notes()) is not None:
+            notes.selections[node.meta[SELECTION]] = type_of(row).row_type_id
         return field_of(row, place)
     called = call_on_row(named.name, schema, binder)
     if called is None:

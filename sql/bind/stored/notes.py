@@ -10,6 +10,9 @@ from contextvars import ContextVar
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.types.sql_type import SqlType
 
+SELECTION = "selection"
+"""Mark of `(row).field` in a stored text: its key in `Notes.selections`."""
+
 
 class Notes:
     """The decisions of one binding, by position of the node."""
@@ -29,6 +32,8 @@ class Notes:
         """The names that stand for arguments of a routine."""
         self.fields: dict[int, tuple[str, ...]] = {}
         """The fields that `(row).*` stands for."""
+        self.selections: dict[tuple[str, int], int] = {}
+        """The id of the row's type in each `(row).field` of stored texts, by the text and the place among its `field_selections`."""
         self.grouped_tables: set[int] = set()
         """Ids of the tables whose columns are used ungrouped, because their primary key is grouped."""
 

@@ -14,6 +14,7 @@ from dsdb.sql.bind.bound import Marks
 from dsdb.sql.bind.queries.references import REFERENCE, named_tables
 from dsdb.sql.bind.scalars.coerce import IN_UTC
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
+from dsdb.sql.bind.stored.notes import SELECTION
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
 from dsdb.sql.bind.stored.printer import parse_query
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
@@ -63,7 +64,9 @@ def body_statements(body: str, references: Sequence[ViewReference] | None) -> li
     if references is None:
         return parse_general(body)
     statements, left = parse_general(with_stored_escapes(body)), iter(references)
-    for tree in [statement.tree for statement in statements if isinstance(statement.tree, exp.Expr)]:
+    trees = [statement.tree for statement in statements if isinstance(statement.tree, exp.Expr)]
+    _mark_selections(body, trees)
+    for tree in trees:
         for node in named_tables(tree):
             node._meta = Marks({REFERENCE: next(left)})
         mark_stored_calls(tree)
@@ -115,6 +118,17 @@ def own_columns(tree: exp.Expr) -> list[exp.Column]:
     return [node for node in found if isinstance(node, exp.Column) and not is_keyword_value(node)]
 
 
+def field_selections(trees: Sequence[exp.Expr]) -> list[exp.Dot]:
+    """Return each `(row).field` in the parsed statements of a text."""
+    dots = [node for tree in trees for node in tree.find_all(exp.Dot)]
+    return [node for node in dots if isinstance(node.expression, exp.Identifier) and not isinstance(node.this, exp.Identifier)]
+
+
+def _mark_selections(text: str, trees: Sequence[exp.Expr]) -> None:
+    for number, node in enumerate(field_selections(trees)):
+        node.meta[SELECTION] = (text, number)
+
+
 def uses_type(stored: StoredText, table: TableDescriptor, labels: EnumLabels, names: Names) -> bool:
     """Tell whether a stored text has a type, by its id or by its name."""
     if labels.type_id in ids_in(stored.text):
@@ -127,6 +141,7 @@ def uses_type(stored: StoredText, table: TableDescriptor, labels: EnumLabels, na
 def _parsed(text: str, use: Use) -> exp.Expr:
     tree = parse_query(text) if use is Use.QUERY else parse_expression(text)
     tables = named_tables(tree)
+    _mark_selections(text, [tree])
     mark_stored_calls(tree)
     for node in tree.walk():
         if node._meta:

@@ -65,7 +65,7 @@ def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
         return tuple(unique)
     wanted, given = _inferred(write, node)
     found = [index for index in unique if _matches(write, index, wanted, given)]
-    if not found:
+    if not found and not write.state.context.is_trial:
         raise InvalidColumnReferenceError("there is no unique or exclusion constraint matching the ON CONFLICT specification")
     return tuple(found)
 

@@ -12,6 +12,7 @@ Invariants:
 
 from collections.abc import Iterator
 
+from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
 from dsdb.sql.bind.stored.needed_keys import tables_of_needed_keys
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, type_oid
@@ -79,6 +80,12 @@ def _of_postgres(shown: Shown, each: CatalogObject, own: Address) -> Iterator[De
     match each:
         case Routine() if each.held.language != "sql":
             yield own, Address("pg_language", LANGUAGE_OIDS[each.held.language]), NORMAL
+        case Routine():
+            for table_id, name in conflict_targets(each.held):
+                table = shown.catalog.table_by_id(table_id)
+                for index in () if table is None else (table.primary, *table.indexes):
+                    if table is not None and index.name == name:
+                        yield own, Address("pg_constraint", index_oid(table, index)), NORMAL
         case Index() if own.table == "pg_constraint":
             yield Address("pg_class", own.oid), own, INTERNAL
         case Index() if len(each.held.expressions) == len(each.held.columns) and not each.held.stored:

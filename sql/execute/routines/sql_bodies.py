@@ -142,9 +142,9 @@ async def check_sql(routine: RoutineDescriptor, execution: Execution) -> None:
         for step in steps:
             types = [found.type for found in step.inputs]
             # The rights of its callers count, not those of its author.
-            columns = result_columns(
-                step.statement.parsed, StatementBinder(execution.catalog, execution.session, types, len(types)).as_root()
-            )
+            binder = StatementBinder(execution.catalog, execution.session, types, len(types)).as_root()
+            binder.context.is_trial = True
+            columns = result_columns(step.statement.parsed, binder)
         if routine.result != VOID:
             result_form(call, None if columns is None else [column.type for column in columns])
     except SqlError as error:

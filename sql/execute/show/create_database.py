@@ -15,19 +15,23 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.domains import later_domain_texts
 from dsdb.sql.bind.definitions.sequence_text import declared_sequence, separate_sequences
 from dsdb.sql.bind.definitions.table_text import comment_texts, constraints_of, create_table_text, index_texts, is_later
 from dsdb.sql.bind.definitions.trigger_text import trigger_texts
 from dsdb.sql.bind.definitions.view_text import create_view_text, relation_name
 from dsdb.sql.bind.statements.session import current_database
 from dsdb.sql.bind.stored.showing import display_for_dumps
+from dsdb.sql.bind.stored.writing import without_path
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
+from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
 from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject, Place
 from dsdb.sql.execute.objects.kinds.containers import PublicSchema
+from dsdb.sql.execute.objects.kinds.domains import Domain
 from dsdb.sql.execute.objects.kinds.members import Routine
 from dsdb.sql.execute.objects.kinds.relations import Sequence as SequenceObject
 from dsdb.sql.execute.objects.kinds.relations import Table
@@ -125,6 +129,8 @@ class _Writer:
         self._objects = [each for each in self._order.graph.objects if each.object_id not in self._hidden]
         self.tables = [each for each in self._objects if each.object_id in self._tables]
         self.sequences = [each for each in self._objects if isinstance(each, SequenceObject)]
+        self._created: set[int] = set()
+        self._unfinished: list[Domain] = []
         self._validations: list[CreateStatement] = []
 
     def creator(self, each: CatalogObject) -> CatalogObject:
@@ -150,8 +156,23 @@ class _Writer:
                 yield _made("table", each, text, needs)
             elif isinstance(each, Table):
                 yield from self._view(each)
+            elif isinstance(each, Domain) and (first := self._order.first_domains.get(each.object_id)) is not None:
+                yield _made(each.DUMPED_AS, each, Domain(each.place, first).definition(), needs)
+                self._unfinished.append(each)
             elif (definition := each.definition()) is not None:
                 yield _made(each.DUMPED_AS, each, definition, needs)
+            self._created.add(each.object_id)
+            yield from self._finished_domains()
+
+    def _finished_domains(self) -> Iterator[CreateStatement]:
+        """Yield the rest of the domains whose needs are all made.  No later, because ALTER DOMAIN refuses a domain in stored arrays."""
+        by_id = self._order.graph.by_id
+        for domain in list(self._unfinished):
+            needs = [self.creator(by_id[number]) for number in needed_ids(domain.held) if number in by_id]
+            if all(each.object_id in self._created for each in needs):
+                self._unfinished.remove(domain)
+                texts = later_domain_texts(domain.held, self._order.first_domains[domain.object_id], without_path(self._place.names))
+                yield from (_made(domain.DUMPED_AS, domain, text, needs) for text in texts)
 
     def _needs(self, each: CatalogObject) -> list[CatalogObject]:
         """Return what an object needs, a table also for the parts that it gets later."""

@@ -4,6 +4,7 @@
 
 Invariants:
 - A table first lacks what could need it in turn, or read rows that are not there yet: see `first_forms`.
+- A domain first lacks what needs it in turn: see `first_domains`.
 - Routines come as early as they can, because nobody knows which others their bodies call while rows are loaded.
 """
 
@@ -12,6 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 
 from dsdb.sql.bind.definitions.sequence_text import declared_sequence
+from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.execute.objects.kinds.catalog_object import CatalogObject, Place
@@ -31,7 +33,11 @@ class CreationOrder:
         self.first_forms = {table.table_id: self._first_form(table) for table in tables}
         """The tables as CREATE TABLE makes them, by id."""
         bare = {("table", number): _bare(table) for number, table in self.first_forms.items()}
-        self._first_needs = self._needs_in(ObjectGraph(place._replace(catalog=place.catalog.with_objects(bare))))
+        domains = [each for each in place.catalog.members(place.database.database_id) if isinstance(each, DomainDescriptor)]
+        self.first_domains = {each.type_id: first for each in domains if (first := self._first_domain(each)) != each}
+        """The domains that CREATE DOMAIN cannot make as a whole, as it makes them, by id."""
+        catalog = place.catalog.with_objects({**bare, **{("domain", number): each for number, each in self.first_domains.items()}})
+        self._first_needs = self._needs_in(ObjectGraph(place._replace(catalog=catalog)))
         self._made: set[int] = set()
 
     def _needs_in(self, graph: ObjectGraph) -> dict[int, list[int]]:
@@ -51,13 +57,24 @@ class CreationOrder:
 
     def needs_table(self, number: int) -> bool:
         """Tell whether the object with an id is a table or view, or needs one, directly or not."""
+        return any(isinstance(self.graph.by_id.get(found), Table) for found in self._reached(number))
+
+    def _reached(self, number: int) -> Iterator[int]:
+        """Yield an id, and those of all objects that it needs, directly or not."""
         following, seen = [number], {number}
         while following:
-            if isinstance(self.graph.by_id.get(found := following.pop()), Table):
-                return True
+            yield (found := following.pop())
             following += [needed for needed in self._needs.get(found, ()) if needed not in seen]
             seen.update(following)
-        return False
+
+    def _first_domain(self, domain: DomainDescriptor) -> DomainDescriptor:
+        """Return a domain without the default and the constraints that need it in turn, such as by a function's argument."""
+
+        def must_wait(text: str | None) -> bool:
+            return any(domain.type_id in self._reached(number) for number in ids_in(text or ""))
+
+        checks = tuple([check for check in domain.checks if not must_wait(check.expression)])
+        return _replace(domain, default=None if must_wait(domain.default) else domain.default, checks=checks)
 
     def with_needs(self, objects: Iterable[CatalogObject]) -> Iterator[CatalogObject]:
         """Yield objects, each after those that it needs, except for those that an earlier call has yielded."""

@@ -277,9 +277,7 @@ hint: Create a new type, and convert the column with ALTER COLUMN … USING.
 
 ALTER TYPE item RENAME ATTRIBUTE name TO title;
 ---
-2BP01 cannot alter type "item" because "names" depends on it
-detail: column "name" not found in data type item
-hint: Drop the view, default, constraint or index first, and create it again afterwards.
+ALTER TYPE
 
 ALTER TYPE orders ADD ATTRIBUTE x int;
 ---

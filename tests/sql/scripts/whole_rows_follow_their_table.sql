@@ -93,13 +93,11 @@ DROP VIEW
 
 ALTER TYPE vector RENAME ATTRIBUTE x TO w;
 ---
-2BP01 cannot alter type "vector" because "length_of" depends on it
-hint: Drop it first, and create it again afterwards.
+ALTER TYPE
 
-ALTER TYPE vector RENAME ATTRIBUTE y TO w;
+ALTER TYPE vector RENAME ATTRIBUTE y TO h;
 ---
-2BP01 cannot alter type "vector" because "high" depends on it
-hint: Drop it first, and create it again afterwards.
+ALTER TYPE
 
 ALTER TYPE vector ADD ATTRIBUTE z int;
 ---
@@ -111,9 +109,7 @@ CREATE VIEW
 
 ALTER TABLE t RENAME COLUMN key TO id;
 ---
-2BP01 cannot alter table "t" because "keys" depends on it
-detail: column "key" not found in data type t
-hint: Drop the view, default, constraint or index first, and create it again afterwards.
+ALTER TABLE
 
 ALTER TABLE t ADD COLUMN more int;
 ---

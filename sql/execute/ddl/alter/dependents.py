@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.conflict_targets import conflict_targets
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import owning_column
@@ -22,11 +23,18 @@ _replace = msgspec.structs.replace
 
 
 def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], what: str, *, cascade: bool) -> None:
-    """Drop the foreign keys that need one of some indexes of the table, which are being dropped.
+    """Drop the foreign keys and routines that need one of some indexes of the table, which are being dropped.
 
     what: describes the object of the statement.  Raises DependentObjectsError without `cascade`.
     """
     table = alteration.table
+    targets = {(table.table_id, index.name) for index in dropped}
+    routines = [
+        each
+        for each in Routine.every(place_of(alteration.editor.catalog, alteration.binder.session))
+        if alteration.editor.current(each.held)
+    ]
+    _drop_dependents(alteration, [each for each in routines if targets.intersection(conflict_targets(each.held))], what, cascade=cascade)
     left = [_key_of(index) for index in (table.primary, *table.indexes) if index not in dropped and index.unique]
     lost = [columns for index in dropped if index.unique and (columns := _key_of(index)) not in left]
     users = [(child, key) for child in alteration.children() for key in child.foreign_keys if _uses(key, table, lost)]

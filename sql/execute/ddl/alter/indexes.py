@@ -5,6 +5,7 @@ from functools import partial
 
 import msgspec
 
+from dsdb.sql.bind.definitions.conflict_targets import follow_constraint
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table, names_of
@@ -124,6 +125,7 @@ def plan_alter_index(statement: AlterStatement, binder: StatementBinder) -> Tabl
                     if (index is table.primary or index.is_constraint) and action.new_name in constraint_names(table):
                         raise DuplicateObjectError(f'constraint "{action.new_name}" for relation "{table.name}" already exists')
                     new = with_renamed_index(table, index.name, action.new_name)
+                    follow_constraint(table, index.name, action.new_name, editor)
                 case SetParameters(column=None):
                     new = with_index_parameters(new, index.index_id, action)
                 case KeepAsItIs():

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.conflict_targets import follow_constraint
 from dsdb.sql.bind.definitions.used_columns import with_renamed_column, with_renamed_table
 from dsdb.sql.catalog.catalog import schema_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -64,6 +65,7 @@ def _rename_constraint(action: Rename, alteration: Alteration) -> None:
     if any(index.name == old for index in (table.primary, *table.indexes)):
         check_free(alteration, new)
         alteration.table = with_renamed_index(table, old, new)
+        follow_constraint(table, old, new, alteration.editor)
         return
     alteration.table = _replace(
         table,

@@ -6,24 +6,32 @@
 
 Invariants:
 - No type contains itself.
-- Each stored expression and query still binds afterwards, and a view keeps the types of its columns.
+- Each stored text follows a renamed field (`field_renames`).  It still binds afterwards, and a view keeps the types of its columns.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
-from dsdb.sql.bind.definitions.named_types import bind_stored, replace_idle
+from dsdb.sql.bind.definitions.field_renames import bindings, may_name, rename_fields
+from dsdb.sql.bind.definitions.named_types import replace_idle
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
-from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import contains_type, with_each_type
 from dsdb.sql.catalog.stored.row_types import row_type_of
-from dsdb.sql.catalog.stored.texts import Use, ids_in, texts_of
-from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, InvalidTableDefinitionError, SqlError, UndefinedColumnError
+from dsdb.sql.catalog.stored.texts import ids_in, texts_of
+from dsdb.sql.errors import (
+    DependentObjectsError,
+    FeatureNotSupportedError,
+    InvalidTableDefinitionError,
+    SqlError,
+    StatementTooComplexError,
+    UndefinedColumnError,
+)
 from dsdb.sql.types.sql_type import SqlType
 
 
@@ -35,29 +43,25 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
     tables = (new, *_tables(old.database_id, catalog))
     if any(_has_type(table, old.table_id) for table in tables):
         return True
-    return (
-        any(_reads_lost_field(table.query or "", before, after) for table in tables)
-        or _reader(before, after, old.database_id, catalog) is not None
-    )
+    texts = [stored.text for table in tables for stored in texts_of(table)]
+    for member in catalog.members(old.database_id):
+        member.with_texts(lambda text: _noted(text, texts))
+    return any(_may_take(text, name) for name in _lost_fields(before, after) for text in texts)
 
 
-def _reads_lost_field(text: str, old: SqlType, new: SqlType, rows: Sequence[str] = ()) -> bool:
-    """Tell whether a text may take a field that a type loses.  rows: names that may stand before the field without parentheses."""
-    if old.fields is None or new.fields is None or "." not in text:
-        return False
-    lost, before = set(old.fields.names) - set(new.fields.names), "|".join([r"\)", r"\]", r"\$\d+", *map(re.escape, filter(None, rows))])
-    return any(re.search(rf'(?:{before})"?\s*\.\s*"?{re.escape(name)}(?![\w$])', text, re.IGNORECASE) for name in sorted(lost))
+def _noted(text: str, texts: list[str]) -> str:
+    texts.append(text)
+    return text
 
 
-def _reader(old: SqlType, new: SqlType, database_id: int, catalog: Catalog) -> str | None:
-    """Return the name of a routine whose standard body, or a trigger whose WHEN, may take a field that a type loses."""
-    for routine in catalog.members(database_id):
-        if isinstance(routine, RoutineDescriptor) and routine.is_standard_body:
-            rows = [each.name for each in routine.arguments if contains_type(each.type, old.row_type_id)]
-            if (rows or routine.table_references or ids_in(routine.body)) and _reads_lost_field(routine.body, old, new, rows):
-                return routine.name
-    tables = [each for each in _tables(database_id, catalog) if each.triggers and _has_type(each, old.row_type_id)]
-    return next((each.name for table in tables for each in table.triggers if _reads_lost_field(each.condition or "", old, new)), None)
+def _lost_fields(old: SqlType, new: SqlType) -> list[str]:
+    return [] if old.fields is None or new.fields is None else [name for name in old.fields.names if name not in new.fields.names]
+
+
+def _may_take(text: str, name: str) -> bool:
+    """Tell whether a text may take a field from a row."""
+    spelt = re.escape(name.replace('"', '""'))
+    return "." in text and re.search(rf'[)\]]\s*\.\s*"?{spelt}(?![\w$])', text, re.IGNORECASE) is not None
 
 
 def _has_type(table: TableDescriptor, type_id: int) -> bool:
@@ -71,19 +75,33 @@ def follow_table_change(old: TableDescriptor, new: TableDescriptor, editor: Cata
     before, after = ([column for column in table.columns if not column.hidden] for table in (old, new))
     is_extended = [(each.column_id, each.type) for each in after[: len(before)]] == [(each.column_id, each.type) for each in before]
     has_default = any(each.default or each.identity or each.generated for each in after[len(before) :])
-    follow_row_change(row_type_of(old), row_type_of(new), "table", editor, session, keeps_values=is_extended and not has_default)
+    names = {column.column_id: column.name for column in after}
+    renames = {each.name: names[each.column_id] for each in before if names.get(each.column_id, each.name) != each.name}
+    keeps_values = is_extended and not has_default
+    follow_row_change(row_type_of(old), row_type_of(new), "table", editor, session, keeps_values=keeps_values, renames=renames)
 
 
-def follow_row_change(old: SqlType, new: SqlType, noun: str, editor: CatalogEditor, session: Session, *, keeps_values: bool) -> None:
+def follow_row_change(
+    old: SqlType,
+    new: SqlType,
+    noun: str,
+    editor: CatalogEditor,
+    session: Session,
+    *,
+    keeps_values: bool,
+    renames: Mapping[str, str] | None = None,
+) -> None:
     """Renew and check all that uses a row type, which the editor has changed.  keeps_values: stored values stay valid.
 
-    Raises InvalidTableDefinitionError, FeatureNotSupportedError, DependentObjectsError, ObjectInUseError.
+    renames: new names of fields.  Raises InvalidTableDefinitionError, FeatureNotSupportedError, DependentObjectsError, ObjectInUseError.
     """
     assert old.fields is not None, old
     assert new.fields is not None, new
     type_id, what = old.row_type_id, f'cannot alter {noun} "{old.fields.name}"'
     if any(contains_type(field, type_id) for field in new.fields.types):
         raise InvalidTableDefinitionError(f"composite type {old} cannot be made a member of itself")
+    if renames:
+        rename_fields(type_id, renames, editor, StatementBinder(editor.catalog, session, (), 0).as_root())
     binder = StatementBinder(editor.catalog.changed(editor.changes), session, (), 0).as_root()
     tables = _tables(binder.database.database_id, binder.catalog)
     for table in tables:
@@ -94,20 +112,25 @@ def follow_row_change(old: SqlType, new: SqlType, noun: str, editor: CatalogEdit
         if users:
             replace_idle(editor, table, with_each_type(table, binder.catalog.present_type))
             editor.excused.add(("table", table.table_id))
-    binder = binder.for_catalog(editor.catalog.changed(editor.changes))
-    if (reader := _reader(old, new, binder.database.database_id, binder.catalog)) is not None:
-        raise DependentObjectsError(f'{what} because "{reader}" depends on it', hint="Drop it first, and create it again afterwards.")
-    for domain in binder.catalog.members(binder.database.database_id):
+    _check_users(type_id, _lost_fields(old, new), what, binder.for_catalog(editor.catalog.changed(editor.changes)).as_root())
+
+
+def _check_users(type_id: int, lost: Sequence[str], what: str, binder: StatementBinder) -> None:
+    """Check that the stored texts which can meet a changed type still bind.  Raises DependentObjectsError, and other SqlErrors."""
+    members = binder.catalog.members(binder.database.database_id)
+    for domain in members:
         if isinstance(domain, DomainDescriptor):
             _check_domain(domain, what, binder)
-    for table in _possible_users(type_id, binder):
-        try:
-            for stored in texts_of(table):
-                if stored.use is not Use.TRIGGER:
-                    bind_stored(stored, table, binder)
-        except SqlError as error:
-            hint = "Drop the view, default, constraint or index first, and create it again afterwards."
-            raise DependentObjectsError(f'{what} because "{table.name}" depends on it', detail=error.message, hint=hint) from None
+    users: list[TableDescriptor | Member] = [*members, *_possible_users(type_id, binder)]
+    for held in users:
+        for text, bind in bindings(held, binder):
+            try:
+                if isinstance(held, TableDescriptor) or any(may_name(text, name) for name in lost):
+                    bind()
+            except SqlError as error:
+                hint = "Drop the view, default, constraint or index first, and create it again afterwards."
+                hint = hint if isinstance(held, TableDescriptor) else "Drop it first, and create it again afterwards."
+                raise DependentObjectsError(f'{what} because "{held.name}" depends on it', detail=error.message, hint=hint) from None
 
 
 def _check_domain(domain: DomainDescriptor, what: str, binder: StatementBinder) -> None:
@@ -115,6 +138,8 @@ def _check_domain(domain: DomainDescriptor, what: str, binder: StatementBinder) 
     for check in domain.checks:
         try:
             binder.bind_domain_check(check.expression, domain.base)
+        except StatementTooComplexError:
+            continue  # it uses its own domain, and fails before the change too
         except UndefinedColumnError as error:
             raise DependentObjectsError(f'{what} because constraint "{check.name}" depends on it', detail=error.message) from None
 

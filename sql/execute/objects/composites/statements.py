@@ -77,7 +77,8 @@ class CompositePlan(DdlPlan):
         if new != old or len(notices) < len(changes):
             editor.put(new)
             keeps_values = all(change.verb in ("ADD", "RENAME") for change in changes)
-            follow_row_change(old.defined_type, new.defined_type, "type", editor, self._session, keeps_values=keeps_values)
+            renames = {change.name: change.new_name for change in changes if change.verb == "RENAME"}
+            follow_row_change(old.defined_type, new.defined_type, "type", editor, self._session, keeps_values=keeps_values, renames=renames)
         return tuple(notices)
 
 

@@ -1,0 +1,117 @@
+"""Rewrites the stored texts that take a field of a row, when the field gets another name.
+
+    SELECT (t.v).a FROM public.t        ─▶        SELECT (t.v).b AS a FROM public.t
+
+Only the binder knows the type of the row before a dot, so each text that has the name is bound in the catalogue before the change.
+
+Not here: columns of the tables that a query names, which it follows by their ids (`dsdb.sql.catalog.references`).
+"""
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+
+from sqlglot import exp
+
+from dsdb.sql.bind.definitions.named_types import bind_stored, replace_idle
+from dsdb.sql.bind.definitions.standard_bodies import bind_stored_body, with_changed_body
+from dsdb.sql.bind.queries.output_names import output_name
+from dsdb.sql.bind.queries.scope import QueryScope
+from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.bind.stored.notes import noting
+from dsdb.sql.bind.stored.printer import exact_text, parse_query
+from dsdb.sql.bind.stored.reading import default_tree, field_selections
+from dsdb.sql.bind.stored.writing import identifier
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.kinds.member import Member
+from dsdb.sql.catalog.stored.texts import Use, texts_of, with_texts
+from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.parser import parse_expression
+
+Binding = tuple[str, Callable[[], object]]
+"""A stored text, and the function that binds it."""
+
+
+def bindings(held: TableDescriptor | Member, binder: StatementBinder) -> Iterator[Binding]:
+    """Yield all stored texts of an object."""
+    defaults: list[str | None] = []
+    if isinstance(held, TableDescriptor):
+        yield from ((stored.text, partial(bind_stored, stored, held, binder)) for stored in texts_of(held))
+    elif isinstance(held, DomainDescriptor):
+        yield from ((check.expression, partial(binder.bind_domain_check, check.expression, held.base)) for check in held.checks)
+        defaults = [held.default]
+    elif isinstance(held, RoutineDescriptor):
+        yield from [(held.body, partial(bind_stored_body, held, binder))] if held.is_standard_body else ()
+        defaults = [argument.default for argument in held.arguments]
+    for text in filter(None, defaults):
+        yield text, partial(_bind_default, text, binder)
+
+
+def _bind_default(text: str, binder: StatementBinder) -> None:
+    binder.bind_scalar(default_tree(text, binder.names), QueryScope((), ()), Use.DEFAULT.value)
+
+
+def may_name(text: str, name: str) -> bool:
+    """Tell whether a text may have a name after a dot."""
+    spelt = re.escape(name.replace('"', '""'))
+    return re.search(rf'\.\s*"?{spelt}(?![\w$])', text, re.IGNORECASE) is not None
+
+
+def rename_fields(type_id: int, renames: Mapping[str, str], editor: CatalogEditor, before: StatementBinder) -> None:
+    """Let all texts of a database follow the new names of a type's fields.  before: binds with the old names.  Raises ObjectInUseError."""
+    database_id = before.database.database_id
+    for old in (*before.catalog.relations(database_id), *before.catalog.members(database_id)):
+        if not isinstance(old, TableDescriptor | Member):
+            continue
+        with noting() as notes:
+            for text, bind in bindings(old, before):
+                if any(may_name(text, name) for name in renames):
+                    with suppress(SqlError):  # it fails already, and the caller checks it again
+                        bind()
+        taken = {place for place, number in notes.selections.items() if number == type_id}
+        if taken and (held := editor.current(old)) is not None:
+            _Renaming(taken, renames).change(held, editor)
+
+
+class _Renaming:
+    """Rewrites the texts of one object.  taken: the selections from rows of the type, as in `Notes.selections`."""
+
+    def __init__(self, taken: set[tuple[str, int]], renames: Mapping[str, str]) -> None:
+        self._taken, self._renames = taken, renames
+        self._texts = {text for text, _ in taken}
+
+    def change(self, held: TableDescriptor | Member, editor: CatalogEditor) -> None:
+        if isinstance(held, TableDescriptor):
+            replace_idle(editor, held, with_texts(held, lambda stored: self._text(stored.text, is_query=stored.use is Use.QUERY)))
+            return
+        new, body = held, held.body if isinstance(held, RoutineDescriptor) else None
+        if isinstance(held, RoutineDescriptor) and held.body in self._texts:
+            new = with_changed_body(held, partial(self._rename, held.body))
+            body = new.body
+        new = new.with_texts(lambda text: text if text == body else self._text(text, is_query=False))
+        if new != held:
+            editor.put(new)
+            editor.excused.add((new.KIND, new.object_id))
+
+    def _text(self, text: str, *, is_query: bool) -> str:
+        if text not in self._texts:
+            return text
+        root = exp.Paren(this=parse_query(text) if is_query else parse_expression(text))
+        return exact_text(root.this.pop(), is_query=is_query) if self._rename(text, [root]) else text
+
+    def _rename(self, text: str, trees: list[exp.Expr]) -> bool:
+        """Rename the fields in the trees of a text.  Outputs of queries keep their names.  Return whether there were any."""
+        selections = enumerate(field_selections(trees))
+        found = [node for number, node in selections if (text, number) in self._taken and node.name in self._renames]
+        items = [item for tree in trees for query in tree.find_all(exp.Select, exp.Returning) for item in query.expressions]
+        names = [output_name(item, None) for item in items]
+        for node in found:
+            node.set("expression", identifier(self._renames[node.name], is_free=True))
+        for item, name in reversed(list(zip(items, names))):
+            if output_name(item, None) != name:
+                item.replace(exp.Alias(alias=identifier(name))).set("this", item)
+        return bool(found)
