@@ -32,9 +32,14 @@ _SETTINGS = {
     # Pools of threads and of memory reserve far more than they use, which would count against the limit.
     "ARROW_DEFAULT_MEMORY_POOL": "system",
     "MALLOC_ARENA_MAX": "2",
+    # Reuse the memory of one call's arrays for the next.  New pages cost more than arithmetic on them.
+    "MALLOC_MMAP_THRESHOLD_": str(4 << 20),
+    "MALLOC_TRIM_THRESHOLD_": str(16 << 20),
     **dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "POLARS_MAX_THREADS"), "1"),
 }
 _FIRST_READ_BYTES = 64 << 10
+_SOCKET_BYTES = 1 << 20
+"""Buffer of each direction.  A message that fits wakes its reader once."""
 
 
 def python_workers(config: PythonConfig | None, trusted: TrustedCode | None = None) -> Workers | None:
@@ -54,6 +59,9 @@ class Process:
             self._socket, other = socket.socketpair()
             ours.enter_context(self._socket)
             theirs.enter_context(other)
+            for end in (self._socket, other):
+                with contextlib.suppress(OSError):  # the system may allow less
+                    end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SOCKET_BYTES)
             watched, lifeline = os.pipe()
             ours.callback(os.close, lifeline)
             theirs.callback(os.close, watched)
@@ -109,15 +117,22 @@ class Process:
         unsent = memoryview(len(message).to_bytes(LENGTH_BYTES) + message)
         while unsent := unsent[self._socket.send(unsent) :]:
             yield select.POLLOUT
-        received = bytearray()
-        while len(received) < LENGTH_BYTES or len(received) < LENGTH_BYTES + int.from_bytes(received[:LENGTH_BYTES]):
+        first = bytearray()
+        while len(first) < LENGTH_BYTES:
             yield select.POLLIN
-            if not (part := self._socket.recv(max(_FIRST_READ_BYTES, len(received)))):
+            if not (part := self._socket.recv(_FIRST_READ_BYTES)):
                 raise ConnectionResetError
-            received += part
-            if len(received) >= LENGTH_BYTES and int.from_bytes(received[:LENGTH_BYTES]) > MESSAGE_BYTES_MAX:
-                raise WorkerLostError("has sent too long a message")
-        del received[:LENGTH_BYTES]
+            first += part
+        length, count = int.from_bytes(first[:LENGTH_BYTES]), len(first) - LENGTH_BYTES
+        if not count <= length <= MESSAGE_BYTES_MAX:
+            raise WorkerLostError("has sent too long a message")
+        received = bytearray(length)
+        received[:count] = memoryview(first)[LENGTH_BYTES:]
+        while count < length:
+            yield select.POLLIN
+            if not (more := self._socket.recv_into(memoryview(received)[count:])):
+                raise ConnectionResetError
+            count += more
         return received
 
     def has_ended(self) -> bool:

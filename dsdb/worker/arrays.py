@@ -26,7 +26,7 @@ class _Function:
         self._result = pa.ipc.read_schema(pa.py_buffer(self.definition.result))
         self._entry: Callable[..., Any] | None = None
 
-    def run(self, data: bytes) -> bytes:
+    def run(self, data: bytes) -> memoryview:
         """Return the serialised results for a serialised batch."""
         batch = pa.ipc.read_record_batch(pa.py_buffer(data), self._arguments)
         if not self.definition.is_strict or not any(column.null_count for column in batch.columns):
@@ -37,8 +37,7 @@ class _Function:
                 is_known = pc.and_(is_known, column.is_valid())
             places = pc.if_else(is_known, pc.subtract(pc.cumulative_sum(is_known.cast(pa.int32())), 1), None)
             values = self._values(batch.filter(is_known)).take(places)
-        serialised: bytes = pa.record_batch([values], schema=self._result).serialize().to_pybytes()
-        return serialised
+        return memoryview(pa.record_batch([values], schema=self._result).serialize())
 
     def _values(self, batch: pa.RecordBatch) -> pa.Array:
         wanted = self._result.field(0).type

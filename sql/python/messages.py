@@ -88,10 +88,10 @@ class Call(_Message, frozen=True):
 
 
 class ArrowCall(_Message, frozen=True):
-    """Run a function over a serialised record batch.  function: an encoded `ArrowSource`."""
+    """Run a function over a serialised record batch.  function: an encoded `ArrowSource`; batch: any buffer, which arrives as bytes."""
 
     function: bytes
-    batch: bytes
+    batch: Any
 
 
 class Answer(_Message, frozen=True):

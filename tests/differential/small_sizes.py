@@ -19,6 +19,7 @@ from unittest import mock
 
 from dsdb.flow import fragment, local_scan, scanning
 from dsdb.node import parts
+from dsdb.sql.execute.engine import query_engine
 from dsdb.sql.execute.operators import scans
 from dsdb.sql.plan import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.plan.select import BroadcastPlans, SelectPlan
@@ -110,6 +111,7 @@ def small_sizes() -> Iterator[None]:
             (strategy, "plan_keys_first", _materialise_late_sometimes),
             (local_scan.LocalReader, "has", _run_locally_sometimes),
             (BroadcastPlans, "by", _broadcast_sometimes),
+            (query_engine, "STEPS_ROWS_MIN", 4),
             (text_codes, "CODED_ROWS_MIN", 1),
             (distributed_joins, "DRIVER_ROWS_MIN", 1),
             (distributed_joins, "DRIVER_ROWS_PART", 0),

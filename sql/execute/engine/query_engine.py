@@ -19,9 +19,10 @@ Not here: the functions of the dialect (`dsdb.sql.functions`), the meaning of th
 """
 
 import contextlib
+import itertools
 import math
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TypeAlias, TypeVar
 
@@ -31,11 +32,12 @@ import outcome
 import pyarrow as pa
 import trio
 
-from dsdb.sql.errors import OutOfMemoryError
+from dsdb.sql.errors import OutOfMemoryError, SqlError
+from dsdb.sql.execute.engine.call_steps import Split, Splits
 from dsdb.sql.execute.engine.engine_errors import EngineFaultError, sql_error, streamed_error
 from dsdb.sql.execute.engine.python_functions import EngineFunctions, with_uuids, without_uuids
 from dsdb.sql.execute.engine.spool import Spool
-from dsdb.sql.execute.engine.vector_calls import with_functions
+from dsdb.sql.execute.engine.vector_calls import with_functions, with_results
 from dsdb.sql.execute.python.pool import WorkerPool
 from dsdb.sql.execute.python.vectors import EngineWorkers, engine_workers
 from dsdb.sql.memory_budget import MORE_MEMORY, tied
@@ -61,6 +63,13 @@ _CLOSED = "already closed"
 RESULT_BATCH_ROWS = 65_536
 PARALLEL_ROWS_MIN = 100_000
 """A query with fewer rows takes one worker for its functions in Python."""
+STEPS_ROWS_MIN = 30_000
+"""A query with fewer rows is not split at its functions in Python (`call_steps`), which would cost more than it saves."""
+_KEPT_IN_ARROW = {
+    *("BOOLEAN", "SMALLINT", "INTEGER", "BIGINT", "FLOAT", "DOUBLE", "DECIMAL", "VARCHAR", "BLOB", "UUID"),
+    *("DATE", "TIME", "TIMESTAMP", "TIMESTAMP WITH TIME ZONE"),
+}
+"""The engine's types that come back from Arrow unchanged."""
 _Calls: TypeAlias = tuple[Sequence[VectorFunction], EngineWorkers] | None
 
 _SETTINGS: tuple[tuple[str, bool | str], ...] = (
@@ -187,7 +196,15 @@ class QueryEngine:
         connection = database.idle.pop()
 
         def select() -> pa.Table:
-            with contextlib.nullcontext(sql) if calls is None else with_functions(connection, sql, *calls) as text:
+            if calls is None:
+                return _select(connection, sql, inputs, self.spool())
+            if sum(table.num_rows for table in inputs.values()) >= STEPS_ROWS_MIN:
+                split = database.splits.of(connection, sql, {name: table.column_names for name, table in inputs.items()}, calls[0])
+                # A step does not know the aliases of the SELECT from which it was taken.
+                with contextlib.suppress(duckdb.BinderException):
+                    if split is not None and (found := self._select_in_steps(connection, split, inputs, *calls)) is not None:
+                        return found
+            with with_functions(connection, sql, *calls) as text:
                 return _select(connection, text, inputs, self.spool())
 
         try:
@@ -195,6 +212,31 @@ class QueryEngine:
             return await self._on_thread(connection, select, None if calls is None else calls[1].stop)
         finally:
             database.give_back(connection, is_busy=connection in self._abandoned)
+
+    def _select_in_steps(
+        self,
+        connection: duckdb.DuckDBPyConnection,
+        split: Split,
+        inputs: Mapping[str, pa.Table],
+        functions: Sequence[VectorFunction],
+        workers: EngineWorkers,
+    ) -> pa.Table | None:
+        """Run a split query.  Return None if it must run whole: a step has no rows, or Arrow would change the type of a column."""
+        tables, spool = dict(inputs), self.spool()
+        for step in split.steps:
+            with with_functions(connection, step.sql, functions, workers) as text, _relation(connection, text, tables) as relation:
+                if not all(_is_kept_in_arrow(type_) for type_ in relation.types[: step.kept]):
+                    return None
+                with relation.to_arrow_reader(RESULT_BATCH_ROWS) as reader:
+                    batches = with_results(_batches(reader), step, workers)
+                    try:
+                        if (first := next(batches, None)) is None:
+                            return None
+                        tables[step.table] = _read_all(first.schema, itertools.chain([first], batches), spool)
+                    except SqlError as error:
+                        raise workers.error or error from None
+        with with_functions(connection, split.sql, functions, workers) as text:
+            return _select(connection, text, tables, self.spool())
 
     async def _on_thread(
         self, connection: duckdb.DuckDBPyConnection | None, work: Callable[[], T], stop: Callable[[], None] | None = None
@@ -259,6 +301,7 @@ class _Database:
     def __init__(self, limits: EngineLimits, spill_directory: str) -> None:
         self._root = _open(limits, spill_directory)
         self.functions = EngineFunctions(self._root)
+        self.splits = Splits()
         self._is_closed = False
         self.idle = [self._root.cursor() for _ in range(limits.connections)]
 
@@ -298,15 +341,19 @@ def _size(size_bytes: int) -> str:
 
 
 def _select(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Mapping[str, pa.Table], spool: Spool) -> pa.Table:
+    with _relation(connection, sql, inputs) as relation, relation.to_arrow_reader(RESULT_BATCH_ROWS) as reader:
+        return _without_uuids(_read_all(reader.schema, _batches(reader), spool))
+
+
+@contextlib.contextmanager
+def _relation(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Mapping[str, pa.Table]) -> Iterator[duckdb.DuckDBPyRelation]:
     statement = _only_select(connection, sql)
     registered: list[str] = []
     try:
         for name, table in inputs.items():
             connection.register(name, _with_uuids(table))
             registered.append(name)
-        relation = connection.sql(statement)
-        with relation.to_arrow_reader(RESULT_BATCH_ROWS) as reader:
-            return _without_uuids(_read_all(reader, spool))
+        yield connection.sql(statement)
     finally:
         for name in registered:
             # After an internal error this fails too.  Report the first error.
@@ -321,14 +368,25 @@ def _only_select(connection: duckdb.DuckDBPyConnection, sql: str) -> duckdb.Stat
     return statements[0]
 
 
-def _read_all(reader: pa.RecordBatchReader, spool: Spool) -> pa.Table:
-    with spool.part(reader.schema) as part:
+def _batches(reader: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
+    try:
+        yield from reader
+    except OSError as error:
+        raise streamed_error(error) from error
+
+
+def _read_all(schema: pa.Schema, batches: Iterable[pa.RecordBatch], spool: Spool) -> pa.Table:
+    with spool.part(schema) as part:
         try:
-            for batch in reader:
+            for batch in batches:
                 part.add_sync(batch)
         except OSError as error:
             raise streamed_error(error) from error
         return part.table()
+
+
+def _is_kept_in_arrow(type_: duckdb.sqltypes.DuckDBPyType) -> bool:
+    return str(type_).removesuffix("[]").partition("(")[0] in _KEPT_IN_ARROW
 
 
 def _with_uuids(table: pa.Table) -> pa.Table:

@@ -6,7 +6,7 @@ workers.
 
 import contextlib
 import inspect
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import count
 
 import duckdb
@@ -14,10 +14,13 @@ import pyarrow as pa
 from duckdb.func import FunctionNullHandling, PythonUDFType
 
 from dsdb.sql.bind.engine_casts import engine_type
+from dsdb.sql.execute.engine.call_steps import Step
 from dsdb.sql.execute.engine.python_functions import plain_array, with_uuids
-from dsdb.sql.execute.python.vectors import EngineWorkers, messages_of
+from dsdb.sql.execute.python.vectors import BatchSize, EngineWorkers, messages_of
 from dsdb.sql.python.vector_functions import VectorFunction, with_names
 
+JOINED_ROWS, JOINED_BYTES = 262_144, 8 << 20
+"""The rows of a step are collected up to one of these sizes, and then shared among the workers."""
 _runs = count()
 
 
@@ -25,10 +28,10 @@ _runs = count()
 def with_functions(
     connection: duckdb.DuckDBPyConnection, sql: str, functions: Sequence[VectorFunction], workers: EngineWorkers
 ) -> Iterator[str]:
-    """Register functions for a while, and yield the text that calls them.  Raises duckdb.Error; the first SqlError of a call."""
+    """Register the functions that a text calls for a while, and yield its new form.  Raises duckdb.Error; the first SqlError of a call."""
     run = next(_runs)
     with contextlib.ExitStack() as registered:
-        for function in functions:
+        for function in [function for function in functions if function.engine_name in sql]:
             connection.create_function(
                 name := f"{function.engine_name} {run}",
                 _on_arrays(function, workers),
@@ -44,6 +47,30 @@ def with_functions(
             if workers.error is not None:
                 raise workers.error from None
             raise
+
+
+def with_results(batches: Iterable[pa.RecordBatch], step: Step, workers: EngineWorkers) -> Iterator[pa.RecordBatch]:
+    """Replace the arguments in the rows of a step by the results of its calls.  Raises SqlErrors."""
+    calls = [(messages_of(function), function.arguments, BatchSize()) for _, function in step.calls]
+    for batch in _joined(batches):
+        columns, arguments = batch.columns[: step.kept], iter(batch.columns[step.kept :])
+        for messages, types, size in calls:
+            arrays = [plain_array(pa.chunked_array([next(arguments)]), type_) for type_ in types]
+            columns.append(with_uuids(workers.call_in_parts(messages, pa.record_batch(arrays, schema=messages.schema), size)))
+        yield pa.record_batch(columns, names=[*batch.schema.names[: step.kept], *[name for name, _ in step.calls]])
+
+
+def _joined(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+    """Concatenate batches, because the engine ends one with each chunk of its input."""
+    waiting, rows, size = [], 0, 0
+    for batch in batches:
+        waiting.append(batch)
+        rows, size = rows + len(batch), size + batch.get_total_buffer_size()
+        if rows >= JOINED_ROWS or size >= JOINED_BYTES:
+            yield pa.concat_batches(waiting)
+            waiting, rows, size = [], 0, 0
+    if rows:
+        yield pa.concat_batches(waiting)
 
 
 def _remove(connection: duckdb.DuckDBPyConnection, name: str) -> None:

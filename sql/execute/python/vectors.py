@@ -1,6 +1,6 @@
 """Calls functions of plpyarrow: for the engine from its threads, and for the row executor with a batch of rows.
 
-    the engine's vector of 2,048 rows ─▶ Arrow stream ─▶ a worker ─▶ Arrow stream ─▶ checked ─▶ the engine
+    a batch of rows ─▶ Arrow stream ─▶ a worker ─▶ Arrow stream ─▶ checked ─▶ the engine
 
 Invariants:
 - A query has its workers before it takes one of the engine's connections, and never waits for more.
@@ -9,10 +9,12 @@ Invariants:
 
 import queue
 import threading
+import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import lru_cache
 
+import outcome
 import pyarrow as pa
 import pyarrow.compute as pc
 import trio
@@ -29,6 +31,9 @@ from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.storage.datum import CALENDAR_BOUNDS, INFINITIES, Datum
 
 FUNCTIONS_MAX = 64
+FIRST_CALL_ROWS, CALL_ROWS_MAX = 2_048, 65_536
+CALL_BYTES, CALL_S = 512 << 10, 0.05
+"""Calls get more rows until their arguments or results have this size, or they take this time.  Both are far below their limits."""
 
 
 class Messages:
@@ -44,7 +49,7 @@ class Messages:
 
     def call(self, batch: pa.RecordBatch) -> bytes:
         """Return the message for a batch of `schema`."""
-        return encode(ArrowCall(self._function, batch.serialize().to_pybytes()))
+        return encode(ArrowCall(self._function, memoryview(batch.serialize())))
 
     def values(self, data: bytearray) -> pa.Array:
         """Return the results in an answer.  Raises SqlErrors, WorkerLostError."""
@@ -100,6 +105,25 @@ async def call_for_rows(pool: WorkerPool, function: VectorFunction, rows: Sequen
         pool.give_back(worker)
 
 
+class BatchSize:
+    """The number of rows for the next call of a function."""
+
+    def __init__(self) -> None:
+        self._rows = FIRST_CALL_ROWS
+
+    def rows_of(self, batch: pa.RecordBatch) -> int:
+        """Return it for the first rows of a batch."""
+        rows = self._rows
+        while rows > FIRST_CALL_ROWS and batch.slice(0, rows).nbytes > CALL_BYTES:
+            rows = max(rows // 2, FIRST_CALL_ROWS)
+        return rows
+
+    def note(self, values: pa.Array, seconds: float) -> None:
+        """Learn from a call."""
+        share = max(seconds / CALL_S, values.nbytes / CALL_BYTES, 1 / CALL_ROWS_MAX)
+        self._rows = max(FIRST_CALL_ROWS, min(int(len(values) / share), CALL_ROWS_MAX))
+
+
 class EngineWorkers:
     """The workers of one query in the engine.  Its threads share them."""
 
@@ -108,6 +132,7 @@ class EngineWorkers:
         self._idle: queue.SimpleQueue[Worker] = queue.SimpleQueue()
         for worker in workers:
             self._idle.put(worker)
+        self._count = len(workers)
         self._lock = threading.Lock()
         self._busy: list[Worker] = []
         self._is_stopped = False
@@ -137,6 +162,30 @@ class EngineWorkers:
             raise
         finally:
             self._idle.put(worker)
+
+    def call_in_parts(self, messages: Messages, batch: pa.RecordBatch, size: BatchSize) -> pa.Array:
+        """Do the same for any number of rows, in all workers.  Raises SqlErrors."""
+        results: dict[int, pa.Array] = {}
+        taken, share = 0, -(-len(batch) // self._count)
+
+        def work() -> None:
+            nonlocal taken
+            while True:
+                with self._lock:
+                    if (start := taken) >= len(batch):
+                        return
+                    taken = end = start + min(size.rows_of(batch.slice(start)), share)
+                begun = time.perf_counter()
+                results[start] = self.call(messages, batch.slice(start, end - start))
+                size.note(results[start], time.perf_counter() - begun)
+
+        ends: queue.SimpleQueue[outcome.Outcome[None]] = queue.SimpleQueue()
+        for _ in range(self._count - 1):
+            trio.lowlevel.start_thread_soon(work, ends.put, "calls of Python")
+        ends.put(outcome.capture(work))
+        for end in [ends.get() for _ in range(self._count)]:
+            end.unwrap()
+        return pa.concat_arrays([results[start] for start in sorted(results)])
 
     def stop(self) -> None:
         """End the running calls, and refuse further ones."""
