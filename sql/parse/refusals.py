@@ -29,8 +29,6 @@ def refuse_verb(tokens: Sequence[Token]) -> None:
     verb = keyword(tokens[0])
     if verb in _VERBS:
         raise _missing(verb, tokens[0], _HINTS.get(verb))
-    if verb in ("UPDATE", "DELETE") and keywords(tokens[-4:-1]) == ["WHERE", "CURRENT", "OF"]:
-        raise _missing("WHERE CURRENT OF", tokens[-4], "Name the row by its primary key.")
 
 
 def refuse_kind(tokens: Sequence[Token]) -> None:

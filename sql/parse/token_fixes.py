@@ -5,6 +5,8 @@
     123abc                ─▶  an error                       sqlglot reads a number and an alias
     DATE '…'::text        ─▶  CAST('…' AS DATE)::text        sqlglot would cast the literal to text first, then to DATE
     JSON '…'              ─▶  CAST('…' AS JSON)              sqlglot reads a function
+    email '…'             ─▶  CAST('…' AS email)             sqlglot reads a column
+    WHERE CURRENT OF c    ─▶  WHERE "current of"(c)          sqlglot lacks it
     EXTRACT("year" …      ─▶  EXTRACT('year' …               sqlglot would change the case of a name
     INTERVAL '1-2' YEAR   ─▶  CAST('1 year' AS INTERVAL)     sqlglot would split the literal into a number and a unit
 
@@ -21,7 +23,8 @@ from sqlglot.dialects.dialect import Dialect
 from sqlglot.tokenizer_core import Token, TokenType
 
 from dsdb.sql.errors import NumericOutOfRangeError, SqlError, SqlSyntaxError
-from dsdb.sql.parse.word_reader import keyword, keywords
+from dsdb.sql.names import KEYWORDS
+from dsdb.sql.parse.word_reader import keyword, keywords, word_set
 from dsdb.sql.types.sql_type import DEFINITIONS
 from dsdb.sql.types.time_format import format_interval, parse_qualified_interval
 
@@ -44,6 +47,13 @@ _SPANS = frozenset(
         *(("HOUR", "MINUTE"), ("HOUR", "SECOND"), ("MINUTE", "SECOND")),
     }
 )
+_BEFORE_OPERAND = word_set(
+    "( [ , = <> != < > <= >= + - * / % || => := SELECT DISTINCT ALL WHERE HAVING ON WHEN THEN ELSE CASE AND OR NOT BETWEEN FROM "
+    "LIKE ILIKE DEFAULT RETURNING USING LIMIT OFFSET VARIADIC"
+)
+"""Words after which a name and a literal can only be a typed literal."""
+_NAMES = (TokenType.VAR, TokenType.IDENTIFIER)
+CURRENT_OF = "current of"
 _NUMERIC_STARTS = frozenset({TokenType.NUMBER, TokenType.HEX_STRING, TokenType.BIT_STRING, TokenType.IDENTIFIER})
 
 
@@ -108,7 +118,7 @@ def _decimal_digits(text: str, token: Token) -> str:
 
 
 def rewrite_typed_literals(tokens: list[Token]) -> list[Token]:
-    """Rewrite `type 'literal'` as a CAST where sqlglot would misread it: before `::`, and intervals everywhere.
+    """Rewrite `type 'literal'` as a CAST where sqlglot would misread it: before `::`, and intervals and users' types everywhere.
 
     Raises: the errors of `parse_interval`.
     """
@@ -128,9 +138,14 @@ def rewrite_typed_literals(tokens: list[Token]) -> list[Token]:
                 mended[start:] = _cast(rewritten, text, [mended[start]])
                 continue
             is_cast = index < len(tokens) and tokens[index].token_type is TokenType.DCOLON
-            if start is not None and (is_cast or mended[start].token_type in (TokenType.JSON, TokenType.JSONB, TokenType.VAR)):
+            start = start if (named := _named_type_start(mended)) is None else named
+            if start is not None and (is_cast or mended[start].token_type in (TokenType.JSON, TokenType.JSONB, *_NAMES)):
                 mended[start:] = _cast(token, token.text, mended[start:])
                 continue
+        elif token.token_type is TokenType.WHERE and keywords(tokens[index : index + 2]) == ["CURRENT", "OF"] and index + 2 < len(tokens):
+            mended += [token, *_current_of(tokens[index + 2])]
+            index += 3
+            continue
         mended.append(token)
     return mended
 
@@ -155,6 +170,24 @@ def _type_start(before: Sequence[Token]) -> int | None:
         before[at].token_type in _TYPES or (before[at].token_type is TokenType.VAR and keyword(before[at]) in _TYPE_WORDS)
     )
     return at if is_type else None
+
+
+def _named_type_start(before: Sequence[Token]) -> int | None:
+    """Do as `_type_start` for the name of a user's type, which may have a schema."""
+    at = len(before) - 1
+    while at >= 2 and before[at - 1].token_type is TokenType.DOT:
+        at -= 2
+    first = before[at]
+    is_name = first.token_type is TokenType.IDENTIFIER or (first.text.isidentifier() and first.text.lower() not in KEYWORDS)
+    is_name = is_name and (before[-1].token_type in _NAMES or at < len(before) - 1)
+    return at if at and is_name and keyword(before[at - 1]) in _BEFORE_OPERAND else None
+
+
+def _current_of(name: Token) -> list[Token]:
+    """Return the tokens of the call that stands for CURRENT OF."""
+    text = name.text if name.token_type is TokenType.IDENTIFIER else name.text.lower()
+    parts = [(TokenType.IDENTIFIER, CURRENT_OF), (TokenType.L_PAREN, "("), (TokenType.IDENTIFIER, text), (TokenType.R_PAREN, ")")]
+    return [Token(kind, word, name.line, name.col, name.start, name.end) for kind, word in parts]
 
 
 def _before_length(tokens: Sequence[Token], at: int) -> int:

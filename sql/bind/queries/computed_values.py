@@ -10,6 +10,7 @@ Invariants:
 """
 
 import re
+from functools import partial
 
 from sqlglot import exp
 
@@ -30,10 +31,7 @@ def with_computed_values(condition: exp.Expr, computed: list[exp.Expr], *, is_po
     if not is_policy and any(part.find(exp.Column) is None for part in conjuncts_of(condition)):
         return condition
 
-    def parameter(value: exp.Expr) -> exp.Expr:
-        computed.append(value.copy())
-        number = 1 - len(STATEMENT_VALUES) - len(computed)
-        return mark(exp.Parameter(this=exp.Literal.number(number)), type_of(value), parameter=number, computed=computed[-1])
+    parameter = partial(computed_parameter, computed=computed)
 
     def replace(node: exp.Expr) -> exp.Expr | None:
         if isinstance(node, _CONNECTORS if is_policy else exp.And):
@@ -45,6 +43,13 @@ def with_computed_values(condition: exp.Expr, computed: list[exp.Expr], *, is_po
         return rewritten(node, lambda part: None if part is node else parameter(part) if _can_be_computed(part) else part)
 
     return rewritten(condition, replace)
+
+
+def computed_parameter(value: exp.Expr, computed: list[exp.Expr]) -> exp.Expr:
+    """Add a bound value to those that are computed first, and return the parameter that stands for it."""
+    computed.append(value.copy())
+    number = 1 - len(STATEMENT_VALUES) - len(computed)
+    return mark(exp.Parameter(this=exp.Literal.number(number)), type_of(value), parameter=number, computed=computed[-1])
 
 
 def _can_be_computed(value: exp.Expr) -> bool:

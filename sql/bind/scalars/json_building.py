@@ -114,12 +114,13 @@ def _built(node: exp.Expr, text: exp.Expr) -> exp.Expr:
 
 
 def _bind_value(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
-    if len(arguments) != 1:
+    has_lines = len(arguments) == 2 and str(node.this) in ("row_to_json", "array_to_json")
+    if len(arguments) != 1 and not has_lines:
         raise FeatureNotSupportedError(f"{node.this} takes one argument", position=position_of(node))
     value = binder.bind(arguments[0])
     if str(node.this) == "row_to_json" and not type_of(value).is_row and not is_unknown(value):
         raise UndefinedFunctionError(f"function row_to_json({type_of(value)}) does not exist", position=position_of(node))
-    return _built(node, _piece(value))
+    return _built(node, make_call("JSON_LINES", [_piece(value), binder.bind(arguments[1])], None) if has_lines else _piece(value))
 
 
 def _bind_array(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:

@@ -21,6 +21,7 @@ from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_
 from dsdb.sql.bind.rewriting import column_names, is_effect, rewritten
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
+from dsdb.sql.bind.writes.current_row import current_row_conditions, named_cursor
 from dsdb.sql.bind.writes.insert import ColumnList
 from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.bind.writes.written_relation import merge_into_view
@@ -39,13 +40,15 @@ def bind_change(state: QueryState, binder: TableBinder, node: exp.Expr, outer: E
     others = [node.args["from_"].this] if node.args.get("from_") else node.args.get("using") or []
     item = bind_joins(state, write.relation.item(), [join for other in others for join in _joins(other)], outer)
     scope, where = scope_of(item, outer), node.args.get("where")
-    conditions = conjuncts_of(state.condition(where.this, scope, Clause.WHERE)) if where else []
+    cursor = named_cursor(where)
+    conditions = conjuncts_of(state.condition(where.this, scope, Clause.WHERE)) if where and cursor is None else []
     write.bind_returning(scope)
     if command == DELETE:
         write.relation.check(Right.DELETE)
     action = write.update(node.expressions, scope) if command == UPDATE else Action(command=DELETE)
     is_read = write.relation.check_reads(write.used_names() | column_names([*conditions, *_conditions_of(write, item)]))
     lifted = _lift_queries(write)
+    conditions += [] if cursor is None else current_row_conditions(write, cursor)  # they need no right to read the key
     conditions = [*write.relation.restrict((command, SELECT) if is_read else (command,)), *map(write.relation.expanded, conditions)]
     conditions += [more for condition in conditions for more in derive_conditions(condition, item.filterable)]
     action = write.checked(action, is_read=is_read) if command == UPDATE else action

@@ -15,16 +15,32 @@ Not here: which rows FETCH and MOVE name (`plans`).
 import sys
 from bisect import bisect_left
 from collections.abc import AsyncIterator
+from typing import NamedTuple
 
 import pyarrow as pa
 
-from dsdb.sql.errors import ObjectNotInStateError
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError, SqlError
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.memory_budget import Holding
 from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.table_rows import Row
 
 KEPT_BYTES_MAX = 16 << 20
 """Rows behind the position that a cursor keeps if DECLARE says neither SCROLL nor NO SCROLL."""
+
+
+class InvalidCursorStateError(SqlError):
+    """A cursor is on no row of the table that a statement changes."""
+
+    sqlstate = "24000"
+
+
+class RowKeys(NamedTuple):
+    """The primary keys in a cursor FOR UPDATE.  tables: those that it locks; rows: the key in each, for the rows read so far."""
+
+    tables: tuple[TableDescriptor, ...]
+    rows: list[tuple[Row, ...]]
 
 
 class Cursor:
@@ -39,7 +55,9 @@ class Cursor:
         is_binary: bool = False,
         is_held: bool = False,
         statement: str = "",
+        keys: RowKeys | None = None,
     ) -> None:
+        self._keys = keys
         self.statement = statement
         """The text of its query."""
         self.columns = columns
@@ -131,6 +149,19 @@ class Cursor:
             self.position -= end - begin
             rows_max -= end - begin
             yield batch.take(pa.array(range(end - 1, begin - 1, -1), pa.int64()))
+
+    def current_key(self, name: str, table_id: int, table: str) -> Row:
+        """Return the primary key that the current row has in a table.  Raises InvalidCursorStateError, FeatureNotSupportedError."""
+        keys = self._keys
+        if keys is None:
+            raise FeatureNotSupportedError(f'WHERE CURRENT OF needs a cursor FOR UPDATE, which "{name}" is not', hint="Add FOR UPDATE.")
+        ids = [each.table_id for each in keys.tables]
+        if ids.count(table_id) != 1:
+            problem = "has multiple FOR UPDATE/SHARE references" if table_id in ids else "does not have a FOR UPDATE/SHARE reference"
+            raise InvalidCursorStateError(f'cursor "{name}" {problem} to table "{table}"')
+        if not 1 <= self.position <= self._last:
+            raise InvalidCursorStateError(f'cursor "{name}" is not positioned on a row')
+        return keys.rows[self.position - 1][ids.index(table_id)]
 
     def check_back(self, row: int) -> None:
         """Raise ObjectNotInStateError if the cursor cannot go back to a row."""

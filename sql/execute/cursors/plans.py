@@ -41,7 +41,11 @@ class DeclarePlan:
                 "DECLARE CURSOR can only be used in transaction blocks", hint="Send BEGIN first, or say WITH HOLD."
             )
         cursors.check_free(options.name)
-        columns, batches, notices = await self._begin(execution)
+        query, keys, notices = self._query, None, tuple[Notice, ...]()
+        if isinstance(query, QueryPlan) and query.query.locks_result and not options.is_held and not options.is_scrollable:
+            columns, (batches, keys) = query.columns, await locked_batches(query, execution)
+        else:
+            columns, batches, notices = await self._begin(execution)
         cursor = Cursor(
             columns,
             batches,
@@ -49,14 +53,13 @@ class DeclarePlan:
             is_binary=options.is_binary,
             is_held=options.is_held,
             statement=self._text,
+            keys=keys,
         )
         cursors.add(options.name, cursor)
         return Result(DECLARE_TAG, notices=notices)
 
     async def _begin(self, execution: Execution) -> tuple[tuple[ResultColumn, ...], WaitingBatches, tuple[Notice, ...]]:
-        query, options = self._query, self._options
-        if isinstance(query, QueryPlan) and query.query.locks_result and not options.is_held and not options.is_scrollable:
-            return query.columns, await locked_batches(query, execution), ()
+        query = self._query
         try:
             found = await query.run(execution)
         except SqlError as error:

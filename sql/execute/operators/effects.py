@@ -16,6 +16,7 @@ from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.setting_changes import change_setting
 from dsdb.sql.execute.transactions.exported_snapshots import export_snapshot
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
+from dsdb.storage.datum import Datum
 
 
 async def _set_config(execution: Execution, name: str | None, value: str | None, is_local: bool | None) -> str:
@@ -42,12 +43,19 @@ async def _seeded_random(execution: Execution) -> float:
     return random.random() if values is None else next(values)
 
 
+async def _cursor_key(execution: Execution, name: str | None, table_id: int, table: str, place: int) -> Datum:
+    if name is None:
+        raise NullNotAllowedError("cursor variable is null")
+    return execution.session.cursors.find(name).current_key(name, table_id, table)[place]
+
+
 EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "nextval": next_value,
     "setval": set_value,
     "set_config": _set_config,
     "setseed": _set_seed,
     "SEEDED_RANDOM": _seeded_random,
+    "CURSOR_KEY": _cursor_key,
     "pg_sleep": _sleep,
     "pg_notify": notify,
     "pg_export_snapshot": export_snapshot,
@@ -56,7 +64,7 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     **ADVISORY_FUNCTIONS,
 }
 """By name.  Each takes the execution and the values of its arguments."""
-REPEATED = frozenset({"nextval", "setval", "set_config", "pg_notify", "pg_export_snapshot"})
+REPEATED = frozenset({"nextval", "setval", "set_config", "pg_notify", "pg_export_snapshot", "CURSOR_KEY"})
 """Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""
 
 

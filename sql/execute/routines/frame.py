@@ -27,6 +27,7 @@ from dsdb.sql.execute.routines.nesting import Nesting
 from dsdb.sql.execute.routines.pauses import leave_catalog, yield_now
 from dsdb.sql.execute.routines.subtransactions import subtransaction
 from dsdb.sql.execute.services import BlockNeededError, Execution
+from dsdb.sql.parse.transaction_statements import TransactionStatement, Verb
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
@@ -169,6 +170,17 @@ class Frame(msgspec.Struct, eq=False):
         await nesting.control.end_transaction(commit=commit, chain=chain)
         for execution in self.execution.outwards():
             execution.take_transaction_of(self.execution.root)
+
+    async def set_transaction(self, statement: TransactionStatement) -> bool:
+        """Run SET TRANSACTION if the transaction has just begun, by beginning it again with these modes.  Tell whether it has."""
+        transaction, nesting = self.execution.session.transaction, self.nesting
+        is_of_modes = statement.verb is Verb.SET_TRANSACTION and statement.as_of is None and statement.snapshot is None
+        if transaction is None or not is_of_modes or not nesting.has_just_begun or nesting.atomic or nesting.subtransactions:
+            return False
+        transaction.level = statement.level or transaction.level
+        transaction.read_only = transaction.read_only if statement.read_only is None else statement.read_only
+        await self.end_transaction(commit=False, chain=True)
+        return True
 
     def notice(self, notice: Notice) -> None:
         """Send a notice to the client when the outermost statement ends, unless client_min_messages hides it."""

@@ -47,6 +47,8 @@ class Nesting(msgspec.Struct, eq=False):
     """Whether the statement has released the catalogue, after checking that the lease covers its read timestamp."""
     has_newer_reads: bool = False
     """Whether nested statements have read at later timestamps than that."""
+    has_just_begun: bool = False
+    """Whether a procedure has ended a transaction, and run no statement in the next one yet."""
     is_writing: bool = False
     tables: set[int] = set()
     """Ids of the tables in the nested statements."""
@@ -54,3 +56,4 @@ class Nesting(msgspec.Struct, eq=False):
     def begin_transaction(self) -> None:
         """Forget what the statements of an ended transaction have done."""
         self.has_newer_reads, self.is_writing, self.tables = False, False, set()
+        self.has_just_begun = True

@@ -11,7 +11,7 @@ Invariants:
 - A statement that a replay cannot repeat closes the transaction's journal.
 """
 
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing, nullcontext
 from copy import copy
 
@@ -25,7 +25,8 @@ from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, Re
 from dsdb.sql.errors.routine_calls import TableInUseError
 from dsdb.sql.execute.attempt import enter_tables, finish_statement
 from dsdb.sql.execute.audited import note_failure, note_statement
-from dsdb.sql.execute.cursors.cursor import Cursor
+from dsdb.sql.execute.cursors.cursor import Cursor, RowKeys
+from dsdb.sql.execute.cursors.locked_rows import locked_rows
 from dsdb.sql.execute.notifications.statements import ChannelPlan
 from dsdb.sql.execute.pg_catalog.reader import StatementReader
 from dsdb.sql.execute.plan_cache import CachedPlan
@@ -66,6 +67,8 @@ ITEMS_PER_WORK = 100
 
 _REPLAYED = (QueryPlan, ChannelPlan, CallPlan, DoPlan)
 """Plans whose only effects are writes of the transaction, recorded calls, and those of their own nested statements."""
+_RunPlan = Callable[[Plan, Execution], Awaitable[Result]]
+"""Runs a plan in another way than its own."""
 
 
 class NestedStatements:
@@ -134,13 +137,24 @@ class NestedStatements:
     async def cursor(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
         """See `Frame.cursor`."""
         frame.use_cursors()
-        result, found = await self._run(frame, statement.parsed, parameters)
+        keys: RowKeys | None = None
+
+        async def run(plan: Plan, execution: Execution) -> Result:
+            nonlocal keys
+            if not isinstance(plan, QueryPlan) or plan.is_writing or not plan.query.locks_result:
+                return await plan.run(execution)
+            rows, keys = await locked_rows(plan, execution)
+            return Result("SELECT", columns=plan.columns, rows=rows, row_count=len(rows))
+
+        result, found = await self._run(frame, statement.parsed, parameters, run)
         if found is None and result.rows is None:
             raise no_query(result)
         batches = frame.execution.services.waiting(as_batches(result) if found is None else _batches_of(found), result.columns)
-        return Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=statement.text)
+        return Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=statement.text, keys=keys)
 
-    async def _run(self, frame: Frame, statement: ParsedStatement, parameters: Sequence[Parameter]) -> tuple[Result, pa.Table | None]:
+    async def _run(
+        self, frame: Frame, statement: ParsedStatement, parameters: Sequence[Parameter], run: _RunPlan | None = None
+    ) -> tuple[Result, pa.Table | None]:
         """Run a statement to its end.  Return its result, and its rows as a table if the result does not have them."""
         execution, nesting = frame.execution, frame.nesting
         session, root = execution.session, execution.root
@@ -154,6 +168,9 @@ class NestedStatements:
         try:
             if isinstance(statement.tree, CALLS) and (call := await resolve_execute(root.services, session, statement, parameters)):
                 statement, parameters = call.statement, call.parameters
+            if isinstance(statement.tree, TransactionStatement) and await frame.set_transaction(statement.tree):
+                return Result("SET"), None
+            nesting.has_just_begun = False
             _check_allowed(statement, frame)
             if not nesting.has_left_catalog and (root.is_in_block or not commits_with_catalog(root)):
                 await leave_catalog(root, nesting)
@@ -161,8 +178,8 @@ class NestedStatements:
             cached = cached or await self._planner.plan_in_thread(session, statement, parameters, root.catalog)
             await _prepare_transaction(statement, cached, frame)
             if not frame.is_volatile or root.txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
-                return await _run_once(statement, cached, parameters, frame)
-            return await _run_at_own_snapshot(statement, cached, parameters, frame)
+                return await _run_once(statement, cached, parameters, frame, run)
+            return await _run_at_own_snapshot(statement, cached, parameters, frame, run)
         except RowLockedError as error:
             raise to_sql_error(error, root.catalog, execution.access) from error
         except SqlError as error:
@@ -195,7 +212,9 @@ def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:
     tree, session, change = statement.tree, frame.execution.session, catalog_change(statement)
     if isinstance(tree, TransactionStatement):
         if tree.verb in (Verb.SET_TRANSACTION, Verb.SET_CHARACTERISTICS):
-            raise FeatureNotSupportedError("SET TRANSACTION is not supported in a routine", hint="Set default_transaction_isolation.")
+            raise FeatureNotSupportedError(
+                "in a routine, SET TRANSACTION must directly follow COMMIT or ROLLBACK", hint="Set default_transaction_isolation."
+            )
         raise FeatureNotSupportedError(f"{tree.tag} is not allowed in a function", hint="Use a block with an EXCEPTION clause instead.")
     if isinstance(tree, CopyStatement | ImportStatement):
         raise FeatureNotSupportedError("cannot COPY to/from client in a function")
@@ -256,7 +275,7 @@ async def _prepare_transaction(statement: ParsedStatement, cached: CachedPlan, f
 
 
 async def _run_at_own_snapshot(
-    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame
+    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame, run: _RunPlan | None
 ) -> tuple[Result, pa.Table | None]:
     """Under READ COMMITTED: run a statement at a new snapshot, and again if a row changes under it."""
     root = frame.execution.root
@@ -271,7 +290,7 @@ async def _run_at_own_snapshot(
             runs += 1
             try:
                 with root.whole_txn.nested_statement():
-                    return await _run_once(statement, cached, parameters, frame)
+                    return await _run_once(statement, cached, parameters, frame, run)
             except StatementRetryError:
                 # Only a new run of the outermost statement can undo locks of the session.
                 if runs == RUNS_MAX or locks != root.session.locks.changes:
@@ -283,7 +302,7 @@ async def _run_at_own_snapshot(
 
 
 async def _run_once(
-    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame
+    statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame, run: _RunPlan | None
 ) -> tuple[Result, pa.Table | None]:
     caller, nesting, plan = frame.execution, frame.nesting, cached.plan
     root, session = caller.root, caller.session
@@ -300,7 +319,7 @@ async def _run_once(
     formats = enter_formats(session.settings.formats)
     try:
         with execution.txn.checked() if execution.is_weak and is_always_serializable(statement) else nullcontext():
-            result = await plan.run(execution)
+            result = await (plan.run(execution) if run is None else run(plan, execution))
             found = None if result.batches is None else await table_of(result, execution)
             await finish_statement(cached, execution)
     finally:

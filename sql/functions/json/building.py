@@ -19,6 +19,7 @@ from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 _NO_NUMBERS = "('NaN', 'Infinity', '-Infinity')"
 _ASCENDING = "'ASC'"
 _ZONE = re.compile(r"([+-][0-9]{2})$")
+_STRUCTURE = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[][{},]')
 _QUOTED = define_udf("json string", [TEXT], TEXT, quoted)
 _ENGINE_STRING = f"(CASE WHEN regexp_matches({{0}}, '[\\x00-\\x1F\"\\\\]') THEN {_QUOTED}({{0}}) ELSE '\"' || {{0}} || '\"' END)"
 
@@ -41,6 +42,18 @@ PIECES: dict[str, Callable[[str], str]] = {"": str, "JSON_NUMBER": _number, "JSO
 def _items(texts: Sequence[str | None], piece: str) -> str:
     """Return the JSON array of an array, whose items were cast to text.  piece: the function that makes JSON of each."""
     return f"[{','.join(['null' if text is None else PIECES[piece](text) for text in texts])}]"
+
+
+def _in_lines(text: str, is_wanted: bool) -> str:
+    """Return the JSON text of a row or an array with a line for each of its own items."""
+    depth = 0
+
+    def replaced(match: re.Match[str]) -> str:
+        nonlocal depth
+        depth += {"[": 1, "{": 1, "]": -1, "}": -1}.get(match[0], 0)
+        return ",\n " if match[0] == "," and depth == 1 else match[0]
+
+    return _STRUCTURE.sub(replaced, text) if is_wanted else text
 
 
 def _object(keys: Sequence[str | None], values: Sequence[str | None] | None = None) -> str:
@@ -102,6 +115,7 @@ def _define_pieces() -> None:
     define("JSON_KEY(text, int4) -> text", engine="{udf}", evaluate=_key, strict=False, never_null=True)
     define("AS_JSON(text) -> json", engine="{0}", evaluate=lambda text: text)
     define("JSON_ITEMS(text[], text) -> text", engine="{udf}", evaluate=_items)
+    define("JSON_LINES(text, bool) -> text", engine="{udf}", evaluate=_in_lines)
     for more in ("", ", text[]"):
         define(f"json_object(text[]{more}) -> json", engine="{udf}", evaluate=_object)
         define(f"jsonb_object(text[]{more}) -> jsonb", engine="{udf}", evaluate=lambda *arrays: normalised(_object(*arrays)))

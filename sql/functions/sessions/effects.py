@@ -10,6 +10,8 @@ from dsdb.sql.functions.registry import Volatility, define
 NEXT_VALUE = "nextval"
 SLEEP = "pg_sleep"
 EXPORT_SNAPSHOT = "pg_export_snapshot"
+CURSOR_KEY = "CURSOR_KEY(text,int8,text,int8)"
+"""A column of the key of a cursor's current row, by the cursor's name, the table's id and name, and its place in the key."""
 _SIGNATURES = """
     nextval(regclass) -> int8
     nextval(text) -> int8
@@ -36,3 +38,4 @@ _ADVISORY_LOCKS = [
 
 for _signature in (*map(str.strip, _SIGNATURES.strip().splitlines()), *_ADVISORY_LOCKS):
     define(_signature, has_effect=True, volatility=Volatility.VOLATILE, strict=not _signature.startswith(("set_config", "pg_notify")))
+define("CURSOR_KEY(text, int8, text, int8) -> each", has_effect=True, volatility=Volatility.STABLE, strict=False)

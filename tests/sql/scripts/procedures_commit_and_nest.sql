@@ -160,3 +160,16 @@ SELECT as_owner('SET ROLE ann');
 SELECT note('denied');
 ---
 42501 permission denied for sequence log_id_seq
+
+# SET TRANSACTION directly after COMMIT holds for one transaction.
+DO $$ BEGIN
+  COMMIT;
+  SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY;
+  RAISE NOTICE '% %', current_setting('transaction_isolation'), current_setting('transaction_read_only');
+  COMMIT;
+  RAISE NOTICE '%', current_setting('transaction_read_only');
+END $$;
+---
+notice: 00000 repeatable read on
+notice: 00000 off
+DO

@@ -271,3 +271,22 @@ UPDATE pair SET r = 2 WHERE pair = '(1,9)'::pair RETURNING pair;
 pair
 (2,9)
 UPDATE 1
+
+# The name of any type can stand before a literal.
+CREATE DOMAIN "Small" AS int CHECK (VALUE < 9);
+CREATE TYPE literal_pair AS (a int, b text);
+SELECT "Small" '1' + 1, public.literal_pair '(1,x)', pg_catalog.date '2020-01-01'::text, trim(BOTH 'x' FROM 'xax');
+---
+CREATE DOMAIN
+CREATE TYPE
+?column? | literal_pair | text | btrim
+2 | (1,x) | 2020-01-01 | a
+SELECT 1
+
+SELECT row_to_json(r, true), row_to_json(r, false) AS plain, array_to_json(r.b, true) FROM (SELECT 'x,"' AS a, ARRAY[1, 2] AS b) r;
+---
+row_to_json | plain | array_to_json
+{"a":"x,\"",
+ "b":[1,2]} | {"a":"x,\"","b":[1,2]} | [1,
+ 2]
+SELECT 1

@@ -34,11 +34,6 @@ ROLLBACK PREPARED 'x';
 ---
 0A000 ROLLBACK PREPARED is not supported
 
-BEGIN; DELETE FROM t WHERE CURRENT OF c;
----
-0A000 WHERE CURRENT OF is not supported
-hint: Name the row by its primary key.
-
 CREATE TABLE u (id INT PRIMARY KEY, t INT REFERENCES t (id) MATCH PARTIAL);
 ---
 0A000 MATCH PARTIAL is not supported for foreign keys
