@@ -418,6 +418,15 @@ def nothing_is_pickled(tree: Tree) -> Iterator[Fault]:
                 yield source.fault(node, f"import of {module}", "use a msgspec Struct")
 
 
+def errors_are_ascii(tree: Tree) -> Iterator[Fault]:
+    """Errors and notices of SQL are written in ASCII, because psycopg2 decodes those of a COMMIT as ASCII."""
+    for source in tree.sources:
+        for node in source.nodes if source.module.startswith(("dsdb.sql.", "dsdb.session.")) else ():
+            if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id.endswith(("Error", "Notice")):
+                if any(isinstance(part, ast.Constant) and not str(part.value).isascii() for part in ast.walk(node)):
+                    yield source.fault(node, "a message that is not ASCII", 'write "..." for an omission')
+
+
 def errors_are_caught_by_name(tree: Tree) -> Iterator[Fault]:
     """`except Exception` needs a root of a task and a comment that says so.  `except BaseException` raises again, or is at a root, too."""
     for source in tree.sources:
@@ -622,6 +631,7 @@ RULES: tuple[Rule, ...] = (
     everything_public_has_a_docstring,
     names_say_something,
     nothing_is_pickled,
+    errors_are_ascii,
     errors_are_caught_by_name,
     no_event_loop_sleeps,
     pauses_read_snapshots,

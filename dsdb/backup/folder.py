@@ -72,7 +72,7 @@ class BackupFolder(Folder):
             if self.key is not None:
                 raise InvalidParameterError(f"the backup in {self.name} is not encrypted", hint="Repeat the statement without key_file.")
             if pieces is not None:
-                raise InvalidParameterError(f"the backup in {self.name} is encrypted", hint="Name its key: WITH (key_file = '…').")
+                raise InvalidParameterError(f"the backup in {self.name} is encrypted", hint="Name its key: WITH (key_file = '...').")
             return data
         try:
             return AESGCM(derived_key(self.key, _PURPOSE)).decrypt(pieces[:_NONCE_BYTES], pieces[_NONCE_BYTES:], name.encode())

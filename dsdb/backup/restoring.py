@@ -120,7 +120,7 @@ class Restore:
         catalog = self._execution.catalog
         existing = catalog.database(self.database)
         if is_whole and existing is not None and not _is_empty(existing, catalog):
-            raise DuplicateDatabaseError(f'database "{self.database}" already exists', hint="RESTORE … INTO another_name keeps both.")
+            raise DuplicateDatabaseError(f'database "{self.database}" already exists', hint="RESTORE ... INTO another_name keeps both.")
         if not is_whole and existing is None:
             hint = "Create it first, because only backups of a whole database do so."
             raise InvalidCatalogNameError(f'database "{self.database}" does not exist', hint=hint)

@@ -31,7 +31,7 @@ def acting_role(catalog: CatalogSnapshot, user: str) -> RoleDescriptor:
     if found is None and has_only_root(catalog):
         return ROOT
     if found is None:
-        raise InvalidAuthorizationError(f'role "{user}" does not exist', hint="CREATE ROLE … LOGIN makes one.")
+        raise InvalidAuthorizationError(f'role "{user}" does not exist', hint="CREATE ROLE ... LOGIN makes one.")
     return found
 
 

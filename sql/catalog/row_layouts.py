@@ -63,7 +63,7 @@ def with_present_shapes(old: TableDescriptor, new: TableDescriptor) -> TableDesc
     for column in old.columns:
         if column.column_id in typed and not _is_extended(shape_of(column.type), shape_of(typed[column.column_id])):
             message = f'cannot drop or convert a field of type {column.type} because column "{new.name}.{column.name}" uses it'
-            raise FeatureNotSupportedError(message, hint="Create a new type, and convert the column with ALTER COLUMN … USING.")
+            raise FeatureNotSupportedError(message, hint="Create a new type, and convert the column with ALTER COLUMN ... USING.")
 
     def present(column: LayoutColumn) -> LayoutColumn:
         return layout_column(column.column_id, typed[column.column_id]) if column.column_id in typed else column

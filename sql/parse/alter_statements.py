@@ -184,7 +184,7 @@ def _unsupported(words: Words, kind: str) -> Exception:
     following = ["ALTER", "COLUMN"] if words.peek() == "ALTER" else keywords(words.tokens[words.index : words.index + count])
     wanted = " ".join(word for word in following if word.isalpha())
     hint = PARTITION_HINT if "PARTITION" in wanted else INHERITANCE_HINT if "INHERIT" in wanted else None
-    return FeatureNotSupportedError(f"ALTER {kind} … {wanted} is not supported", hint=hint, position=words.tokens[words.index].start + 1)
+    return FeatureNotSupportedError(f"ALTER {kind} ... {wanted} is not supported", hint=hint, position=words.tokens[words.index].start + 1)
 
 
 def _rename(words: Words, kind: str) -> Rename:
@@ -286,7 +286,7 @@ def _alter_column(words: Words, column: str, parse: Parse) -> AlterAction:
             if constraint.kind.name.upper() not in ("C", "POSIX", "DEFAULT"):
                 raise FeatureNotSupportedError(f'collation "{constraint.kind.name}" is not supported')
         return SetType(column=column, type=definition.kind, using=expression)
-    raise _unsupported(words, "TABLE … ALTER COLUMN")
+    raise _unsupported(words, "TABLE ... ALTER COLUMN")
 
 
 def _add_identity(words: Words, column: str) -> AddIdentity:

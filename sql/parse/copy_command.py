@@ -124,8 +124,8 @@ def _parse_format(words: Words, *, is_from: bool) -> CopyFormat:
         found[name] = value
     if words.peek() == "WHERE":
         if not is_from:
-            raise SqlSyntaxError("WHERE clause not allowed with COPY TO", hint="Write COPY (SELECT … WHERE …) TO.")
-        raise FeatureNotSupportedError("COPY … WHERE is not supported", hint="Copy into a temporary table, and insert from there.")
+            raise SqlSyntaxError("WHERE clause not allowed with COPY TO", hint="Write COPY (SELECT ... WHERE ...) TO.")
+        raise FeatureNotSupportedError("COPY ... WHERE is not supported", hint="Copy into a temporary table, and insert from there.")
     words.end()
     # Loaded rows need no later vacuum, so FREEZE has nothing to do.
     found.pop("FREEZE", None)

@@ -28,7 +28,7 @@ class CopyStatement(msgspec.Struct, frozen=True, kw_only=True):
 def parse_copy(words: Words) -> CopyStatement:
     """Parse the words after COPY.  Raises SqlSyntaxError, FeatureNotSupportedError (for files, TO and other formats)."""
     if words.peek() == "(":
-        raise FeatureNotSupportedError("only clients run COPY (query) TO …", hint=CLIENT_HINT)
+        raise FeatureNotSupportedError("only clients run COPY (query) TO ...", hint=CLIENT_HINT)
     table = words.name()
     columns = []
     if words.take("("):
@@ -37,13 +37,13 @@ def parse_copy(words: Words) -> CopyStatement:
             columns.append(words.word())
         words.expect(")")
     if words.take("TO"):
-        raise FeatureNotSupportedError("only clients run COPY … TO …", hint=CLIENT_HINT)
+        raise FeatureNotSupportedError("only clients run COPY ... TO ...", hint=CLIENT_HINT)
     words.expect("FROM")
     if not words.take("STDIN"):
         raise FeatureNotSupportedError("a node cannot read files for COPY", hint=CLIENT_HINT)
     words.take("WITH")
     if words.take("(", "FORMAT") and (words.word() != "arrow" or not words.take(")")):
-        raise FeatureNotSupportedError("a node accepts the rows of COPY … FROM STDIN only as Arrow", hint=CLIENT_HINT)
+        raise FeatureNotSupportedError("a node accepts the rows of COPY ... FROM STDIN only as Arrow", hint=CLIENT_HINT)
     part_of, after = None, 0
     if words.take("(", "IMPORT"):
         part_of = words.integer()

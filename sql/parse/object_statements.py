@@ -118,7 +118,7 @@ def _parse_drop_database(words: Words) -> DropDatabaseStatement:
     if_exists = words.take("IF", "EXISTS")
     drop = DropDatabaseStatement(name=words.word(), if_exists=if_exists)
     if words.peek() in ("WITH", "("):
-        raise FeatureNotSupportedError("DROP DATABASE … WITH (FORCE) is not supported", hint="End the sessions that use it first.")
+        raise FeatureNotSupportedError("DROP DATABASE ... WITH (FORCE) is not supported", hint="End the sessions that use it first.")
     take_cascade(words)
     return drop
 
@@ -130,7 +130,7 @@ def _parse_create_schema(words: Words) -> CreateSchemaStatement:
     owner = words.word() if words.take("AUTHORIZATION") else None
     if words.peek() in ("CREATE", "GRANT"):
         raise FeatureNotSupportedError(
-            f"CREATE SCHEMA … {words.peek()} … is not supported", hint="Create the schema first, then the objects in it."
+            f"CREATE SCHEMA ... {words.peek()} ... is not supported", hint="Create the schema first, then the objects in it."
         )
     words.end()
     return CreateSchemaStatement(name=name, owner=owner, if_not_exists=if_not_exists)
@@ -141,7 +141,7 @@ def _parse_create_type(words: Words) -> CreateTypeStatement:
     name = words.name()
     if not words.take("AS", "ENUM"):
         raise FeatureNotSupportedError(
-            "CREATE TYPE only supports enums and composite types", hint="Write AS ENUM ('label', …) or AS (name type, …)."
+            "CREATE TYPE only supports enums and composite types", hint="Write AS ENUM ('label', ...) or AS (name type, ...)."
         )
     words.expect("(")
     labels: list[str] = []

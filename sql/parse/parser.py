@@ -586,7 +586,7 @@ def _parse_split(words: Words, sql: str) -> SplitAtStatement:
         raise words.error()
     tree = _parse_tree(rest, sql)
     if not isinstance(tree, exp.Values):
-        raise SqlSyntaxError("SPLIT AT takes VALUES (…), (…)", position=rest[0].start + 1)
+        raise SqlSyntaxError("SPLIT AT takes VALUES (...), (...)", position=rest[0].start + 1)
     rows = tuple(tuple(row.expressions) if isinstance(row, exp.Tuple) else (row.unnest(),) for row in tree.expressions)
     return SplitAtStatement(table=table, rows=rows)
 

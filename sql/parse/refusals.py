@@ -47,7 +47,7 @@ def refuse_kind(tokens: Sequence[Token]) -> None:
 def refused_form(tokens: Sequence[Token]) -> SqlError:
     """Return the error for a statement that sqlglot could not parse."""
     words = " ".join(token.text for token in tokens[:3])
-    return FeatureNotSupportedError(f'this form of "{words} …" is not supported', position=tokens[0].start + 1)
+    return FeatureNotSupportedError(f'this form of "{words} ..." is not supported', position=tokens[0].start + 1)
 
 
 def _missing(what: str, token: Token, hint: str | None) -> FeatureNotSupportedError:

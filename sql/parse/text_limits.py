@@ -115,7 +115,7 @@ def check_parsed_text(sql: str) -> None:
     if len(sql) > PARSED_CHARS_MAX:
         raise ProgramLimitError(
             f"statement text of {len(sql)} characters is longer than {PARSED_CHARS_MAX}",
-            hint="only INSERT … VALUES with plain literals may be longer; pass large values as parameters",
+            hint="only INSERT ... VALUES with plain literals may be longer; pass large values as parameters",
         )
 
 

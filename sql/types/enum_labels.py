@@ -89,7 +89,7 @@ class EnumLabels(msgspec.Struct, frozen=True, array_like=True):
         else:
             raise ProgramLimitError(
                 f'too many labels have been added between "{known[place - 1]}" and "{known[place]}"',
-                hint="Create a new type with all labels, and convert the columns by ALTER COLUMN … TYPE … USING.",
+                hint="Create a new type with all labels, and convert the columns by ALTER COLUMN ... TYPE ... USING.",
             )
         return msgspec.structs.replace(self, values=(*self.values[:place], (number, new), *self.values[place:]))
 

@@ -57,5 +57,5 @@ def too_large(key: bytes, size: int, limit: str, remedy: str) -> RefusedError:
     """Return the error for a row that a sink cannot take."""
     return RefusedError(
         f"the row with the key {key.decode()[:KEY_CHARS_MAX]} has {size} bytes, more than {limit}.  {remedy}, "
-        "or send only the keys of such rows: ALTER CHANGEFEED … SET (large_rows 'key')."
+        "or send only the keys of such rows: ALTER CHANGEFEED ... SET (large_rows 'key')."
     )

@@ -51,7 +51,7 @@ def sink_of(feed: ChangeFeed) -> Sink:
             return HttpSink(feed)
         return KafkaSink(feed) if feed.format == feed_commands.KAFKA else FileSink(feed)
     except InvalidParameterError as error:
-        raise RefusedError(f"{error}.  Mend it with ALTER CHANGEFEED … INTO.") from error
+        raise RefusedError(f"{error}.  Mend it with ALTER CHANGEFEED ... INTO.") from error
 
 
 def _with_labels(batch: pa.RecordBatch, columns: Sequence[Column]) -> pa.RecordBatch:

@@ -81,7 +81,7 @@ class CopyServer:
         connection, session = self._connection, self._connection.session
         found = await session.executor.prepare_in_thread(command.selection)
         if len(found) != 1:
-            raise SqlSyntaxError("COPY … TO takes one query")
+            raise SqlSyntaxError("COPY ... TO takes one query")
         if not command.query and not command.columns:
             columns = (await session.executor.describe(session.state, found[0], ())).columns or ()
             if any(column.is_generated for column in columns):
@@ -92,7 +92,7 @@ class CopyServer:
         rows = OpenRows(result, session.state.settings, (is_binary,))
         try:
             if not result.has_rows:
-                raise SqlSyntaxError("COPY … TO takes a query that gives rows")
+                raise SqlSyntaxError("COPY ... TO takes a query that gives rows")
             writer = RowWriter(command.format, [column.name for column in rows.columns])
             connection.queue(copy_response(is_from_client=False, columns=len(rows.columns), is_binary=is_binary))
             encode, count = copy_row if is_binary else partial(_text_row, writer), 0

@@ -306,7 +306,7 @@ def _with_foreign_key(table: TableDescriptor, new: ForeignKey, catalog: Catalog,
     if disabled := next((each for each in (table, parent) if each.key_firing is Firing.DISABLED), None):
         raise FeatureNotSupportedError(
             f'cannot add a foreign key while those of table "{disabled.name}" are disabled',
-            hint="Say ALTER TABLE … ENABLE TRIGGER ALL first.",
+            hint="Say ALTER TABLE ... ENABLE TRIGGER ALL first.",
         )
     parent_columns = _referenced_columns(parent, new.parent_columns, len(columns), new.position)
     if parent is not table:

@@ -49,7 +49,7 @@ def bind_create_table(node: exp.Create, binder: StatementBinder) -> CreateTable 
         raise FeatureNotSupportedError(f"CREATE {kind} is not supported", position=position_of(node))
     properties = node.args["properties"].expressions if node.args.get("properties") else []
     if any(not isinstance(each, exp.WithDataProperty) for each in properties):
-        what = "options of CREATE TABLE (INHERITS, PARTITION BY, …)"
+        what = "options of CREATE TABLE (INHERITS, PARTITION BY, ...)"
         is_partitioned = any(isinstance(each, exp.PartitionedByProperty | exp.PartitionedOfProperty) for each in properties)
         hint = PARTITION_HINT if is_partitioned else INHERITANCE_HINT if node.find(exp.InheritsProperty) else None
         raise FeatureNotSupportedError(f"{what} are not supported", hint=hint, position=position_of(node))

@@ -57,7 +57,7 @@ def text_to_store(
         raise UndefinedParameterError(f"there is no parameter ${parameter.name}", position=position_of(parameter))
     for call in () if has_effects else tree.find_all(exp.Anonymous):
         if call.name in _OF_STATEMENTS or any(overload.has_effect for overload in BY_NAME.get(call.name, ())):
-            hint = "A whole DEFAULT can be nextval(…)." if call.name == NEXT_VALUE else None
+            hint = "A whole DEFAULT can be nextval(...)." if call.name == NEXT_VALUE else None
             message = f"{call.name}() is not supported in a stored expression or query"
             raise FeatureNotSupportedError(message, hint=hint, position=position_of(call))
     # Released versions computed 'now' at each run, and so do their dumps.

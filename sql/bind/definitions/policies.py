@@ -135,5 +135,5 @@ def _conjuncts(condition: exp.Expr) -> list[exp.Expr]:
 def _refused() -> FeatureNotSupportedError:
     return FeatureNotSupportedError(
         "this sub-query of a policy depends on the row in a way that is not supported",
-        hint="Write it as column IN (SELECT …), where the sub-query does not use the policy's table.",
+        hint="Write it as column IN (SELECT ...), where the sub-query does not use the policy's table.",
     )

@@ -62,7 +62,7 @@ _replace = msgspec.structs.replace
 ROW_ID = "rowid"
 """Name of the hidden key column of a table without a primary key."""
 _SERIAL = {"SERIAL": INT, "BIGSERIAL": BIGINT, "SMALLSERIAL": SMALLINT}
-_KINDS = "PRIMARY KEY, UNIQUE, NOT NULL, NULL, DEFAULT, CHECK, REFERENCES GENERATED … AS IDENTITY and GENERATED ALWAYS AS (…) STORED"
+_KINDS = "PRIMARY KEY, UNIQUE, NOT NULL, NULL, DEFAULT, CHECK, REFERENCES GENERATED ... AS IDENTITY and GENERATED ALWAYS AS (...) STORED"
 
 
 class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):

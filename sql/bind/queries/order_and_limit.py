@@ -33,7 +33,7 @@ def set_limits(state: QueryState, body: exp.Select, query: exp.Expr, environment
     if isinstance(limit, exp.Fetch):
         options = limit.args.get("limit_options")
         if options is not None and (options.args.get("with_ties") or options.args.get("percent")):
-            raise FeatureNotSupportedError("FETCH … WITH TIES and PERCENT are not supported", position=position_of(query))
+            raise FeatureNotSupportedError("FETCH ... WITH TIES and PERCENT are not supported", position=position_of(query))
         count = limit.args.get("count") or exp.Literal.number(1)
     elif limit is not None:
         refuse_clauses(limit, "expression")

@@ -154,7 +154,7 @@ def _note_call(written: WrittenCall, routine: RoutineDescriptor, context: BindCo
         raise FeatureNotSupportedError("trigger functions can only be called as triggers")
     if notes is not None and written.position is not None:
         if "start" not in written.node.meta:
-            hint = f"Write {routine.name}(…)."
+            hint = f"Write {routine.name}(...)."
             raise FeatureNotSupportedError("a stored definition cannot call a function as if it were a column", hint=hint)
         notes.routines[written.position] = routine
     context.called.append(routine)

@@ -241,4 +241,4 @@ def rule(*classes: type[exp.Expr]) -> Callable[[Rule], Rule]:
 
 def _sql_excerpt(node: exp.Expr) -> str:
     text = node.sql(dialect="postgres")
-    return text if len(text) <= 80 else text[:77] + "…"
+    return text if len(text) <= 80 else text[:77] + "..."

@@ -129,7 +129,9 @@ def _coerce(node: exp.Expr, target: SqlType, context: CastContext) -> exp.Expr:
         if context is CastContext.EXPLICIT:
             raise CannotCoerceError(f"cannot cast type {source} to {target}", position=place)
         raise DatatypeMismatchError(
-            f"expression is of type {source}, but {target} is needed", hint=f"write CAST(… AS {target})" if needed else None, position=place
+            f"expression is of type {source}, but {target} is needed",
+            hint=f"write CAST(... AS {target})" if needed else None,
+            position=place,
         )
     return _cast_in_formats(node, target, context is CastContext.EXPLICIT)
 

@@ -532,7 +532,7 @@ def _pattern(node: exp.Expr, binder: Binder, escape: str | None) -> exp.Expr:
 def _match_items(node: exp.Expr, operand: exp.Expr, array: exp.Expr, position: int | None, *, every: bool) -> exp.Expr:
     """Match a bound text with the items of a bound array of patterns."""
     if isinstance(node, exp.SimilarTo):
-        raise FeatureNotSupportedError("SIMILAR TO does not take ANY or ALL", hint="Use ~ ANY (…).", position=position)
+        raise FeatureNotSupportedError("SIMILAR TO does not take ANY or ALL", hint="Use ~ ANY (...).", position=position)
     is_negated = bool(node.args.get("negate"))
     word = "ALL" if every is not is_negated else "ANY"  # NOT LIKE ALL is NOT (… LIKE ANY)
     operands = [coerce(operand, TEXT), coerce(as_array(array, operand), array_of(TEXT))]

@@ -152,7 +152,7 @@ def _is_escape(node: exp.Expr) -> bool:
 @rule(exp.Trim)
 def _bind_trim(node: exp.Expr, binder: Binder) -> exp.Expr:
     if node.args.get("collation") is not None:
-        raise FeatureNotSupportedError("TRIM … COLLATE is not supported", position=position_of(node))
+        raise FeatureNotSupportedError("TRIM ... COLLATE is not supported", position=position_of(node))
     side = str(node.args.get("position") or "BOTH").upper()
     arguments = [binder.bind(node.this)]
     if node.args.get("expression") is not None:

@@ -45,7 +45,7 @@ def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
         whole = coerce(bound, array_of(TEXT)) if is_unknown(bound) else bound
         if (found := _of_whole_array(call.name, list(map(binder.bind, arguments)), whole, position)) is not None:
             return found
-        message = f"VARIADIC in {call.name} is only supported for ARRAY[…] and constant arrays, of 1 to {ITEMS_MAX} items"
+        message = f"VARIADIC in {call.name} is only supported for ARRAY[...] and constant arrays, of 1 to {ITEMS_MAX} items"
         raise FeatureNotSupportedError(message, hint="List the arguments.", position=position)
     items = [exp.Bracket(this=exp.Paren(this=array.copy()), expressions=[exp.Literal.number(at + 1)]) for at in range(length)]
     return [*arguments, *items]

@@ -63,9 +63,9 @@ _OWN_CHANGES: dict[type, str] = {
     CreateSequenceStatement: "CREATE SEQUENCE",
     AlterSequenceStatement: "ALTER SEQUENCE",
     RefreshStatement: "REFRESH MATERIALIZED VIEW",
-    SplitAtStatement: "ALTER TABLE … SPLIT AT",
+    SplitAtStatement: "ALTER TABLE ... SPLIT AT",
     AlterNodeStatement: "ALTER NODE",
-    ScatterStatement: "ALTER … SCATTER",
+    ScatterStatement: "ALTER ... SCATTER",
     CancelJobStatement: "CANCEL JOB",
     SetClusterStatement: "SET CLUSTER SETTING",
     CreateFeedStatement: "CREATE CHANGEFEED",
@@ -91,7 +91,7 @@ def catalog_change(statement: ParsedStatement) -> str | None:
     if isinstance(tree, AlterStatement):
         return f"ALTER {tree.kind}"
     if isinstance(tree, ConfigureStatement):
-        return f"ALTER {'TABLE …' if tree.table else 'CLUSTER'} CONFIGURE {tree.subject.value}"
+        return f"ALTER {'TABLE ...' if tree.table else 'CLUSTER'} CONFIGURE {tree.subject.value}"
     if isinstance(tree, CreateViewStatement):
         return "CREATE MATERIALIZED VIEW" if tree.is_materialized else "CREATE VIEW"
     if isinstance(tree, ChangeScheduleStatement):

@@ -51,7 +51,7 @@ def lacking_error(table: TableDescriptor, column: ColumnDescriptor) -> ObjectNot
     """Return the error for a read of a column in rows that lack it."""
     return ObjectNotInStateError(
         f'the rows that table "{table.name}" had then lack column "{column.name}": it was converted or filled since',
-        hint="Leave the column out, or choose a later time.  BACKUP … AS OF SYSTEM TIME reads the table as it was.",
+        hint="Leave the column out, or choose a later time.  BACKUP ... AS OF SYSTEM TIME reads the table as it was.",
     )
 
 

@@ -48,7 +48,8 @@ class CopyPlan:
     def __init__(self, statement: CopyStatement, binder: StatementBinder, stream: InputStream | None) -> None:
         if stream is None:
             raise SqlSyntaxError(
-                "COPY … FROM STDIN came without rows", hint="Use cursor.copy, cursor.adbc_ingest, dsdb sql or dsdb import, which send them."
+                "COPY ... FROM STDIN came without rows",
+                hint="Use cursor.copy, cursor.adbc_ingest, dsdb sql or dsdb import, which send them.",
             )
         table = find_written(statement.table, binder, "copy to")
         self._target = Target(table, binder.database.name)
@@ -133,7 +134,7 @@ def _positions(target: Target, names: Sequence[str], given: Columns) -> list[int
     if len(positions) != len(given):
         what = "named" if names else f'that table "{target.table.name}" has'
         raise SqlSyntaxError(
-            f"got {counted(len(given), 'column')} for the {len(positions)} {what}", hint="Name those that come: COPY t (a, b) …"
+            f"got {counted(len(given), 'column')} for the {len(positions)} {what}", hint="Name those that come: COPY t (a, b) ..."
         )
     if len(set(positions)) < len(positions):
         raise DuplicateColumnError("a column is named twice")

@@ -52,7 +52,7 @@ def bound_opener(name: syntax.Name, arguments: Sequence[syntax.Argument] | None,
     """Compile the opening of a cursor that was declared with its query.  Raises SqlSyntaxError."""
     variable = cursor_variable(name, scope)
     if (bound := variable.cursor) is None:
-        raise SqlSyntaxError(f'cursor "{name}" is not bound to a query', hint="Write OPEN … FOR query.", position=name.offset + 1)
+        raise SqlSyntaxError(f'cursor "{name}" is not bound to a query', hint="Write OPEN ... FOR query.", position=name.offset + 1)
     values = [Expression(value, scope) for value in _in_order(name, bound, arguments)]
     targets = [variable_target(argument) for argument in bound.arguments]
     open_cursor = _opener(variable, Query(bound.declaration.query, bound.scope, is_cursor=True), bound.declaration.is_scrollable)

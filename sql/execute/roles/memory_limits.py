@@ -26,7 +26,7 @@ def check_within(limits: Mapping[str, int], name: str, value: int) -> None:
     if name in limits and not 0 < value <= limits[name]:
         raise InsufficientPrivilegeError(
             f'permission denied to raise "{name}" above {SETTINGS[name].shown(str(limits[name]))}, the limit of the role',
-            hint="An administrator can change it with ALTER ROLE … SET.",
+            hint="An administrator can change it with ALTER ROLE ... SET.",
         )
 
 

@@ -78,7 +78,7 @@ async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read
         if before.primary.index_id != present.primary.index_id:
             raise ObjectNotInStateError(
                 f'the rows that table "{present.name}" had then cannot be queried: it was emptied by TRUNCATE or written anew since',
-                hint="BACKUP … AS OF SYSTEM TIME still reads them.",
+                hint="BACKUP ... AS OF SYSTEM TIME still reads them.",
             )
         if lacking := lacking_columns(before, present, read_columns.get(table_id, ())):
             then = await execution.txn.read_timestamp()

@@ -54,4 +54,4 @@ class RecentCommits:
 
 def shortened(text: str) -> str:
     """Return the start of a statement, for errors."""
-    return text if len(text) <= STATEMENT_CHARS_MAX else f"{text[:STATEMENT_CHARS_MAX]}…"
+    return text if len(text) <= STATEMENT_CHARS_MAX else f"{text[:STATEMENT_CHARS_MAX]}..."

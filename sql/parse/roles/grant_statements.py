@@ -187,7 +187,7 @@ def _parse_objects(words: Words, sql: str, *, is_default: bool) -> tuple[Granted
 def wrong_right(right: str, kind: str) -> SqlError:
     """Return the error for a right that this kind of object does not have."""
     if right in (*Right.__members__, "SET"):
-        hint = "For a sequence, write GRANT … ON SEQUENCE." if (right, kind) == ("USAGE", "relation") else None
+        hint = "For a sequence, write GRANT ... ON SEQUENCE." if (right, kind) == ("USAGE", "relation") else None
         return InvalidGrantError(f"invalid privilege type {right} for {kind}", hint=hint)
     return SqlSyntaxError(f'unrecognized privilege type "{right.lower()}"')
 

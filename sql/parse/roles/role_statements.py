@@ -186,7 +186,7 @@ def _parse_membership(words: Words, verb: str) -> GrantRoleStatement:
     if words.take("GRANTED", "BY"):
         words.word()
     if verb == "REVOKE" and words.take("CASCADE"):
-        raise FeatureNotSupportedError("REVOKE … CASCADE of roles is not supported", hint="Revoke each membership.")
+        raise FeatureNotSupportedError("REVOKE ... CASCADE of roles is not supported", hint="Revoke each membership.")
     words.take("RESTRICT")
     words.end()
     return GrantRoleStatement(roles=roles, members=members, is_revoked=verb == "REVOKE", is_admin=is_admin)

@@ -74,7 +74,7 @@ def parse_backup(words: Words, verb: str) -> BackupCommand | None:
         place = words.string()
         if words.take("INCREMENTAL"):
             if tables:
-                hint = "Write BACKUP INTO '…' INCREMENTAL."
+                hint = "Write BACKUP INTO '...' INCREMENTAL."
                 raise SqlSyntaxError("an incremental backup names no tables: it has those of its full backup", hint=hint)
             return BackupStatement(place=place, database=database, is_incremental=True, key_file=key_file_at_end(words))
         as_of = parse_as_of(words)

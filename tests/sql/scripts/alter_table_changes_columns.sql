@@ -198,7 +198,7 @@ SELECT 1
 
 ALTER TABLE "T 2" INHERIT t;
 ---
-0A000 ALTER TABLE … INHERIT is not supported
+0A000 ALTER TABLE ... INHERIT is not supported
 hint: Create a table of its own, perhaps with LIKE, and a view with UNION ALL that reads them together.
 
 ALTER TABLE "T 2" ADD;

@@ -268,12 +268,12 @@ ALTER TYPE item ADD ATTRIBUTE size int;
 ALTER TYPE item ALTER ATTRIBUTE size TYPE bigint;
 ---
 0A000 cannot alter type "item" because column "orders.item" uses it
-hint: Create a new type, and convert the column with ALTER COLUMN … USING.
+hint: Create a new type, and convert the column with ALTER COLUMN ... USING.
 
 ALTER TYPE item DROP ATTRIBUTE size;
 ---
 0A000 cannot alter type "item" because column "orders.item" uses it
-hint: Create a new type, and convert the column with ALTER COLUMN … USING.
+hint: Create a new type, and convert the column with ALTER COLUMN ... USING.
 
 ALTER TYPE item RENAME ATTRIBUTE name TO title;
 ---
@@ -336,7 +336,7 @@ INSERT 0 1
 ALTER TABLE person ADD COLUMN suffix text DEFAULT '';
 ---
 0A000 cannot alter table "person" because column "people.who" uses its row type
-hint: Create a new type, and convert the column with ALTER COLUMN … USING.
+hint: Create a new type, and convert the column with ALTER COLUMN ... USING.
 
 ALTER TABLE person ADD COLUMN suffix text DEFAULT NULL;
 ---
@@ -349,7 +349,7 @@ ALTER TABLE
 ALTER TABLE person ALTER COLUMN first TYPE varchar(9);
 ---
 0A000 cannot alter table "person" because column "people.who" uses its row type
-hint: Create a new type, and convert the column with ALTER COLUMN … USING.
+hint: Create a new type, and convert the column with ALTER COLUMN ... USING.
 
 ALTER TABLE person ADD COLUMN boss person;
 ---
@@ -402,7 +402,7 @@ SELECT 1
 DROP TYPE cash CASCADE;
 ---
 0A000 cannot alter type "item" because column "orders.item" uses it
-hint: Create a new type, and convert the column with ALTER COLUMN … USING.
+hint: Create a new type, and convert the column with ALTER COLUMN ... USING.
 
 DROP TYPE item CASCADE;
 ---

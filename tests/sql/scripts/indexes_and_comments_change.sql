@@ -44,7 +44,7 @@ ALTER TABLE
 
 ALTER INDEX i ATTACH PARTITION j;
 ---
-0A000 ALTER INDEX … ATTACH PARTITION is not supported
+0A000 ALTER INDEX ... ATTACH PARTITION is not supported
 hint: Use one table: dsdb splits it into ranges by its primary key, and spreads these over the nodes.
 
 REINDEX INDEX i;

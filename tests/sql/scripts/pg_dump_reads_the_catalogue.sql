@@ -117,7 +117,7 @@ ALTER SCHEMA
 ALTER SCHEMA public OWNER TO ann;
 ---
 0A000 schema public belongs to the owner of the database
-hint: Use ALTER DATABASE … OWNER TO.
+hint: Use ALTER DATABASE ... OWNER TO.
 
 # pg_dumpall would make asterisks the password.
 

@@ -57,7 +57,7 @@ BEGIN
 
 ALTER TABLE t CONFIGURE RANGES (max_bytes = DEFAULT);
 ---
-25001 ALTER TABLE … CONFIGURE RANGES cannot run inside a transaction block
+25001 ALTER TABLE ... CONFIGURE RANGES cannot run inside a transaction block
 hint: Send it before BEGIN or after COMMIT.
 
 ROLLBACK;

@@ -607,5 +607,5 @@ hint: Use a trigger; on a view, an INSTEAD OF trigger.
 
 CREATE TABLE parted (a int) PARTITION BY RANGE (a);
 ---
-0A000 options of CREATE TABLE (INHERITS, PARTITION BY, …) are not supported
+0A000 options of CREATE TABLE (INHERITS, PARTITION BY, ...) are not supported
 hint: Use one table: dsdb splits it into ranges by its primary key, and spreads these over the nodes.

@@ -210,7 +210,7 @@ DELETE 1
 
 ALTER VIEW own ALTER n SET DEFAULT 1;
 ---
-0A000 ALTER VIEW … ALTER COLUMN is not supported
+0A000 ALTER VIEW ... ALTER COLUMN is not supported
 
 # CHECK OPTION applies to the rows that ON CONFLICT writes, and not to those that it skips or replaces.
 

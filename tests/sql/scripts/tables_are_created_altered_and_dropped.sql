@@ -131,7 +131,7 @@ CREATE TABLE
 
 CREATE TABLE u (a INT) PARTITION BY RANGE (a);
 ---
-0A000 options of CREATE TABLE (INHERITS, PARTITION BY, …) are not supported
+0A000 options of CREATE TABLE (INHERITS, PARTITION BY, ...) are not supported
 hint: Use one table: dsdb splits it into ranges by its primary key, and spreads these over the nodes.
 
 CREATE INDEX i ON t (name);

@@ -131,7 +131,7 @@ BEGIN
 
 ALTER TABLE t CONFIGURE PLACEMENT (replicas = 5);
 ---
-25001 ALTER TABLE … CONFIGURE PLACEMENT cannot run inside a transaction block
+25001 ALTER TABLE ... CONFIGURE PLACEMENT cannot run inside a transaction block
 hint: Send it before BEGIN or after COMMIT.
 
 ROLLBACK;

@@ -413,7 +413,7 @@ hint: Send it before BEGIN or after COMMIT.
 
 ROLLBACK; BEGIN; ALTER TABLE t SPLIT AT VALUES (3);
 ---
-25001 ALTER TABLE … SPLIT AT cannot run inside a transaction block
+25001 ALTER TABLE ... SPLIT AT cannot run inside a transaction block
 hint: Send it before BEGIN or after COMMIT.
 
 ROLLBACK;

@@ -68,5 +68,5 @@ SELECT 1
 
 SELECT json_build_array(VARIADIC string_to_array(first, ',')) FROM words;
 ---
-0A000 VARIADIC in json_build_array is only supported for ARRAY[…] and constant arrays, of 1 to 100 items
+0A000 VARIADIC in json_build_array is only supported for ARRAY[...] and constant arrays, of 1 to 100 items
 hint: List the arguments.

@@ -108,7 +108,7 @@ def follow_row_change(
         users = [column for column in table.columns if contains_type(column.type, type_id)]
         if users and not keeps_values and not table.is_view:
             place = f'because column "{table.name}.{users[0].name}" uses {"it" if noun == "type" else "its row type"}'
-            raise FeatureNotSupportedError(f"{what} {place}", hint="Create a new type, and convert the column with ALTER COLUMN … USING.")
+            raise FeatureNotSupportedError(f"{what} {place}", hint="Create a new type, and convert the column with ALTER COLUMN ... USING.")
         if users:
             replace_idle(editor, table, with_each_type(table, binder.catalog.present_type))
             editor.excused.add(("table", table.table_id))

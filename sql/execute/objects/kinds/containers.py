@@ -171,4 +171,4 @@ class PublicSchema(CatalogObject):
     def give(self, editor: CatalogEditor, owner_id: int) -> None:
         """Accept the owner that it has, which dumps name.  Raises FeatureNotSupportedError for another."""
         if owner_id != self.owner_id:
-            raise FeatureNotSupportedError("schema public belongs to the owner of the database", hint="Use ALTER DATABASE … OWNER TO.")
+            raise FeatureNotSupportedError("schema public belongs to the owner of the database", hint="Use ALTER DATABASE ... OWNER TO.")
