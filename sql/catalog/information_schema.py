@@ -21,12 +21,21 @@ _ROUTINE = "specific_catalog specific_schema specific_name routine_catalog routi
 _COLUMNS: dict[str, str] = {
     "administrable_role_authorizations": "grantee role_name is_grantable",
     "applicable_roles": "grantee role_name is_grantable",
+    "attributes": """
+        udt_catalog udt_schema udt_name attribute_name ordinal_position# attribute_default is_nullable data_type character_maximum_length#
+        character_octet_length# character_set_catalog character_set_schema character_set_name collation_catalog collation_schema
+        collation_name numeric_precision# numeric_precision_radix# numeric_scale# datetime_precision# interval_type interval_precision#
+        attribute_udt_catalog attribute_udt_schema attribute_udt_name scope_catalog scope_schema scope_name maximum_cardinality#
+        dtd_identifier is_derived_reference_attribute""",
     "character_sets": """
         character_set_catalog character_set_schema character_set_name character_repertoire form_of_use default_collate_catalog
         default_collate_schema default_collate_name""",
+    "check_constraint_routine_usage": "constraint_catalog constraint_schema constraint_name specific_catalog specific_schema specific_name",
     "check_constraints": "constraint_catalog constraint_schema constraint_name check_clause",
     "collations": "collation_catalog collation_schema collation_name pad_attribute",
+    "column_domain_usage": "domain_catalog domain_schema domain_name table_catalog table_schema table_name column_name",
     "column_privileges": "grantor grantee table_catalog table_schema table_name column_name privilege_type is_grantable",
+    "column_udt_usage": "udt_catalog udt_schema udt_name table_catalog table_schema table_name column_name",
     "columns": """
         table_catalog table_schema table_name column_name ordinal_position# column_default is_nullable data_type character_maximum_length#
         character_octet_length# numeric_precision# numeric_precision_radix# numeric_scale# datetime_precision# interval_type
@@ -39,6 +48,7 @@ _COLUMNS: dict[str, str] = {
     "constraint_table_usage": "table_catalog table_schema table_name constraint_catalog constraint_schema constraint_name",
     "domain_constraints": """
         constraint_catalog constraint_schema constraint_name domain_catalog domain_schema domain_name is_deferrable initially_deferred""",
+    "domain_udt_usage": "udt_catalog udt_schema udt_name domain_catalog domain_schema domain_name",
     "domains": """
         domain_catalog domain_schema domain_name data_type character_maximum_length# character_octet_length# character_set_catalog
         character_set_schema character_set_name collation_catalog collation_schema collation_name numeric_precision#
@@ -64,7 +74,9 @@ _COLUMNS: dict[str, str] = {
     "referential_constraints": """
         constraint_catalog constraint_schema constraint_name unique_constraint_catalog unique_constraint_schema unique_constraint_name
         match_option update_rule delete_rule""",
+    "role_column_grants": "grantor grantee table_catalog table_schema table_name column_name privilege_type is_grantable",
     "role_table_grants": "grantor grantee table_catalog table_schema table_name privilege_type is_grantable with_hierarchy",
+    "role_usage_grants": "grantor grantee object_catalog object_schema object_name object_type privilege_type is_grantable",
     "routine_privileges": """
         grantor grantee specific_catalog specific_schema specific_name routine_catalog routine_schema routine_name privilege_type
         is_grantable""",
@@ -101,11 +113,21 @@ _COLUMNS: dict[str, str] = {
     "tables": """
         table_catalog table_schema table_name table_type self_referencing_column_name reference_generation user_defined_type_catalog
         user_defined_type_schema user_defined_type_name is_insertable_into is_typed commit_action""",
+    "triggered_update_columns": """
+        trigger_catalog trigger_schema trigger_name event_object_catalog event_object_schema event_object_table event_object_column""",
     "triggers": """
         trigger_catalog trigger_schema trigger_name event_manipulation event_object_catalog event_object_schema event_object_table
         action_order# action_condition action_statement action_orientation action_timing action_reference_old_table
         action_reference_new_table action_reference_old_row action_reference_new_row created""",
     "usage_privileges": "grantor grantee object_catalog object_schema object_name object_type privilege_type is_grantable",
+    "user_defined_types": """
+        user_defined_type_catalog user_defined_type_schema user_defined_type_name user_defined_type_category is_instantiable is_final
+        ordering_form ordering_category ordering_routine_catalog ordering_routine_schema ordering_routine_name reference_type data_type
+        character_maximum_length# character_octet_length# character_set_catalog character_set_schema character_set_name collation_catalog
+        collation_schema collation_name numeric_precision# numeric_precision_radix# numeric_scale# datetime_precision# interval_type
+        interval_precision# source_dtd_identifier ref_dtd_identifier""",
+    "view_column_usage": "view_catalog view_schema view_name table_catalog table_schema table_name column_name",
+    "view_routine_usage": "table_catalog table_schema table_name specific_catalog specific_schema specific_name",
     "view_table_usage": "view_catalog view_schema view_name table_catalog table_schema table_name",
     "views": """
         table_catalog table_schema table_name view_definition check_option is_updatable is_insertable_into is_trigger_updatable

@@ -16,7 +16,9 @@ from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.showing import Display
 from dsdb.sql.bind.writes.simple_views import writable_columns
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import TRUNCATE, replaces_writes
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -29,7 +31,7 @@ from dsdb.sql.catalog.descriptors import (
 )
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.kinds.named_types import named_type
-from dsdb.sql.catalog.object_ids import DATABASE_OWNER
+from dsdb.sql.catalog.object_ids import DATABASE_OWNER, object_oid
 from dsdb.sql.catalog.options.storage_parameters import check_option_of
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
@@ -37,6 +39,7 @@ from dsdb.sql.catalog.rights import EVERY_RIGHT, InSchema, role_ids
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, ROOT_ID, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.domain_defaults import domains_of
+from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
 from dsdb.sql.execute.sequences.show_sequences import owner_of, type_of_sequence
 from dsdb.sql.execute.services import Execution
@@ -147,6 +150,13 @@ def _triggers(shown: ShownDatabase) -> Iterator[Row]:
                 )
 
 
+def _triggered_columns(shown: ShownDatabase) -> Iterator[Row]:
+    for table in shown.tables:
+        for trigger in table.triggers:
+            for column_id in trigger.update_columns:
+                yield (*shown.of_table(table, trigger.name), *shown.place(table), table.column_by_id(column_id).name)
+
+
 def _columns(shown: ShownDatabase) -> Iterator[Row]:
     for table in shown.tables:
         if table.is_materialized:
@@ -200,6 +210,53 @@ def _domain_constraints(shown: ShownDatabase) -> Iterator[Row]:
     for domain in _listed_domains(shown):
         for check in domain.checks:
             yield (*_domain_place(shown, domain, check.name), *_domain_place(shown, domain), "NO", "NO")
+
+
+def _domain_types(shown: ShownDatabase) -> Iterator[Row]:
+    for domain in _listed_domains(shown):
+        if shown.access.owns(domain.owner_id):
+            yield (shown.name, *type_names(shown, domain.base)[1:], *_domain_place(shown, domain))
+
+
+def _typed_columns(shown: ShownDatabase) -> Iterator[tuple[TableDescriptor, ColumnDescriptor, DomainDescriptor | None]]:
+    """Yield each visible column, with its table and its domain."""
+    for table in shown.tables:
+        for column in table.columns:
+            if not column.hidden and not table.is_materialized:
+                yield table, column, next(iter(domains_of(column.type, shown.catalog)), None)
+
+
+def _column_domains(shown: ShownDatabase) -> Iterator[Row]:
+    for table, column, domain in _typed_columns(shown):
+        if domain is not None and shown.access.owns(domain.owner_id):
+            yield (*_domain_place(shown, domain), *shown.place(table), column.name)
+
+
+def _column_types(shown: ShownDatabase) -> Iterator[Row]:
+    for table, column, domain in _typed_columns(shown):
+        yield (shown.name, *type_names(shown, column.type if domain is None else domain.base)[1:], *shown.place(table), column.name)
+
+
+def _listed_composites(shown: ShownDatabase) -> list[CompositeDescriptor]:
+    members = shown.catalog.members(shown.database_id)
+    return [each for each in members if isinstance(each, CompositeDescriptor) and shown.access.rights(each) & Right.USAGE]
+
+
+def _composite_types(shown: ShownDatabase) -> Iterator[Row]:
+    for composite in _listed_composites(shown):
+        yield (shown.name, schema_name(shown.catalog, composite), composite.name, "STRUCTURED", "YES", *(None,) * 24)
+
+
+def _attributes(shown: ShownDatabase) -> Iterator[Row]:
+    for composite in _listed_composites(shown):
+        for position, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
+            (shown_type, place, short), sizes = type_names(shown, type_), _sizes(type_)
+            is_required = any(domain.is_required for domain in domains_of(type_, shown.catalog)[:1])
+            yield (
+                *(shown.name, schema_name(shown.catalog, composite), composite.name, name, position, None, _yes(not is_required)),
+                *(shown_type, *sizes[:2], *(None,) * 6, *sizes[2:]),
+                *(shown.name, place, short, None, None, None, None, str(position), "NO"),
+            )
 
 
 def _element_types(shown: ShownDatabase) -> Iterator[Row]:
@@ -355,10 +412,10 @@ def _table_privileges(shown: ShownDatabase) -> Iterator[Row]:
             yield (grantor, grantee, *shown.place(table), right.name, _yes(is_grantable), _yes(right is Right.SELECT))
 
 
-def _role_table_grants(shown: ShownDatabase) -> Iterator[Row]:
-    """Do the same as `_table_privileges`, without what only PUBLIC gives the user."""
+def _of_own_roles(shown: ShownDatabase, privileges: Iterator[Row]) -> Iterator[Row]:
+    """Leave out the rights that only PUBLIC gives the user.  privileges: rows that begin with grantor and grantee."""
     own = {role.name for role in shown.catalog.roles() if shown.access.owns(role.role_id)}
-    return (row for row in _table_privileges(shown) if own.intersection(row[:2]))
+    return (row for row in privileges if own.intersection(row[:2]))
 
 
 def _column_privileges(shown: ShownDatabase) -> Iterator[Row]:
@@ -411,6 +468,38 @@ def _view_tables(shown: ShownDatabase) -> Iterator[Row]:
                 yield (*shown.place(view), *shown.place(table))
 
 
+def _view_columns(shown: ShownDatabase) -> Iterator[Row]:
+    for view in shown.tables:
+        used = {(reference.table_id, column_id) for reference in view.references for column_id, _ in reference.columns}
+        for table_id, column_id in () if view.is_materialized else sorted(used):
+            if (table := shown.catalog.table_by_id(table_id)) is not None and shown.access.owns(table.owner_id):
+                yield (*shown.place(view), *shown.place(table), table.column_by_id(column_id).name)
+
+
+def specific_name(routine: RoutineDescriptor) -> str:
+    """Return the name that tells a routine from its overloads."""
+    return f"{routine.name}_{object_oid(routine.routine_id)}"
+
+
+def _called_routines(shown: ShownDatabase, text: str) -> Iterator[Row]:
+    """Yield the catalogue, schema and specific name of each routine that a stored text calls and the user owns."""
+    for routine in filter(None, map(shown.catalog.routine_by_id, sorted(set(ids_in(text))))):
+        if shown.access.owns(routine.owner_id):
+            yield (shown.name, schema_name(shown.catalog, routine), specific_name(routine))
+
+
+def _view_routines(shown: ShownDatabase) -> Iterator[Row]:
+    for view in shown.tables:
+        if view.query is not None and not view.is_materialized:
+            yield from ((*shown.place(view), *called) for called in _called_routines(shown, view.query))
+
+
+def _check_routines(shown: ShownDatabase) -> Iterator[Row]:
+    checks = [(_domain_place(shown, domain, each.name), each.expression) for domain in _listed_domains(shown) for each in domain.checks]
+    checks += [(shown.of_table(table, each.name), each.expression) for table in shown.tables for each in _checks(table)]
+    return ((*place, *called) for place, text in checks for called in _called_routines(shown, text))
+
+
 def _no_rows(_: ShownDatabase) -> Iterator[Row]:
     return iter(())
 
@@ -418,28 +507,39 @@ def _no_rows(_: ShownDatabase) -> Iterator[Row]:
 _TABLES: dict[str, Callable[[ShownDatabase], Iterator[Row]]] = {
     "administrable_role_authorizations": lambda shown: (row for row in _applicable_roles(shown) if row[2] == "YES"),
     "applicable_roles": _applicable_roles,
+    "attributes": _attributes,
     "character_sets": lambda shown: iter([(None, None, "UTF8", "UCS", "UTF8", shown.name, None, None)]),
+    "check_constraint_routine_usage": _check_routines,
     "check_constraints": _check_constraints,
     "collations": lambda shown: iter([(shown.name, PG_CATALOG, name, "NO PAD") for name in ("default", "C", "POSIX")]),
+    "column_domain_usage": _column_domains,
     "column_privileges": _column_privileges,
+    "column_udt_usage": _column_types,
     "columns": _columns,
     "constraint_column_usage": _constraint_column_usage,
     "constraint_table_usage": _constraint_table_usage,
     "domain_constraints": _domain_constraints,
+    "domain_udt_usage": _domain_types,
     "domains": _domains,
     "element_types": _element_types,
     "enabled_roles": _enabled_roles,
     "information_schema_catalog_name": lambda shown: iter([(shown.name,)]),
     "key_column_usage": _key_column_usage,
     "referential_constraints": _referential_constraints,
-    "role_table_grants": _role_table_grants,
+    "role_column_grants": lambda shown: _of_own_roles(shown, _column_privileges(shown)),
+    "role_table_grants": lambda shown: _of_own_roles(shown, _table_privileges(shown)),
+    "role_usage_grants": lambda shown: _of_own_roles(shown, _usage_privileges(shown)),
     "schemata": _schemata,
     "sequences": _sequences,
     "table_constraints": _table_constraints,
     "table_privileges": _table_privileges,
     "tables": _tables,
+    "triggered_update_columns": _triggered_columns,
     "triggers": _triggers,
     "usage_privileges": _usage_privileges,
+    "user_defined_types": _composite_types,
+    "view_column_usage": _view_columns,
+    "view_routine_usage": _view_routines,
     "view_table_usage": _view_tables,
     "views": _views,
 }

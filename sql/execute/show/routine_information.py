@@ -11,12 +11,11 @@ from dsdb.sql.bind.definitions.routine_text import default_text
 from dsdb.sql.catalog.code.routines import ArgumentMode, RoutineDescriptor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_TABLES
-from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
 from dsdb.sql.execute.services import Execution
-from dsdb.sql.execute.show.information_rows import ShownDatabase, granted_rights, type_names
+from dsdb.sql.execute.show.information_rows import ShownDatabase, granted_rights, specific_name, type_names
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
 
@@ -38,12 +37,8 @@ def _placed(prefix: str, shown: ShownDatabase, held: RoutineDescriptor | TableDe
     return {f"{prefix}_catalog": shown.name, f"{prefix}_schema": schema_name(shown.catalog, held), f"{prefix}_name": name or held.name}
 
 
-def _specific_name(routine: RoutineDescriptor) -> str:
-    return f"{routine.name}_{object_oid(routine.routine_id)}"
-
-
 def _names(shown: ShownDatabase, routine: RoutineDescriptor) -> _Fields:
-    return _placed("specific", shown, routine, _specific_name(routine)) | _placed("routine", shown, routine)
+    return _placed("specific", shown, routine, specific_name(routine)) | _placed("routine", shown, routine)
 
 
 def _routine(shown: ShownDatabase, routine: RoutineDescriptor) -> Iterator[_Fields]:
@@ -96,7 +91,7 @@ def _needed(shown: ShownDatabase, routine: RoutineDescriptor) -> list[int]:
 
 def _used_routines(shown: ShownDatabase, routine: RoutineDescriptor) -> Iterator[_Fields]:
     used = filter(None, map(shown.catalog.routine_by_id, _needed(shown, routine)))
-    return (_placed("routine", shown, each, _specific_name(each)) for each in used)
+    return (_placed("routine", shown, each, specific_name(each)) for each in used)
 
 
 def _used_sequences(shown: ShownDatabase, routine: RoutineDescriptor) -> Iterator[_Fields]:
