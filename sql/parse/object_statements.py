@@ -18,10 +18,11 @@ class CreateDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DropDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """DROP DATABASE [IF EXISTS] name."""
+    """DROP DATABASE [IF EXISTS] name [[WITH] (FORCE)]."""
 
     name: str
     if_exists: bool = False
+    is_forced: bool = False
 
 
 class CreateSchemaStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -116,11 +117,12 @@ def _parse_create_database(words: Words) -> CreateDatabaseStatement:
 def _parse_drop_database(words: Words) -> DropDatabaseStatement:
     words.expect("DATABASE")
     if_exists = words.take("IF", "EXISTS")
-    drop = DropDatabaseStatement(name=words.word(), if_exists=if_exists)
-    if words.peek() in ("WITH", "("):
-        raise FeatureNotSupportedError("DROP DATABASE ... WITH (FORCE) is not supported", hint="End the sessions that use it first.")
+    name = words.word()
+    is_forced = words.take("WITH") or words.peek() == "("
+    if is_forced:
+        words.expect("(", "FORCE", ")")
     take_cascade(words)
-    return drop
+    return DropDatabaseStatement(name=name, if_exists=if_exists, is_forced=is_forced)
 
 
 def _parse_create_schema(words: Words) -> CreateSchemaStatement:

@@ -1,4 +1,4 @@
-"""A session that ends while its client has paused in a large result."""
+"""Sessions that others end: while the client has paused in a large result, and with their database."""
 
 import pytest
 
@@ -14,3 +14,24 @@ def test_the_rest_of_the_result_fails_with_a_reason() -> None:
             reader.pause(0.05)
         with pytest.raises(dsdb.OperationalError, match=r"an operator ended it|administrator command|closed the connection"):
             rows.fetchall()
+
+
+def test_a_forced_drop_ends_the_sessions_of_its_database_only() -> None:
+    with dsdb.connect(autocommit=True) as operator, operator.clone() as bystander:
+        for statement in ("CREATE ROLE ann", "CREATE ROLE bob", "CREATE DATABASE shop OWNER ann"):
+            operator.execute(statement)
+        with operator.clone("shop") as client:
+            client.execute("CREATE TABLE t (id INT PRIMARY KEY)")
+            client.execute("BEGIN")
+            client.execute("INSERT INTO t VALUES (1)")
+            for user, reason in (("bob", "must be owner"), ("ann", "whose session is to be ended")):
+                bystander.execute(f"SET SESSION AUTHORIZATION {user}")
+                with pytest.raises(dsdb.Error, match=reason):
+                    bystander.execute("DROP DATABASE shop (FORCE)")
+            assert client.execute("SELECT * FROM t").fetchall() == [(1,)]
+            operator.execute("DROP DATABASE shop WITH (FORCE)")
+            with pytest.raises(dsdb.OperationalError):
+                client.execute("INSERT INTO t VALUES (2)")
+            client.rollback()
+        assert bystander.execute("SELECT count(*) FROM pg_database WHERE datname = 'shop'").fetchone() == (0,)
+        operator.execute("DROP DATABASE IF EXISTS shop WITH (FORCE)")

@@ -19,6 +19,20 @@ async def cancel_session(execution: Execution, pid: int, *, is_ended: bool) -> b
         users = {found.user for found in sessions if found.pid == pid}
         if not users:
             return False
-        if not users <= {execution.session.user, execution.session.current_user}:
-            raise InsufficientPrivilegeError("must be a member of the role whose session is to be ended, or a superuser")
+        _check_are_own(execution, users)
     return await execution.services.cluster.cancel_session(pid, is_ended=is_ended)
+
+
+async def end_sessions_of(execution: Execution, database: str) -> None:
+    """End the sessions of a database on all nodes that answer.  Raises InsufficientPrivilegeError before it ends any."""
+    sessions, _ = await execution.services.cluster.sessions()
+    ended = [found for found in sessions if found.database == database]
+    if not Access(execution.catalog, execution.session.current_user).role.is_superuser:
+        _check_are_own(execution, {found.user for found in ended})
+    for found in ended:
+        await execution.services.cluster.cancel_session(found.pid, is_ended=True)
+
+
+def _check_are_own(execution: Execution, users: set[str]) -> None:
+    if not users <= {execution.session.user, execution.session.current_user}:
+        raise InsufficientPrivilegeError("must be a member of the role whose session is to be ended, or a superuser")
