@@ -12,6 +12,7 @@ from math import sqrt
 from typing import Annotated, Any
 
 import numpy as np
+import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
@@ -68,6 +69,16 @@ def test_values_have_the_types_of_the_hints(connection: Connection, side_effects
     connection.create_function(mixed, replace=True, side_effects=side_effects)
     call = "SELECT mixed('2024-01-02', '00000000-0000-0000-0000-000000000007', 1.50, '{\"k\": null}', '{1,2}', ?)::text"
     assert connection.execute(call, ["2024-01-02 03:00"]).fetchone() == ('{"all": [2024, 7, "3.00", null, 3, 3]}',)
+
+
+@pytest.mark.long
+def test_a_vectorised_function_takes_series(connection: Connection) -> None:
+    def following(numbers: Annotated[pd.Series, "bigint"], texts: Annotated[pd.Series, "text"]) -> Annotated[pd.Series, "bigint"]:
+        return (numbers + 1).where(texts.str.startswith("a"))
+
+    connection.create_function(following)
+    rows = "(VALUES (1, 9007199254740993, 'a'), (2, NULL, 'a'), (3, 5, 'b')) AS v(id, n, s)"
+    assert connection.execute(f"SELECT following(n, s) FROM {rows} ORDER BY id").fetchall() == [(9007199254740994,), (None,), (None,)]
 
 
 @pytest.mark.long

@@ -57,7 +57,7 @@ _ARROW_ARRAYS = {
 _NUMPY_ITEMS = {"bool": "boolean", "int16": "smallint", "int32": "integer", "int64": "bigint", "float32": "real", "float64": "float8"}
 _CHOICES = (
     "use bool, int, float, str, bytes, a list of one of these, Decimal, date, time, datetime, UUID or dict; for a vectorised function "
-    'pyarrow.Int64Array and the like, NDArray[numpy.float64], or Annotated[pyarrow.Array, "SQL type"]'
+    'pyarrow.Int64Array and the like, NDArray[numpy.float64], Annotated[pyarrow.Array, "SQL type"] or Annotated[pandas.Series, "SQL type"]'
 )
 
 
@@ -84,6 +84,9 @@ def _read(hint: Any) -> Hint | None:
     library, name = getattr(origin, "__module__", "").partition(".")[0], getattr(origin, "__name__", "")
     if library == "pyarrow" and name.endswith("Array"):
         return Hint(_ARROW_ARRAYS.get(name, ""), is_array=True, takes_null=True)
+    if library == "pandas" and name == "Series":
+        # Integers beside a NULL stay exact as objects; as floats they would be rounded.
+        return Hint("", "{}.to_pandas(integer_object_nulls=True)", is_array=True, takes_null=True)
     if library == "numpy" and name in ("ndarray", "NDArray"):
         item = (typing.get_args(parts[-1]) or parts[-1:])[0] if parts else None
         return Hint(_NUMPY_ITEMS.get(getattr(item, "__name__", "").rstrip("_"), ""), "{}.to_numpy(zero_copy_only=False)", is_array=True)
