@@ -422,9 +422,9 @@ def errors_are_ascii(tree: Tree) -> Iterator[Fault]:
     """Errors and notices of SQL are written in ASCII, because psycopg2 decodes those of a COMMIT as ASCII."""
     for source in tree.sources:
         for node in source.nodes if source.module.startswith(("dsdb.sql.", "dsdb.session.")) else ():
-            if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id.endswith(("Error", "Notice")):
-                if any(isinstance(part, ast.Constant) and not str(part.value).isascii() for part in ast.walk(node)):
-                    yield source.fault(node, "a message that is not ASCII", 'write "..." for an omission')
+            is_message = isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id.endswith(("Error", "Notice"))
+            if is_message and any(isinstance(part, ast.Constant) and not str(part.value).isascii() for part in ast.walk(node)):
+                yield source.fault(node, "a message that is not ASCII", 'write "..." for an omission')
 
 
 def errors_are_caught_by_name(tree: Tree) -> Iterator[Fault]:

@@ -265,7 +265,7 @@ class Session:
     def begin_statement(self, running_id: int, text: str, timeout_ms: int = 0) -> None:
         """Record that a statement begins.  timeout_ms: 0 for the session's setting."""
         state = self.state
-        state.has_committed = False
+        state.has_committed, state.query_text = False, text
         state.memory.begin_statement()
         self.running_id = running_id
         self._text, self._has_failed, self._runs = text, False, 1
@@ -282,7 +282,7 @@ class Session:
     def end_statement(self, *, is_recorded: bool = True) -> None:
         """Record that the statement has ended.  is_recorded: also among slow statements, if it was slow."""
         state, running = self.state, self._running_statements
-        self.running_id, state.statement_txn, state.inputs = 0, None, NO_INPUTS
+        self.running_id, state.statement_txn, state.inputs, state.query_text = 0, None, NO_INPUTS, None
         now = self._idle_since = self._now()
         if is_recorded:
             user, database, text, seconds = state.login_user, state.database, self._text, now - self._began

@@ -81,6 +81,8 @@ class SessionState:
         self.transaction: OpenTransaction | None = None
         self.statement_txn: Transaction | None = None
         """Transaction of the running statement outside a block, for system.transactions."""
+        self.query_text: str | None = None
+        """The text that the client has sent for the running statement, for current_query()."""
         self.inputs: StatementInputs = NO_INPUTS
         """Rows sent with the running statement."""
         self.next_runs: Sequence[tuple[Datum, ...]] = ()
@@ -154,6 +156,7 @@ class SessionState:
     def forget_statement(self) -> None:
         """Let go of the running statement's rows and transaction, in a copy that a cached plan keeps for its user and settings."""
         self.inputs, self.next_runs, self.transaction, self.statement_txn = NO_INPUTS, (), None, None
+        self.query_text = None
 
     def end(self) -> None:
         """Free what the session has in memory."""

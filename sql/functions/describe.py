@@ -31,6 +31,7 @@ Some have their own syntax:
 | types | `CAST(… AS …)`, `::`, a type's name as a function (`date(x)`, `int8(x)`), `INTERVAL '…'` |
 | JSON of any values | `to_json`, `row_to_json`, `array_to_json`, `json_build_object`, `json_build_array`, `json_extract_path`; `jsonb…` |
 | text | `SUBSTRING(… FROM … FOR …)`, `TRIM(…)`, `POSITION(… IN …)`, `OVERLAY(…)` |
+| | `quote_literal` and `quote_nullable` cast a value of any type to text |
 | time | `EXTRACT(… FROM …)`, `AT TIME ZONE '…'`, `(…, …) OVERLAPS (…, …)` |
 | clock | `'now'`, `'today'`, `'tomorrow'`, `'yesterday'`, `now()`, `CURRENT_DATE`, `CURRENT_TIMESTAMP`, `LOCALTIME`, `LOCALTIMESTAMP` |
 | | `age(x)`, `timeofday()`, `pg_postmaster_start_time()`, which is the start of the connected node |
@@ -38,6 +39,7 @@ Some have their own syntax:
 | transactions | `txid_current()`, `pg_current_xact_id()`, `…_if_assigned()`: a `bigint` that is unique, but not in the order of commits |
 | sizes | `pg_column_size`: as in PostgreSQL without compression; `numeric`, `jsonb`, bits and arrays count as their text |
 | session | `CURRENT_USER`, `current_database()`, `version()`, `pg_backend_pid()`, `current_setting`, `system_timestamp()` |
+| | `current_query()`: the text that the client has sent, also within a routine or trigger |
 | sequences | `nextval`, `setval`, `currval`, `lastval` |
 | [advisory locks](sql.md#advisory-locks) | `pg_advisory_[xact_]lock`, `pg_try_advisory_[xact_]lock`, `pg_advisory_unlock`; `…_shared` |
 | [notifications](sql.md#notifications) | `pg_notify`, `pg_listening_channels`, `pg_notification_queue_usage` |

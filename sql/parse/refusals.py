@@ -13,6 +13,8 @@ _MISSING_KINDS = word_set(
     "PUBLICATION ROLE ROUTINE RULE SERVER STATISTICS SUBSCRIPTION TABLESPACE TEXT TRANSFORM TRIGGER TYPE USER"
 )
 """Kinds of objects that PostgreSQL creates and dsdb does not have."""
+_FIRST_OF_TWO = word_set("ACCESS EVENT FOREIGN TEXT")
+"""Those of them whose name goes on, as in EVENT TRIGGER."""
 _KINDS = word_set("DATABASE DEFAULT GLOBAL INDEX LOCAL MATERIALIZED OR RECURSIVE SCHEMA SEQUENCE TABLE TEMP TEMPORARY UNIQUE UNLOGGED VIEW")
 """Words that may follow CREATE, ALTER and DROP otherwise."""
 _HINTS = {
@@ -39,7 +41,8 @@ def refuse_kind(tokens: Sequence[Token]) -> None:
     if keywords(tokens[1:3]) == ["OR", "REPLACE"] and len(tokens) > 3 and keyword(tokens[3]) in _HINTS:
         kind = keyword(tokens[3])
     if kind in _MISSING_KINDS:
-        raise _missing(f"{verb} {kind}", tokens[0], _HINTS.get(kind))
+        second = keywords(tokens[2:3]) if kind in _FIRST_OF_TWO else []
+        raise _missing(" ".join([verb, kind, *second]), tokens[0], _HINTS.get(kind))
     if kind not in _KINDS:
         raise syntax_error(tokens[1])
 

@@ -52,6 +52,25 @@ async def test_transactions_that_read_a_row_and_count_it_up_all_get_through(scen
 
 
 @in_scene
+async def test_a_replayed_trigger_sees_the_query_of_its_statement(scene):
+    def work() -> None:
+        with connections(scene) as (one, two):
+            one.execute("CREATE TABLE log (query TEXT)")
+            body = "BEGIN INSERT INTO log VALUES (current_query()); RETURN NULL; END"
+            one.execute(f"CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS '{body}'")
+            one.execute("CREATE TRIGGER note AFTER INSERT OR DELETE ON visits FOR EACH ROW EXECUTE FUNCTION note()")
+            last = f"DELETE FROM visits; {TOUCH}"
+            with one.transaction():
+                one.execute(VISIT)
+                two.execute(TOUCH)
+                one.execute(last)
+            assert one.execute("SELECT query FROM log ORDER BY 1").fetchall() == [(last,), (VISIT,)]
+
+    await trio.to_thread.run_sync(work)
+    assert metrics(scene.parts)["txn_replays_succeeded"][1] == 1
+
+
+@in_scene
 async def test_a_replay_keeps_locks_and_cursors_and_is_not_audited(scene):
     def work() -> None:
         with connections(scene) as (one, two):

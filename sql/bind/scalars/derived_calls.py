@@ -11,6 +11,7 @@ from dsdb.sql.bind.bound import constant, mark, type_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, with_blanks
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
@@ -60,9 +61,15 @@ def _bind_column_size(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
     return make_call("+", [size, header], None)
 
 
+def _bind_quoting(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind quote_literal() or quote_nullable(), which cast a value of any type to text."""
+    return make_call(str(node.this), [coerce(binder.bind(each), TEXT, CastContext.ASSIGNMENT) for each in arguments], position_of(node))
+
+
 DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     "age": _bind_age,
     "timeofday": _bind_time_of_day,
     "random": _bind_random,
     "pg_column_size": _bind_column_size,
+    **dict.fromkeys(("quote_literal", "quote_nullable"), _bind_quoting),
 }

@@ -196,6 +196,7 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "to_regprocedure": _id_or_null("regprocedure"),
     "to_regrole": _id_or_null("regrole"),
     "to_regtype": _id_or_null("regtype"),
+    "current_query": lambda shown: shown.execution.session.query_text,
     "pg_client_encoding": lambda shown: shown.execution.session.setting("client_encoding"),
     **dict.fromkeys(("pg_postmaster_start_time", "pg_conf_load_time"), lambda shown: shown.execution.services.started_us),
     **dict.fromkeys(

@@ -72,6 +72,7 @@ class Ran(msgspec.Struct, eq=False):
     sequence_values: Mapping[int, int]
     last_sequence: int | None
     calls: CallRecord
+    query_text: str | None = None
     next_runs: Sequence[Row] = ()
     """Further parameters for which it has run."""
     outcome: Outcome = msgspec.field(default_factory=Outcome)

@@ -96,6 +96,7 @@ class Replayer:
         calls, settings, cursors = transaction.calls, session.settings, session.cursors.opened
         sequences = session.sequence_values.copy()
         step = Ran(statement, parameters, settings, transaction.constraint_modes, sequences, session.last_sequence, calls)
+        step.query_text = session.query_text
         RUNNING_CALLS.set(calls)
         try:
             plan, result = await self._attempt(session, transaction, catalog, statement, parameters)
@@ -196,7 +197,7 @@ class Replayer:
     async def _repeat_statement(self, session: SessionState, transaction: OpenTransaction, step: Ran) -> bool:
         session.restore_settings(step.settings)
         session.sequence_values, session.last_sequence = dict(step.sequence_values), step.last_sequence
-        transaction.constraint_modes = step.constraint_modes
+        transaction.constraint_modes, session.query_text = step.constraint_modes, step.query_text
         calls = transaction.calls = step.calls.for_replay()
         RUNNING_CALLS.set(calls)
         mark = transaction.txn.savepoint(is_kept=False)
@@ -309,7 +310,7 @@ def _repeat_mark(step: Mark, transaction: OpenTransaction, marks: list[int]) -> 
 @contextmanager
 def _state_kept(session: SessionState, transaction: OpenTransaction) -> Iterator[None]:
     """Restore all that replayed statements change, apart from the attempt."""
-    settings = session.settings
+    settings, query_text = session.settings, session.query_text
     of_session = session.sequence_values, session.last_sequence, session.cursors, session.inputs, session.next_runs
     of_transaction = transaction.constraint_modes, transaction.read_only, transaction.calls
     session.cursors, session.inputs = OpenCursors(), NO_INPUTS
@@ -318,5 +319,6 @@ def _state_kept(session: SessionState, transaction: OpenTransaction) -> Iterator
     finally:
         RUNNING_CALLS.set(None)
         session.restore_settings(settings)
+        session.query_text = query_text
         session.sequence_values, session.last_sequence, session.cursors, session.inputs, session.next_runs = of_session
         transaction.constraint_modes, transaction.read_only, transaction.calls = of_transaction

@@ -59,6 +59,7 @@ SIGNATURES = """
     OBJECT_NAMES(text, oid[]) -> text[]
     acldefault(text, oid) -> text[]
     col_description(oid, int4) -> text
+    current_query() -> text
     current_setting(text) -> text
     current_setting(text, bool) -> text
     currval(regclass) -> int8
