@@ -125,6 +125,9 @@ def _arguments(words: Words) -> tuple[str, ...]:
     while not words.take(")"):
         if found:
             words.expect(",")
+        else:
+            # PostgreSQL's grammar allows a comma before the first argument, and generated statements have one.
+            words.take(",")
         token = words.tokens[words.index] if words.peek() else None
         if token is not None and token.token_type in (TokenType.STRING, TokenType.NUMBER):
             words.index += 1
