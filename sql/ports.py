@@ -19,6 +19,8 @@ from enum import IntEnum, StrEnum
 from typing import NamedTuple, Protocol, TypeVar
 
 import msgspec
+import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
@@ -347,11 +349,14 @@ class Transaction(Protocol):
 class BlockWriter(Protocol):
     """Writes many rows at once, as columnar blocks that no other transaction sees before the commit.  Not while the transaction reads."""
 
+    can_change: bool
+    """Whether `change` may be called.  Not beside released nodes."""
+
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Call a function in a worker thread; at once where there are no threads, as in simulations."""
 
     async def begin(self, first_key: bytes, last_key: bytes) -> None:
-        """Announce rows whose keys lie between two keys, before the calls of `write` for them.
+        """Announce rows whose keys lie between two keys, before the calls of `write` or `change` for them.
 
         Raises TransactionRetryError, RangeUnavailableError.
         """
@@ -362,6 +367,15 @@ class BlockWriter(Protocol):
         Return the runs (begin, end) of rows that were not written, because other keys exist between theirs.  The caller inserts those rows
         one by one.  Calls may run concurrently.  Raises TransactionRetryError, RangeUnavailableError, ProgramLimitError.  The transaction
         must then be rolled back.
+        """
+
+    async def change(self, keys: Sequence[bytes], columns: Sequence[pa.Array], actions: npt.NDArray[np.uint8]) -> npt.NDArray[np.int64]:
+        """Write or delete rows with ascending keys of one index, wherever they lie.  actions: a `RowAction` for each row.
+
+        If all rows are deleted, they need no columns.  A key may come only once between two calls of `begin`.
+
+        Return the positions of the rows that were left out: their keys are locked by others, have earlier writes that the transaction
+        must keep, or exist although they are inserted.  The caller writes those one by one.  Otherwise like `write`.
         """
 
 

@@ -134,3 +134,11 @@ def decode_index_prefix(key: bytes) -> tuple[int, int, int, int]:
     table_id, offset = decode_id(key, offset)
     index_id, offset = decode_id(key, offset)
     return database_id, table_id, index_id, offset
+
+
+def index_span_of(key: bytes) -> Span:
+    """Return the span of the index that a key belongs to; all keys if it belongs to none."""
+    try:
+        return prefix_span(key[: decode_index_prefix(key)[3]])
+    except KeyFormatError:
+        return EVERYTHING

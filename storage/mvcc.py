@@ -19,6 +19,7 @@ Invariants:
 Not here: the timestamps at which a txn may write (`dsdb.store`); columnar blocks of older versions; the form of values (`row_codec`).
 """
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol
 
@@ -47,6 +48,7 @@ from dsdb.storage.versions import (
     own_write,
     suffix_of,
     suffix_ts,
+    user_key_of,
     version_suffix,
 )
 from dsdb.storage.versions import Intent as Intent
@@ -56,6 +58,8 @@ from dsdb.storage.visible_rows import VisibleRows
 
 _SEEKS_MAX = 8
 """Up to this number of keys, a seek for each is cheaper than one scan."""
+_SEEK_ROWS = 4
+"""Entries of a scan that cost as much as one seek."""
 _STANDING_CHUNK_ROWS = 128
 _STANDING_BYTES_MAX = 1 << 20
 """Bytes of values that a scan in `key_states` may read before it gives up and seeks each key."""
@@ -178,6 +182,18 @@ def key_states(reader: Reader, keys: Sequence[bytes]) -> list[KeyState]:
                 found[engine_key[:-SUFFIX_BYTES]] = value
     heads = [_head(*entries[key]) if key in entries else (MIN_TIMESTAMP, False) for key in keys]
     return [KeyState(*head, decode_intent(found[key]) if key in found else None) for head, key in zip(heads, keys)]
+
+
+def stored_keys(reader: Reader, keys: Sequence[bytes]) -> set[bytes]:
+    """Return those keys (ascending) that have a version or an intent.  If there is little between them, this costs one scan."""
+    wanted, found, rows = set(keys), set[bytes](), 0
+    for engine_keys, _ in reader.scan(DELTA, keys[0] + INTENT_SUFFIX, keys[-1] + SUFFIXES_END):
+        found |= wanted.intersection(map(user_key_of, engine_keys))
+        rows += len(engine_keys)
+        if rows > _SEEK_ROWS * len(keys):
+            rest = keys[bisect_right(keys, user_key_of(engine_keys[-1])) :]
+            return found.union([key for key in rest if _first_from(reader, key, INTENT_SUFFIX) is not None])
+    return found
 
 
 def _head(engine_key: bytes, stored: bytes) -> tuple[Timestamp, bool]:

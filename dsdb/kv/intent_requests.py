@@ -4,7 +4,7 @@
                   stage (anchor's range) ─┴▶ all intents at or below the staged timestamp: committed ─▶ end ▸ resolve ▸ remove
     other txns    push (anchor's range) ─ STAGING? ─▶ query (each key) ▸ end ─▶ resolve
     large txn     begin (anchor's range: PENDING) ▸ prewrite, roll back, … ─▶ final stage: committed ─▶ resolve spans ▸ remove
-    bulk ingest   as a large txn, with a LayBlockRequest in place of many prewrites
+    bulk writes   as a large txn, with a LayBlockRequest or LayChangesRequest in place of many prewrites
 
 The *anchor* is the first key that the transaction writes.  Its range keeps the transaction record.  Rule numbers refer to
 docs/transactions.md.
@@ -174,8 +174,35 @@ class LayBlockReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     ts: Timestamp | None = None
 
 
+class LayChangesRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
+    """Lay the rows of a columnar block as one block intent, wherever their keys lie (rule 48).  The reply is a LayChangesReply.
+
+    Released nodes do not know this request.
+    """
+
+    range_id: RangeId
+    block: LayBlockRequest
+    actions: bytes
+    """A `RowAction` for each row."""
+    mark: int
+    """The latest open savepoint or reader's mark of the attempt; 0 if it has none."""
+    is_checked: bool
+    """A version above the block's timestamp is a conflict (rule 37)."""
+
+
+class LayChangesReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
+    """The timestamp of the block intent, and its actions.  The gateway must write the rows that now have NOTHING as single intents."""
+
+    ts: Timestamp
+    actions: bytes
+    """Empty if the span was empty, and all rows are laid as after a LayBlockRequest."""
+
+
 class UnpackBlocksRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Replace the attempt's block intents that overlap spans by one intent for each row.  The reply is a SpansReply."""
+    """Replace the attempt's block intents that overlap spans by one intent for each row.  The reply is a SpansReply.
+
+    Only released nodes need this, because they cannot read or change the rows of a block intent.
+    """
 
     range_id: RangeId
     meta: TxnMeta
@@ -310,6 +337,9 @@ IntentRequest: TypeAlias = (
     | RollBackRequest
     | ResolveSpansRequest
     | LayBlockRequest
+    | LayChangesRequest
     | UnpackBlocksRequest
 )
-IntentReply: TypeAlias = PrewriteReply | RecordReply | QueryIntentsReply | ResolveReply | RemoveRecordsReply | SpansReply | LayBlockReply
+IntentReply: TypeAlias = (
+    PrewriteReply | RecordReply | QueryIntentsReply | ResolveReply | RemoveRecordsReply | SpansReply | LayBlockReply | LayChangesReply
+)

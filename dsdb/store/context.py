@@ -1,7 +1,7 @@
 """The ports, settings and queues that all replicas of a store share."""
 
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, NoReturn
 
@@ -11,9 +11,11 @@ from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.intent_requests import Pusher, TxnMeta
 from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
+from dsdb.storage.columnar.blocks.provisional import IntentRows
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.caches.dead_spans import DeadSpans
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
+from dsdb.storage.columnar.scans.with_intents import SnapshotWithIntents
 from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Engine, EngineSnapshot
 from dsdb.storage.errors import StorageError
@@ -129,10 +131,13 @@ class StoreContext:
         """
         return SnapshotBlocks(snapshot, self.column_cache, number=number)
 
-    def open_scan(self, span: Span, view: View, *, has_blocks: bool) -> SnapshotScan:
-        """Return a scan of a span in the engine's current state."""
+    def open_scan(self, span: Span, view: View, intents: Sequence[IntentRows] = (), *, has_blocks: bool) -> SnapshotScan:
+        """Return a scan of a span in the engine's current state.  intents: the block intents whose rows the view sees."""
         number = self.column_cache.writes.number
         snapshot = self.engine.snapshot()
+        if intents:
+            snapshot = SnapshotWithIntents(snapshot, self.column_cache, intents)
+            return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot), DeadSpans().known())
         return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot, number) if has_blocks else None, self.dead_spans.known())
 
 

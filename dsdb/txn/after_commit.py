@@ -202,6 +202,11 @@ class TxnCleaner:
                 if job.ended is not None:
                     job.ended()
 
+    async def wait_for(self, attempt: AttemptId) -> None:
+        """Wait for the clean-up of a large transaction, if it is running."""
+        if attempt in self._large:
+            await self._large[attempt][1].wait()
+
     async def wait_for_large(self, keys: Iterable[bytes]) -> None:
         """Wait for the clean-up of this node's large transactions that wrote in the spans of these keys.
 

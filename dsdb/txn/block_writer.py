@@ -1,31 +1,35 @@
-"""Bulk writes of a transaction: rows become columnar blocks that stay provisional until the commit (rule 33).
+"""Bulk writes of a transaction: rows become columnar blocks that stay provisional until the commit (rules 33 and 48).
 
-    rows in key order ─▶ divide by range ─▶ encode in a worker thread ─▶ LayBlockRequest to the leaseholder ─▶ laid
-                                                                                └─▶ its span is not empty: the caller inserts these rows
+    rows in key order ─▶ divide by range ─▶ encode in a worker thread ─▶ request to the leaseholder ─▶ laid
+                                                                                └─▶ some or all rows are left out: the caller writes them
 
 Invariants:
 - The record lists a span before a block is laid there (`FlushedWrites.register_span`).
 - Rows count as laid only after an acknowledgement.  If it is unknown whether they were, the transaction can only be rolled back.
 - A block lies in one range.
+- A key with a buffered write is left out, because the flush of that write would replace the row.
 
 Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.copy.ingest`).
 """
 
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from functools import partial
+from typing import TypeAlias, TypeVar
 
 import msgspec
+import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.env.disk import Offload
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
-from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest
+from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest, LayChangesReply, LayChangesRequest
 from dsdb.ranges import SentCopies
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError, TransactionRetryError
-from dsdb.storage.columnar.blocks.provisional import encode_rows
+from dsdb.storage.columnar.blocks.provisional import RowAction, encode_rows
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.flushing import FlushedWrites
@@ -33,13 +37,21 @@ from dsdb.txn.sender import CUTS_MAX
 
 T = TypeVar("T")
 
+_Send: TypeAlias = Callable[[int, int, bytes, tuple[bytes, ...]], Awaitable[None]]
+"""Lays the rows from one position to another, given as the entry and the chunks of a block."""
+
 
 class BlockPlace(msgspec.Struct, frozen=True):
-    """Timestamp and sequence for the blocks of a span that the record lists."""
+    """The terms for the blocks of a span that the record lists."""
 
     flushed: FlushedWrites
     ts: Timestamp
     sequence: int
+    mark: int
+    is_checked: bool
+    """As in `LayChangesRequest`."""
+    prepare: Callable[[Sequence[bytes]], Awaitable[Collection[bytes]]]
+    """Prepares the transaction's reads and checks for intents on some keys.  Returns those of them that have buffered writes."""
 
 
 class BlockWriter:
@@ -51,7 +63,10 @@ class BlockWriter:
         begin: Callable[[bytes, bytes], Awaitable[BlockPlace]],
         port_error: Callable[[KvError], PortError | SqlError],
         worker: Offload | None,
+        *,
+        can_change: bool,
     ) -> None:
+        self.can_change = can_change
         self._layout = layout
         self._begin = begin
         self._port_error = port_error
@@ -70,25 +85,66 @@ class BlockWriter:
             raise self._port_error(error) from error
 
     async def write(self, keys: Sequence[bytes], columns: Sequence[pa.Array]) -> list[tuple[int, int]]:
-        """Lay some of these rows, as one block for each range.
+        """Lay some of these rows, as one exclusive block for each range.
 
         Returns runs of rows that were not laid because their spans are not empty.  The caller must insert them.  Raises PortError,
         SqlError.
         """
-        place = self._place
-        assert place is not None, "`begin` comes first"
+        place, missed = self._begun(), list[tuple[int, int]]()
+
+        async def send(begin: int, end: int, stored: bytes, chunks: tuple[bytes, ...]) -> None:
+            first, last = keys[begin], keys[end - 1]
+            if await self._send(place, first, last, stored, chunks):
+                place.flushed.note_block(first, last, end - begin, len(stored) + sum(map(len, chunks)), place.sequence)
+            else:
+                missed.append((begin, end))
+
+        await self._lay(place, keys, columns, send)
+        return missed
+
+    async def change(self, keys: Sequence[bytes], columns: Sequence[pa.Array], actions: npt.NDArray[np.uint8]) -> npt.NDArray[np.int64]:
+        """Lay changes, as one block for each range.  Returns the positions of the rows that were left out.  Raises PortError, SqlError."""
+        assert self.can_change, "released nodes do not know such blocks"
+        place, laid = self._begun(), actions.copy()
+        try:
+            if buffered := await place.prepare(keys):
+                laid[[bisect_left(keys, key) for key in buffered]] = RowAction.NOTHING
+        except KvError as error:
+            raise self._port_error(error) from error
+
+        async def send(begin: int, end: int, stored: bytes, chunks: tuple[bytes, ...]) -> None:
+            first, last, flushed = keys[begin], keys[end - 1], place.flushed
+
+            def make(desc: RangeDescriptor) -> LayChangesRequest:
+                block = _request(place, desc, first, last, stored, chunks)
+                return LayChangesRequest(desc.range_id, block, laid[begin:end].tobytes(), place.mark, place.is_checked)
+
+            reply = await flushed.sender().send(first, make)
+            assert isinstance(reply, LayChangesReply)
+            flushed.highest_ts = max(flushed.highest_ts, reply.ts)
+            if reply.actions:
+                laid[begin:end], flushed.needs_merging = np.frombuffer(reply.actions, np.uint8), True
+            rows = int(np.count_nonzero(laid[begin:end] != RowAction.NOTHING))
+            flushed.note_block(first, last, rows, len(stored) + sum(map(len, chunks)), place.sequence)
+
+        await self._lay(place, keys, columns, send)
+        return np.flatnonzero(laid != actions)
+
+    def _begun(self) -> BlockPlace:
+        assert self._place is not None, "`begin` comes first"
+        return self._place
+
+    async def _lay(self, place: BlockPlace, keys: Sequence[bytes], columns: Sequence[pa.Array], send: _Send) -> None:
         is_known = False
         try:
-            missed = await self._lay(place, keys, columns)
+            await self._lay_by_range(place, keys, columns, send)
             is_known = True
         except KvError as error:
             raise self._port_error(error) from error
         finally:
             place.flushed.is_broken = place.flushed.is_broken or not is_known
-        return missed
 
-    async def _lay(self, place: BlockPlace, keys: Sequence[bytes], columns: Sequence[pa.Array]) -> list[tuple[int, int]]:
-        missed: list[tuple[int, int]] = []
+    async def _lay_by_range(self, place: BlockPlace, keys: Sequence[bytes], columns: Sequence[pa.Array], send: _Send) -> None:
         rest = [(0, len(keys))]
         cuts = 0
         sender = place.flushed.sender()
@@ -99,14 +155,10 @@ class BlockWriter:
             if begin < cut < end:
                 rest.append((cut, end))
                 end = cut
-            part = keys[begin:end]
-            stored, chunks = await self.run_in_thread(
-                lambda part=part, at=begin: encode_rows(part, self._layout, [column.slice(at, len(part)) for column in columns])  # type: ignore[misc]  # defaults
-            )
+            part = [column.slice(begin, end - begin) for column in columns]
+            stored, chunks = await self.run_in_thread(partial(encode_rows, keys[begin:end], self._layout, part))
             try:
-                if not await self._send(place, part[0], part[-1], stored, chunks):
-                    missed.append((begin, end))
-                    continue
+                await send(begin, end, stored, chunks)
             except KvError as error:
                 if not isinstance(error.detail, RangeKeyMismatch):
                     raise
@@ -114,24 +166,22 @@ class BlockWriter:
                 if cuts > CUTS_MAX:
                     raise KvError(Unavailable("ranges were split too often")) from error
                 rest.append((begin, end))
-                continue
-            place.flushed.note_block(part[0], part[-1], len(part), len(stored) + sum(map(len, chunks)), place.sequence)
-        return missed
 
     async def _send(self, place: BlockPlace, first: bytes, last: bytes, stored: bytes, chunks: tuple[bytes, ...]) -> bool:
-        """Lay a block; return whether its span was empty."""
-        flushed = place.flushed
-
-        def make(desc: RangeDescriptor) -> LayBlockRequest:
-            if not desc.start_key <= first <= last < desc.end_key:
-                raise KvError(RangeKeyMismatch((desc,)))  # the range was split; it would refuse the request anyway
-            return LayBlockRequest(desc.range_id, flushed.meta, place.ts, place.sequence, first, last, stored, chunks)
-
-        copies = SentCopies()
-        reply = await flushed.sender().send(first, make, copies)
+        """Lay an exclusive block; return whether its span was empty."""
+        flushed, copies = place.flushed, SentCopies()
+        reply = await flushed.sender().send(first, lambda desc: _request(place, desc, first, last, stored, chunks), copies)
         assert isinstance(reply, LayBlockReply)
         if reply.ts is not None:
             flushed.highest_ts = max(flushed.highest_ts, reply.ts)
         elif copies.in_doubt:
             raise TransactionRetryError("it is not known whether some of what the transaction wrote was stored")
         return reply.ts is not None
+
+
+def _request(
+    place: BlockPlace, desc: RangeDescriptor, first: bytes, last: bytes, stored: bytes, chunks: tuple[bytes, ...]
+) -> LayBlockRequest:
+    if not desc.start_key <= first <= last < desc.end_key:
+        raise KvError(RangeKeyMismatch((desc,)))  # the range was split; it would refuse the request anyway
+    return LayBlockRequest(desc.range_id, place.flushed.meta, place.ts, place.sequence, first, last, stored, chunks)

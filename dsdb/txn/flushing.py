@@ -59,6 +59,8 @@ BEGINS_MAX = 10
 """Times that a record is requested with a fresh timestamp because the lease has moved."""
 BLOCKED_MAX = 10
 """Times that a flush or commit may meet a lock.  After the first it has the locks itself, unless it loses them."""
+MERGE_WAIT_S = 10.0
+"""Longest wait of a commit for the merging of its block intents."""
 SORTED_AT_ONCE = 8_192
 """Keys sorted without a pause: some milliseconds."""
 
@@ -94,6 +96,8 @@ class FlushedWrites:
         """Spans with block intents, disjoint and ascending."""
         self.block_sequence = 0
         """Highest sequence of a block intent."""
+        self.needs_merging = False
+        """Some block intents lie among other rows (rule 48)."""
         self._has_record = False
         self._record_lock = trio.Lock()
         """Held while the record is changed, so that a slower request cannot replace its list of spans by a shorter one."""
@@ -290,6 +294,16 @@ class FlushedWrites:
             self._has_ended = True
             job = CleanupJob(self.meta, (), commit_ts, is_recorded=True, spans=self.spans, ended=self._forget)
             await self._cleaner.clean_up(job)
+
+    async def wait_merged(self) -> None:
+        """After a commit, wait until the leaseholders have merged its block intents.
+
+        So the client's next statement does not read them row by row, and it cannot write faster than they are merged.  Cancellation
+        waits too, because the commit must not be reported as cancelled.
+        """
+        if self.needs_merging:
+            with trio.move_on_after(MERGE_WAIT_S, shield=True):
+                await self._cleaner.wait_for(self.meta.attempt)
 
     async def abandon(self) -> None:
         """Stop heartbeats and leave the clean-up to other nodes, because the outcome is unknown here."""

@@ -14,7 +14,7 @@ Invariants:
 Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
 """
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -158,20 +158,38 @@ class KvTransaction(TxnReads, eq=False):
     # ---- Blocks ----
 
     def block_writer(self, layout: RowLayout) -> BlockWriter | None:
-        """Return a writer that lays many rows at once, as columnar blocks.  None while a reader is open: its scans could not pass them."""
-        return None if self._buffer.marks else BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker)
+        """Return a writer that lays many rows at once, as columnar blocks.
+
+        None while a reader is open beside released nodes: its scans could not pass them.
+        """
+        has_older_nodes = self._services.has_older_nodes()
+        if has_older_nodes and self._buffer.marks:
+            return None
+        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, can_change=not has_older_nodes)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot write")
         await self._undo_flushed()
-        ts = await self.read_timestamp()
+        snapshot = self._snapshot if self._weak is None else self._weak.statement
+        ts = snapshot.ts or await self._take_timestamp(snapshot)
         if self._flushed is None:
-            self._flushed = await self._new_flushed_writes(first_key, self._snapshot)
+            self._flushed = await self._new_flushed_writes(first_key, snapshot)
             self._own_locks().has_laid = True
         await self._flushed.register_span(Span(first_key, key_after(last_key)))
         self._forget_values()
-        return BlockPlace(self._flushed, ts, self._buffer.savepoint())
+        mark = max([self._latest_savepoint, *[mark.sequence for mark in self._buffer.marks]])
+        prepare = partial(self._before_block, snapshot, ts)
+        return BlockPlace(self._flushed, ts, self._buffer.savepoint(), mark, self._weak is not None, prepare)
+
+    async def _before_block(self, snapshot: ReadSnapshot, ts: Timestamp, keys: Sequence[bytes]) -> set[bytes]:
+        """Do for the keys of a block what a flush does for its own (rules 37 and 38).  Return those with buffered writes."""
+        self._forget_values()
+        if snapshot.reads.present:
+            snapshot.reads.note_written(set(keys))
+        if self._weak is not None:
+            await self._weak.before_block(self._sender, self.attempt, ts, keys)
+        return self._buffer.by_key.keys() & keys if self._buffer.by_key else set()
 
     # ---- Committing ----
 
@@ -213,6 +231,7 @@ class KvTransaction(TxnReads, eq=False):
             raise
         self._sender.oracle.observe(committed_at)
         self._end_commit(True)
+        await self._flushed.wait_merged()
         return committed_at
 
     async def _commit_notifying(self, notifications: list[Notification], deadline: Timestamp | None, may_wait: bool) -> Timestamp:

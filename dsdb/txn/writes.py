@@ -2,7 +2,7 @@
 
 Invariants:
 - Flushed writes that were rolled back are overwritten before the next read, flush or commit (rule 29).
-- The transaction's own blocks are unpacked before it reads or changes their rows (rule 33).
+- Beside released nodes, the transaction's own blocks are unpacked before it reads or changes their rows (rule 33).
 
 Not here: all that needs a timestamp: reads, the flush and the commit (`transaction`).
 """
@@ -202,7 +202,7 @@ class TxnWrites(msgspec.Struct, eq=False):
                 # The writes before this savepoint are lost, so the transaction must not continue.
                 self._flushed.is_lost = True
             try:
-                if self._flushed.block_sequence > to:
+                if self._flushed.block_sequence > to and self._services.has_older_nodes():
                     await self._flushed.unpack(self._flushed.block_spans)
                 await self._flushed.roll_back(to, self._undo_sequence)
             except KvError as error:
@@ -210,13 +210,13 @@ class TxnWrites(msgspec.Struct, eq=False):
             self._undo_to = None
 
     async def _unpack_at(self, keys: Iterable[bytes]) -> None:
-        if self._flushed is not None and self._flushed.block_spans:
+        if self._flushed is not None and self._flushed.block_spans and self._services.has_older_nodes():
             spans = self._flushed.block_spans
             await self._unpack([point_span(key) for key in keys if any(span.contains(key) for span in spans)])
 
     async def _unpack(self, spans: Sequence[Span]) -> None:
-        """Replace blocks of this transaction by single rows before it reads or changes them.  Raises PortError, SqlError."""
-        if self._flushed is not None and self._flushed.block_spans:
+        """Replace blocks of this transaction by single rows, if nodes need that to read or change them.  Raises PortError, SqlError."""
+        if self._flushed is not None and self._flushed.block_spans and self._services.has_older_nodes():
             try:
                 async with self._flushed.read_lock:
                     await self._flushed.unpack(spans)

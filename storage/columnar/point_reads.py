@@ -9,6 +9,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 
 import numpy as np
+import numpy.typing as npt
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
@@ -160,6 +161,24 @@ def _over_blocks(blocks: Blocks, keys: Sequence[bytes], found: list[KeyState]) -
             found[place] = KeyState(ts, is_there, found[place].intent)
         at = end
     return found
+
+
+def newest_in_blocks(blocks: Blocks, keys: Sequence[bytes], since: Timestamp) -> tuple[npt.NDArray[np.uint64], npt.NDArray[np.bool_]]:
+    """Return, for many keys (ascending), the timestamps of their newest versions in blocks, and whether these are values.
+
+    The timestamp is 0 for a key without a version, and may be 0 for one that was deleted below `since`.
+    """
+    newest, is_there = np.zeros(len(keys), np.uint64), np.zeros(len(keys), np.bool_)
+    at = 0
+    while at < len(keys) and (entry := blocks.entry_at(keys[at])) is not None:
+        begin, at = bisect_left(keys, entry.first_key, at), bisect_right(keys, entry.last_key, at)
+        if begin < at and entry.rows:
+            rows, found = blocks.keys(entry).find(keys[begin:at])
+            is_there[begin:at], newest[begin:at][found] = found, blocks.versions(entry)[rows[found]]
+        for place in (begin + np.flatnonzero(~is_there[begin:at])).tolist() if entry.history_rows and entry.max_ts >= since else ():
+            if (older := _older(blocks, entry, keys[place], MAX_TIMESTAMP)) is not None:
+                newest[place] = suffix_ts(older[0][-SUFFIX_BYTES:])
+    return newest, is_there
 
 
 def _heads(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tuple[Timestamp, bool]]:

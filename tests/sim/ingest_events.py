@@ -76,7 +76,7 @@ class IngestEvents:
         self._aborted: set[bytes] = set()
         hooks.wrap(StateMachine, "_put_record", self._put_record)
         hooks.wrap(StateMachine, "_record", self._record)
-        hooks.wrap(StateMachine, "_resolve", self._resolve)
+        hooks.wrap(StateMachine, "_resolve_blocks", self._resolve)
         hooks.wrap(ProvisionalBlocks, "end", self._end)
         hooks.wrap(ProvisionalBlocks, "hand_over", self._hand_over)
         hooks.wrap(block_intents, "lay", self._lay)
@@ -136,9 +136,9 @@ class IngestEvents:
         return wrapped
 
     def _lay_rows(self, original: Any) -> Any:
-        async def wrapped(layer: Any, place: Any, keys: Any, columns: Any) -> Any:
+        async def wrapped(layer: Any, *args: Any) -> Any:
             cuts = self._events["block sent"]
-            missed = await original(layer, place, keys, columns)
+            missed = await original(layer, *args)
             self._count("rows cut at a range's end", self._events["block sent"] > cuts + 1)
             return missed
 
@@ -161,7 +161,7 @@ class IngestEvents:
     def _clear(self, original: Any) -> Any:
         async def wrapped(clearing: Any, replica: Any, met: Any, *args: Any) -> Any:
             named = replica.machine.provisional.named
-            if any(named(key, intent.attempt_id) is not None for key, intent in met.intents):
+            if any(named([key], intent.attempt_id) for key, intent in met.intents):
                 self._count("block intent met by a writer" if met.is_write else "block intent met by a reader")
             return await original(clearing, replica, met, *args)
 
@@ -169,8 +169,7 @@ class IngestEvents:
 
     def _check_split(self, original: Any) -> Any:
         def wrapped(splitting: Any, replica: Any, request: Any) -> None:
-            block = replica.machine.provisional.at(request.key)
-            self._count("block intent met by a split", block is not None and block.first_key < request.key)
+            self._count("block intent met by a split", bool(replica.machine.provisional.cut_by(request.key)))
             original(splitting, replica, request)
 
         return wrapped
@@ -235,26 +234,22 @@ class IngestEvents:
         return wrapped
 
     def _resolve(self, original: Any) -> Any:
-        def wrapped(machine: Any, batch: Any, attempt: Any, keys: Any, commit_ts: Any) -> Any:
-            for key in keys:
-                is_there = machine.provisional.named(key, attempt) is not None
-                self._count("block intent resolved twice", not is_there and (attempt, key) in self._ended)
-            return original(machine, batch, attempt, keys, commit_ts)
+        def wrapped(machine: Any, batch: Any, command: Any) -> Any:
+            for attempt, key in [(item.attempt, key) for item in command.items for key in item.keys]:
+                self._count("block intent resolved twice", not machine.provisional.named([key], attempt) and (attempt, key) in self._ended)
+            return original(machine, batch, command)
 
         return wrapped
 
     def _end(self, original: Any) -> Any:
-        def wrapped(blocks: Any, batch: Any, first_key: Any, attempt: Any, commit_ts: Any) -> Any:
-            block, count = blocks.named(first_key, attempt), blocks.committed
-            size = original(blocks, batch, first_key, attempt, commit_ts)
-            if block is not None:
-                self._ended.add((attempt, first_key))
-                self._count("block intent committed", blocks.committed > count)
-                self._count("block intent aborted", commit_ts is None)
-                self._count("block intent of a late copy dropped", commit_ts is not None and blocks.committed == count)
-                if commit_ts is None:
-                    self._aborted.add(attempt)
-            return size
+        def wrapped(blocks: Any, batch: Any, block: Any, commit_ts: Any) -> Any:
+            self._ended.add((block.meta.attempt, block.first_key))
+            self._count("block intent committed", block.commits_at(commit_ts))
+            self._count("block intent aborted", commit_ts is None)
+            self._count("block intent of a late copy dropped", commit_ts is not None and not block.commits_at(commit_ts))
+            if commit_ts is None:
+                self._aborted.add(block.meta.attempt)
+            return original(blocks, batch, block, commit_ts)
 
         return wrapped
 

@@ -47,11 +47,6 @@ def scans_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
 
 def refreshes_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
     """Refreshes ignore block intents, and scans do not."""
-
-    def scan(self: ProvisionalBlocks, span: Any, ts: Any, attempt: Any, passable: Any) -> None:
-        provisional_blocks._check(self.foreign_in(span, attempt), ts, passable)
-
-    patch.setattr(ProvisionalBlocks, "check_span_read", scan)
     patch.setattr(ProvisionalBlocks, "check_refresh", lambda self, *args: None)
 
 
@@ -59,8 +54,8 @@ def writers_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
     """Prewrites ignore block intents."""
     foreign_at = ProvisionalBlocks.foreign_at
 
-    def met(self: ProvisionalBlocks, keys: Any, attempt: Any) -> Any:
-        return [] if sys._getframe(1).f_code.co_name == "prewrite" else foreign_at(self, keys, attempt)
+    def met(self: ProvisionalBlocks, keys: Any, attempt: Any, **more: Any) -> Any:
+        return [] if sys._getframe(1).f_code.co_name == "prewrite" else foreign_at(self, keys, attempt, **more)
 
     patch.setattr(ProvisionalBlocks, "foreign_at", met)
 
@@ -69,8 +64,8 @@ def commits_in_one_range_pass_by_block_intents(patch: pytest.MonkeyPatch) -> Non
     """Commits in one range ignore block intents."""
     foreign_at = ProvisionalBlocks.foreign_at
 
-    def met(self: ProvisionalBlocks, keys: Any, attempt: Any) -> Any:
-        return [] if sys._getframe(1).f_code.co_name in ("_bound", "look_up") else foreign_at(self, keys, attempt)
+    def met(self: ProvisionalBlocks, keys: Any, attempt: Any, **more: Any) -> Any:
+        return [] if sys._getframe(1).f_code.co_name in ("_bound", "look_up") else foreign_at(self, keys, attempt, **more)
 
     patch.setattr(ProvisionalBlocks, "foreign_at", met)
 
@@ -136,7 +131,7 @@ def blocks_without_an_answer_count_as_laid(patch: pytest.MonkeyPatch) -> None:
 
 def a_key_may_come_twice(patch: pytest.MonkeyPatch) -> None:
     """A transaction may write a row whose key is already in one of its own blocks."""
-    patch.setattr(intents, "own_block_rows", lambda replica, attempt, keys: frozenset())
+    patch.setattr(intents, "own_rows", lambda replica, attempt, keys: {})
 
 
 # ---- The end ----
@@ -157,9 +152,8 @@ def aborted_blocks_become_visible(patch: pytest.MonkeyPatch) -> None:
     """An aborted block intent becomes a committed block."""
     end = ProvisionalBlocks.end
 
-    def ended(self: ProvisionalBlocks, batch: Any, first_key: bytes, attempt: Any, commit_ts: Any) -> int:
-        block = self.named(first_key, attempt)
-        return end(self, batch, first_key, attempt, commit_ts or (block and block.ts))
+    def ended(self: ProvisionalBlocks, batch: Any, block: Any, commit_ts: Any) -> int:
+        return end(self, batch, block, commit_ts or block.ts)
 
     patch.setattr(ProvisionalBlocks, "end", ended)
 

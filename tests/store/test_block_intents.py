@@ -13,6 +13,7 @@ from dsdb.kv.intent_requests import (
     LayBlockReply,
     LayBlockRequest,
     RecordReply,
+    ResolveSpansRequest,
     SpansReply,
     TxnMeta,
     UnpackBlocksRequest,
@@ -29,6 +30,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store import StoreConfig
+from dsdb.store.requests import intent_request_server
 
 LAYOUT = RowLayout(layout_id=7, columns=(LayoutColumn(column_id=1, kind=Kind.INT, width=8),))
 KEYS = (b"\x10b", b"\x10d", b"\x10f")
@@ -101,6 +103,21 @@ def test_a_block_intent_becomes_a_block_at_the_commit() -> None:
         await desk.remove(meta)
 
     on_two_ranges(body)
+
+
+def test_a_resolution_that_runs_out_of_time_leaves_no_single_intent_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(intent_request_server, "SPANS_S", 1e-9)
+
+    async def body(desk: TxnDesk) -> None:
+        meta, ts = await laid(desk)
+        ts = max(ts, await lay(desk, meta, ts, {BELOW: b"w"}, 2), await lay_block(desk, meta, ts, (ABOVE,), 3))
+        await commit(desk, meta, ts)
+        spans = tuple([Span(first, key_after(last)) for first, last in ((BELOW, BELOW), (FIRST, LAST), (ABOVE, ABOVE))])
+        while spans:
+            spans = (await desk.call(A, lambda range_id, spans=spans: ResolveSpansRequest(range_id, meta.attempt, spans, ts))).rest
+        assert (desk.intent(BELOW), desk.versions(BELOW), open_blocks(desk)) == (None, b"w", 0)
+
+    on_two_ranges(body, stores=3)
 
 
 def test_an_aborted_one_leaves_nothing() -> None:
@@ -287,12 +304,7 @@ def test_rows_between_its_rows_may_be_laid_by_their_own_transaction_and_no_key_t
         with pytest.raises(KvError) as caught:
             await lay(desk, meta, ts, {KEYS[1]: b"w"}, 3, absent=True)
         assert caught.value.detail == KeyExists(KEYS[1])
-        with pytest.raises(KvError) as caught:
-            await lay(desk, meta, ts, {KEYS[1]: b"w"}, 3)
-        assert isinstance(caught.value.detail, InvalidRequest)
-        with pytest.raises(KvError) as caught:
-            await own(desk, meta, KEYS[1], ts)
-        assert isinstance(caught.value.detail, InvalidRequest)
+        assert await own(desk, meta, KEYS[1], ts) == value(1)
         await commit(desk, meta, ts)
         await resolve(desk, meta, ts)
         assert desk.versions(BETWEEN) == b"w"

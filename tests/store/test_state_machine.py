@@ -16,6 +16,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
+from dsdb.store.raft_loop.parts import PART_WRITES, put_commit_part
 from dsdb.store.replica.commands import (
     CollectGarbageCommand,
     Command,
@@ -26,7 +27,7 @@ from dsdb.store.replica.commands import (
     decode_command,
     encode_command,
 )
-from dsdb.store.replica.state_machine import PART_WRITES, Result, StateMachine
+from dsdb.store.replica.state_machine import Result, StateMachine
 from dsdb.store.replica.stored_state import ReplicaKeys, ReplicatedState, read_replicated
 
 TERM = 6
@@ -157,7 +158,7 @@ def parts_put(bench: Bench, command: CommitCommand) -> int:
     parts = 0
     while True:
         batch = bench.engine.new_batch()
-        if not bench.machine.put_part(batch, bench.index + 1, TERM, command):
+        if not put_commit_part(bench.machine, batch, bench.index + 1, TERM, command):
             assert not len(batch)
             return parts
         assert len(batch) == PART_WRITES

@@ -21,7 +21,7 @@ Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease 
 
 from bisect import insort
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum
 from itertools import islice
 from typing import NamedTuple
@@ -282,10 +282,11 @@ class LockTable:
 
     def first_locked(self, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> bytes | None:
         """Return the first key that an attempt must not write, because of another one's lock; None if there is none."""
-        for key, value in zip(keys, values):
-            if key in self._holders and self._conflicting(attempt, key, mode_of_write(value)):
-                return key
-        return None
+        return next(self.locked_keys(attempt, keys, values), None)
+
+    def locked_keys(self, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> Iterator[bytes]:
+        """Yield all such keys."""
+        return (key for key, value in zip(keys, values) if key in self._holders and self._conflicting(attempt, key, mode_of_write(value)))
 
     def has_others_in(self, attempt: AttemptId, span: Span) -> bool:
         """Return whether other attempts have locks in a span."""

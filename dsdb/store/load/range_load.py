@@ -258,10 +258,9 @@ class LoadWatch:
                 has_rows(snapshot, Span(span.start, key), ROWS_LEAST) and has_rows(snapshot, Span(key, span.end), ROWS_LEAST)
             ):
                 key = None
-        block = None if key is None else replica.machine.provisional.at(key)
-        if block is not None and key != block.first_key:
+        while key is not None and (blocks := replica.machine.provisional.cut_by(key)):
             # A block intent is never split.  It may be newer than the search, or the sampled requests may point into it.
-            key = block.first_key if block.first_key > span.start else None
+            key = blocks[0].first_key if blocks[0].first_key > span.start else None
         return key
 
     def let_rest(self, range_id: RangeId, seconds: float) -> None:

@@ -329,7 +329,7 @@ class Folding:
     def _may_fold(self, replica: Replica) -> bool:
         """Tell whether a replica is intact, and the engine has everything that it has applied."""
         is_there = self._replicas.get(replica.range_id) is replica and not replica.is_destroyed
-        return is_there and replica.is_written and replica.damage is None and not replica.is_halted
+        return is_there and replica.is_written and replica.damage is None and not replica.is_halted and replica.machine.merging is None
 
     async def _step(self, replica: Replica, work: _Work) -> _Done | None:
         """Run one step in the worker thread, and write its batch.  Returns None if it must be repeated later.  Raises CorruptionError."""

@@ -141,7 +141,7 @@ def _drop_damaged_block_intents(reader: Reader, batch: WriteBatch, keys: Replica
         try:
             Blocks(reader).check_chunks(block.entry())
         except CorruptionError:
-            provisional.end(batch, block.first_key, block.meta.attempt, None)
+            provisional.end(batch, block, None)
             yield block.span
 
 

@@ -42,11 +42,11 @@ from dsdb.store.leases.disk_health import PROBE_KEY
 from dsdb.store.raft_loop.append_batching import AppendBatching
 from dsdb.store.raft_loop.events import LoopEvents
 from dsdb.store.raft_loop.log_truncation import truncation_index
+from dsdb.store.raft_loop.parts import apply_part
 from dsdb.store.raft_loop.peer_outbox import Outbox
 from dsdb.store.replica.commands import (
     ChecksumCommand,
     Command,
-    CommitCommand,
     MergeCommand,
     MergeStepCommand,
     SplitCommand,
@@ -55,7 +55,7 @@ from dsdb.store.replica.commands import (
 from dsdb.store.replica.config_entries import apply_config_entry
 from dsdb.store.replica.merging import may_absorb
 from dsdb.store.replica.replica import Proposal, Replica
-from dsdb.store.replica.state_machine import PART_WRITES, Result, StateMachine, is_error
+from dsdb.store.replica.state_machine import Result, is_error
 from dsdb.store.replica.stored_state import META, encode, put_departing
 from dsdb.store.store_messages import RaftEnvelope, Transport
 
@@ -467,23 +467,22 @@ class RaftLoop:
                     command = proposal.command
                 else:
                     command = machine.command_in_parts(entry.index) or decode_command(entry.data)
-                if (has_changed and machine.needs_written_state(command)) or self._applied_part(machine, entry, command):
-                    if proposal is not None:
-                        replica.pending[entry.index] = proposal
-                    break
-                if type(command) is MergeCommand and command.lease_term == entry.term and may_absorb(machine.state, command.attempt):
-                    ends = self._events.on_merge(replica, batch, command)
-                    if ends is None:
-                        queue.clear()
-                        break
-                    self._after_write += ends
                 try:
+                    must_wait = has_changed and machine.needs_written_state(command)
+                    if must_wait or apply_part(replica, batch, entry, command):
+                        self._has_more = self._has_more or not must_wait
+                        if proposal is not None:
+                            replica.pending[entry.index] = proposal
+                        break
+                    if type(command) is MergeCommand and command.lease_term == entry.term and may_absorb(machine.state, command.attempt):
+                        ends = self._events.on_merge(replica, batch, command)
+                        if ends is None:
+                            queue.clear()
+                            break
+                        self._after_write += ends
                     result = machine.apply(batch, entry.index, entry.term, command)
                 except CorruptionError as error:
-                    machine.is_damaged = True
-                    if proposal is not None:
-                        replica.pending[entry.index] = proposal
-                    self._context.on_unreadable(replica.range_id, error)
+                    self._halt_damaged(replica, entry, proposal, error)
                     queue.clear()
                     break
                 if isinstance(command, (SplitCommand, MergeStepCommand, MergeCommand)):
@@ -511,14 +510,11 @@ class RaftLoop:
             replica.has_blocks = True
         self._after_write.append(lambda: self._applied(replica, last))
 
-    def _applied_part(self, machine: StateMachine, entry: Entry, command: Command) -> bool:
-        """Apply the next part of a large commit.  Return False if the command can be finished in this turn."""
-        if type(command) is not CommitCommand or len(command.keys) <= PART_WRITES:
-            return False
-        if not machine.put_part(self._batch, entry.index, entry.term, command):
-            return False
-        self._has_more = True
-        return True
+    def _halt_damaged(self, replica: Replica, entry: Entry, proposal: Proposal | None, error: CorruptionError) -> None:
+        replica.machine.is_damaged = True
+        if proposal is not None:
+            replica.pending[entry.index] = proposal
+        self._context.on_unreadable(replica.range_id, error)
 
     def _applied(self, replica: Replica, index: int) -> None:
         if replica.is_destroyed:

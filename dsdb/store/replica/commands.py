@@ -99,6 +99,15 @@ class BecomeOnlyMemberCommand(msgspec.Struct, frozen=True, array_like=True, tag=
     """Least value for the oracle's high-water mark."""
 
 
+class BlockRows(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Rows of one of an attempt's block intents."""
+
+    last_key: bytes
+    sequence: int
+    rows: bytes
+    """Their positions, as 32-bit little-endian numbers."""
+
+
 class PrewriteCommand(msgspec.Struct, frozen=True, array_like=True, tag=8, gc=False):
     """Write intents at `ts` (rule 13), replacing the attempt's own intents on these keys (rules 27 and 29)."""
 
@@ -116,6 +125,8 @@ class PrewriteCommand(msgspec.Struct, frozen=True, array_like=True, tag=8, gc=Fa
     """Positions in `keys`, ascending, whose intents keep earlier writes of the attempt, with these writes (`mvcc.Intent.older`)."""
     nothing: tuple[int, ...] = ()
     """Positions in `keys` whose intents hold no write any more."""
+    replaced: tuple[BlockRows, ...] = ()
+    """Rows of the attempt's block intents that these intents replace (rule 48)."""
 
 
 class StageCommand(msgspec.Struct, frozen=True, array_like=True, tag=9, gc=False):
@@ -199,6 +210,27 @@ class LayBlockCommand(msgspec.Struct, frozen=True, array_like=True, tag=15, gc=F
     """As in CommitCommand."""
 
 
+class LayChangesCommand(msgspec.Struct, frozen=True, array_like=True, tag=20, gc=False):
+    """Write a block intent among other rows (rule 48)."""
+
+    generation: int
+    lease_term: int
+    block: LayBlockCommand
+    actions: bytes
+    """A `RowAction` for each row."""
+    replaced: tuple[BlockRows, ...]
+    """As in PrewriteCommand."""
+
+
+class RollBackBlockCommand(msgspec.Struct, frozen=True, array_like=True, tag=21, gc=False):
+    """Take back all rows of a block intent, which stays until its attempt ends (rules 29 and 48)."""
+
+    generation: int
+    lease_term: int
+    attempt: AttemptId
+    rows: BlockRows
+
+
 class DropBlockCommand(msgspec.Struct, frozen=True, array_like=True, tag=16, gc=False):
     """Delete a block intent whose rows have all got intents of their own by now."""
 
@@ -233,10 +265,12 @@ IntentCommand: TypeAlias = (
     | BeginTxnCommand
     | LayBlockCommand
     | DropBlockCommand
+    | LayChangesCommand
+    | RollBackBlockCommand
 )
 INTENT_COMMANDS = (
     *(PrewriteCommand, StageCommand, EndTxnCommand, ResolveCommand),
-    *(RemoveRecordsCommand, BeginTxnCommand, LayBlockCommand, DropBlockCommand),
+    *(RemoveRecordsCommand, BeginTxnCommand, LayBlockCommand, DropBlockCommand, LayChangesCommand, RollBackBlockCommand),
 )
 """The same for isinstance."""
 OtherCommand: TypeAlias = (
@@ -252,9 +286,7 @@ OtherCommand: TypeAlias = (
 Command: TypeAlias = CommitCommand | OtherCommand | ChangeReplicasCommand | BecomeOnlyMemberCommand | IntentCommand
 
 
-def keys_of(
-    command: PrewriteCommand | StageCommand | EndTxnCommand | ResolveCommand | BeginTxnCommand | LayBlockCommand | DropBlockCommand,
-) -> tuple[bytes, ...]:
+def keys_of(command: IntentCommand) -> tuple[bytes, ...]:
     """Return the keys of the range that a command touches."""
     match command:
         case BeginTxnCommand():
@@ -263,6 +295,12 @@ def keys_of(
             return command.keys
         case LayBlockCommand():
             return (command.first_key, command.last_key)
+        case LayChangesCommand():
+            return keys_of(command.block)
+        case RollBackBlockCommand():
+            return (command.rows.last_key,)
+        case RemoveRecordsCommand():
+            return ()
         case DropBlockCommand():
             return (command.first_key,)
         case StageCommand():

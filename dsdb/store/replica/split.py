@@ -93,9 +93,8 @@ class RangeSplitter:
         engine, key, span = self._context.engine, request.key, descriptor.span
         if (row := stored_prefix_of(engine, key, span) or measure.stored_prefix_of(Blocks(engine, ColumnCache()), key, span)) is not None:
             raise KvError(InvalidRequest(f"range {replica.range_id} cannot be split inside the row {row.hex()}"))
-        block = replica.machine.provisional.at(request.key)
-        if block is not None and block.first_key < request.key:
-            raise KvError(InvalidRequest(f"range {replica.range_id} cannot be split inside a block that an ingest has laid"))
+        if replica.machine.provisional.cut_by(request.key):
+            raise KvError(InvalidRequest(f"range {replica.range_id} cannot be split inside a block that an open transaction has written"))
         if request.right_range_id in self._replicas:
             raise KvError(InvalidRequest(f"range {request.right_range_id} is there already"))
         merge = replica.machine.state.merge

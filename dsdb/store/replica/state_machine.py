@@ -21,7 +21,16 @@ import msgspec
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Gone, InvalidRequest, KvErrorDetail, RangeKeyMismatch, Refused, Unavailable
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.intent_requests import LayBlockReply, PrewriteReply, RecordReply, RemoveRecordsReply, ResolveReply, TxnMeta, TxnStatus
+from dsdb.kv.intent_requests import (
+    LayBlockReply,
+    LayChangesReply,
+    PrewriteReply,
+    RecordReply,
+    RemoveRecordsReply,
+    ResolveReply,
+    TxnMeta,
+    TxnStatus,
+)
 from dsdb.kv.merge_requests import MergeReply, MergeStepReply
 from dsdb.kv.requests import (
     ChangeReplicasReply,
@@ -57,6 +66,7 @@ from dsdb.store.replica.commands import (
     EndTxnCommand,
     IntentCommand,
     LayBlockCommand,
+    LayChangesCommand,
     MergeCommand,
     MergeStepCommand,
     OtherCommand,
@@ -65,6 +75,7 @@ from dsdb.store.replica.commands import (
     RefuseCommand,
     RemoveRecordsCommand,
     ResolveCommand,
+    RollBackBlockCommand,
     SplitCommand,
     StageCommand,
     keys_of,
@@ -84,6 +95,7 @@ from dsdb.store.replica.stored_state import (
     read_outcomes,
 )
 from dsdb.store.snapshots.chunks import put_contents
+from dsdb.store.transactions.block_merging import BlockMerging, to_merge
 from dsdb.store.transactions.open_intents import OpenIntents
 from dsdb.store.transactions.provisional_blocks import ProvisionalBlocks
 from dsdb.store.transactions.txn_records import TxnRecord, put_record, read_records, remove_record
@@ -91,23 +103,17 @@ from dsdb.store.transactions.txn_records import TxnRecord, put_record, read_reco
 Result: TypeAlias = Reply | KvErrorDetail
 """What the proposer of a command gets."""
 
-PART_WRITES = 512
-"""Writes of a commit that go into one batch: one or two milliseconds to record and write."""
-
 VERSIONS_MAX = 1 << 30
 """Versions deleted by one garbage collection command.  In effect no limit, because its span is small."""
 
 
-class _Parts:
-    """A large commit that is being written in parts."""
+class CommitParts(msgspec.Struct):
+    """A large commit that is being written in parts (`raft_loop.parts`)."""
 
-    __slots__ = ("command", "done", "index")
-
-    def __init__(self, index: int, command: CommitCommand) -> None:
-        self.index = index
-        self.command = command
-        self.done = 0
-        """Number of writes already in batches."""
+    index: int
+    command: CommitCommand
+    done: int = 0
+    """Number of writes already in batches."""
 
 
 class StateMachine:
@@ -127,7 +133,7 @@ class StateMachine:
         self._by_first_ts: list[tuple[Timestamp, AttemptId]] = [(outcome.first_ts, attempt) for attempt, outcome in self.outcomes.items()]
         """A heap of the entries of `outcomes`, so that the oldest are forgotten first."""
         heapq.heapify(self._by_first_ts)
-        self._parts: _Parts | None = None
+        self.parts: CommitParts | None = None
         """The large commit in progress."""
         self._unwritten: set[bytes] = set()
         """Keys whose intents the current batch writes or resolves; the engine does not show that yet."""
@@ -143,6 +149,10 @@ class StateMachine:
         """Nothing was applied since the replicas' checksums were last compared (`consistency_check`)."""
         self.voided: list[tuple[bytes, Timestamp]] = []
         """Keys and commit timestamps at which the current batch resolves an intent that holds no write (rule 29)."""
+        self.voided_spans: list[tuple[Span, Timestamp]] = []
+        """The same for block intents, which may have such rows."""
+        self.merging: BlockMerging | None = None
+        """The work ahead of the next command, if that resolves block intents."""
 
     @property
     def descriptor(self) -> RangeDescriptor:
@@ -159,14 +169,17 @@ class StateMachine:
         self._has_cleared = False
         self.provisional.begin_batch()
         self.voided.clear()
+        self.voided_spans.clear()
 
     def needs_written_state(self, command: Command) -> bool:
         """Return whether a command reads data from the engine that the current batch may change.  Then the batch must be written first."""
-        if isinstance(command, LayBlockCommand):
-            return self._has_cleared
+        if isinstance(command, (PrewriteCommand, LayChangesCommand, LayBlockCommand)):
+            return self._has_cleared if isinstance(command, LayBlockCommand) else bool(command.replaced)
+        if isinstance(command, ResolveCommand) and to_merge(self.provisional, command.items):
+            return True
         if isinstance(command, (ResolveCommand, EndTxnCommand)):
             return self._has_cleared or (bool(self._unwritten) and not self._unwritten.isdisjoint(keys_of(command)))
-        return isinstance(command, (CollectGarbageCommand, SplitCommand, MergeCommand))
+        return isinstance(command, (CollectGarbageCommand, SplitCommand, MergeCommand, RollBackBlockCommand))
 
     def advance(self, batch: WriteBatch, index: int, term: int, *, size_delta: int = 0, closed: Timestamp = MIN_TIMESTAMP) -> None:
         """Record an entry as applied.  After the last entry of a batch, call `put_applied`."""
@@ -180,38 +193,7 @@ class StateMachine:
 
     def command_in_parts(self, index: int) -> CommitCommand | None:
         """Return the commit at a log index if parts of it are already written, to save decoding it again."""
-        return self._parts.command if self._parts is not None and self._parts.index == index else None
-
-    def put_part(self, batch: WriteBatch, index: int, term: int, command: CommitCommand) -> bool:
-        """Put the next part of a large commit into the batch.
-
-        Returns False if `apply` must do the rest: the last part, and everything besides the writes.
-        """
-        parts = self._parts
-        if parts is None or parts.index != index:
-            if not self._takes_effect(term, command):
-                return False
-            parts = self._parts = _Parts(index, command)
-        end = parts.done + PART_WRITES
-        if end >= len(command.keys):
-            return False
-        ts, put = command.ts, mvcc.put
-        for key, value in zip(command.keys[parts.done : end], command.values[parts.done : end]):
-            put(batch, key, ts, value)
-        parts.done = end
-        return True
-
-    def _takes_effect(self, term: int, command: CommitCommand) -> bool:
-        """Return whether `apply` will perform the writes of a commit."""
-        descriptor = self.state.descriptor
-        return (
-            command.lease_term == term
-            and not merging.is_frozen(self.state)
-            and command.attempt not in self.outcomes
-            and command.first_ts > max(command.floor, self.state.floor)
-            and descriptor.start_key <= command.keys[0]
-            and command.keys[-1] < descriptor.end_key
-        )
+        return self.parts.command if self.parts is not None and self.parts.index == index else None
 
     def apply(self, batch: WriteBatch, index: int, term: int, command: Command) -> Result:
         """Apply a command at its log index.  Membership changes go through `apply_change`.
@@ -224,25 +206,35 @@ class StateMachine:
         self.is_checked = False
         if isinstance(command, CommitCommand):
             done = 0
-            if self._parts is not None:
-                done = self._parts.done if self._parts.index == index else 0
-                self._parts = None
+            if self.parts is not None:
+                done = self.parts.done if self.parts.index == index else 0
+                self.parts = None
             result, delta = self._apply_commit(batch, term, command, done)
             closed = command.closed if command.lease_term == term else closed
         elif isinstance(command, (ChangeReplicasCommand, BecomeOnlyMemberCommand)):
             raise AssertionError(f"a membership change outside of a CONFIG entry, at {index}")
-        elif command.lease_term != term:
-            result = _other_term(command.lease_term, term)
-        elif merging.stops(self.state, command):
-            result = self._frozen()
+        elif (refusal := self.refusal(term, command)) is not None:
+            result = refusal
         elif isinstance(command, INTENT_COMMANDS):
             result, delta = self._apply_intents(batch, command)
-            if isinstance(command, (PrewriteCommand, StageCommand, LayBlockCommand)):
-                closed = command.closed
+            if isinstance(command, (PrewriteCommand, StageCommand, LayBlockCommand, LayChangesCommand)):
+                closed = command.block.closed if isinstance(command, LayChangesCommand) else command.closed
         else:
             result = self._apply_other(batch, index, command)
         self.advance(batch, index, term, size_delta=delta, closed=closed)
         return result
+
+    def refusal(self, term: int, command: IntentCommand | OtherCommand) -> KvErrorDetail | None:
+        """Return the reason why a command has no effect, as far as its header tells."""
+        if command.lease_term != term:
+            return _other_term(command.lease_term, term)
+        if merging.stops(self.state, command):
+            return self._frozen()
+        if isinstance(command, INTENT_COMMANDS) and not isinstance(command, RemoveRecordsCommand):
+            keys = keys_of(command) if command.generation != self.descriptor.generation else ()
+            if keys and not (self.descriptor.start_key <= min(keys) and max(keys) < self.descriptor.end_key):
+                return RangeKeyMismatch((self.descriptor,))
+        return None
 
     def _apply_other(self, batch: WriteBatch, index: int, command: OtherCommand) -> Result:
         match command:
@@ -339,10 +331,6 @@ class StateMachine:
 
     def _apply_intents(self, batch: WriteBatch, command: IntentCommand) -> tuple[Result, int]:
         """Apply a command of a transaction with intents.  Returns its result and by how many bytes the range has grown."""
-        if not isinstance(command, RemoveRecordsCommand) and command.generation != self.descriptor.generation:
-            keys = keys_of(command)
-            if keys and not (self.descriptor.start_key <= min(keys) and max(keys) < self.descriptor.end_key):
-                return RangeKeyMismatch((self.descriptor,)), 0
         match command:
             case PrewriteCommand():
                 return self._apply_prewrite(batch, command)
@@ -351,8 +339,8 @@ class StateMachine:
             case EndTxnCommand():
                 return self._apply_end(batch, command)
             case ResolveCommand():
-                size = sum([self._resolve(batch, item.attempt, item.keys, item.commit_ts) for item in command.items])
-                return ResolveReply(), size
+                size = self._resolve_blocks(batch, command)
+                return ResolveReply(), size + sum([self._resolve(batch, item.attempt, item.keys, item.commit_ts) for item in command.items])
             case BeginTxnCommand():
                 return self._apply_begin(batch, command), 0
             case LayBlockCommand():
@@ -360,8 +348,15 @@ class StateMachine:
                 size = self.provisional.put(batch, command)
                 self.fold_invalidations += self.provisional.cuts - cuts
                 return LayBlockReply(command.ts), size
+            case LayChangesCommand():
+                self.provisional.take_back(batch, command.block.meta.attempt, command.replaced)
+                return LayChangesReply(command.block.ts, command.actions), self.provisional.put(batch, command.block, command.actions)
+            case RollBackBlockCommand():
+                self.provisional.take_back(batch, command.attempt, (command.rows,))
+                return PrewriteReply(MIN_TIMESTAMP), 0
             case DropBlockCommand():
-                return ResolveReply(), self.provisional.end(batch, command.first_key, command.attempt, None)
+                dropped = self.provisional.named((command.first_key,), command.attempt)
+                return ResolveReply(), sum([self.provisional.end(batch, block, None) for block in dropped])
             case RemoveRecordsCommand():
                 for attempt in command.attempts:
                     record = self.records.get(attempt)
@@ -374,6 +369,7 @@ class StateMachine:
 
     def _apply_prewrite(self, batch: WriteBatch, command: PrewriteCommand) -> tuple[Result, int]:
         meta, ts, older = command.meta, command.ts, dict(command.older)
+        self.provisional.take_back(batch, meta.attempt, command.replaced)
         return PrewriteReply(ts), self._lay(batch, meta, ts, command.keys, command.values, command.sequence, older, command.nothing)
 
     def _lay(
@@ -439,14 +435,25 @@ class StateMachine:
         self._put_record(batch, attempt, ended)
         return ended.reply(), self._resolve(batch, attempt, command.resolve, commit_ts)
 
+    def _resolve_blocks(self, batch: WriteBatch, command: ResolveCommand) -> int:
+        """Resolve the block intents that a command names.  Returns by how many bytes the range has grown."""
+        merged, self.merging = self.merging, None
+        assert merged is not None or not to_merge(self.provisional, command.items), "their rows are merged first"
+        size = 0 if merged is None else merged.grown_bytes
+        self.writes += 0 if merged is None else merged.rows
+        for item in command.items if self.provisional else ():
+            for block in self.provisional.named(item.keys, item.attempt):
+                self.fold_invalidations += 1
+                size += self.provisional.end(batch, block, item.commit_ts)
+                if item.commit_ts is not None and not block.is_exclusive:
+                    self.voided_spans.append((block.span, item.commit_ts))
+        return size
+
     def _resolve(self, batch: WriteBatch, attempt: AttemptId, keys: tuple[bytes, ...], commit_ts: Timestamp | None) -> int:
         """Resolve intents.  Returns by how many bytes the range has grown, which is negative for writes that are rolled back."""
         size = 0
         self._unwritten.update(keys)
         for key in keys:
-            if self.provisional and self.provisional.named(key, attempt) is not None:
-                self.fold_invalidations += 1
-                size += self.provisional.end(batch, key, attempt, commit_ts)
             intent = mvcc.resolve_intent(self._engine, batch, key, attempt, commit_ts)
             self.writes += 1
             if intent is not None:

@@ -81,7 +81,7 @@ class ChangeReads:
         threshold = replica.machine.state.threshold
         if request.after < threshold:
             raise KvError(BelowThreshold(threshold))
-        replica.machine.provisional.check_span_read(request.span, request.until, None, replica.passable)
+        replica.machine.provisional.check_refresh(request.span, request.until, None, replica.passable)
         replica.cache.note_span(request.span, request.until, None)
         return View(request.until, None, dict(replica.passable), dict(replica.committed))
 

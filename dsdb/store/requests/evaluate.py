@@ -34,6 +34,9 @@ from dsdb.kv.requests import (
     ScanRequest,
     Write,
 )
+from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.rows import FoldedRows, Rows
+from dsdb.storage.columnar.scans.with_intents import WithIntents
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
@@ -85,7 +88,9 @@ class Blocked(EvaluationBlocked):
 class IntentsMet(EvaluationBlocked):
     """A request at `ts` met foreign intents.  Clear them without holding latches, then evaluate again."""
 
-    def __init__(self, intents: list[tuple[bytes, Intent]], ts: Timestamp, *, is_write: bool, is_read: bool = False) -> None:
+    def __init__(
+        self, intents: list[tuple[bytes, Intent]], ts: Timestamp, *, is_write: bool, is_read: bool = False, sees_blocks: bool = False
+    ) -> None:
         super().__init__(f"{len(intents)} intents in the way")
         self.intents = intents
         """User keys and intents.  There may be more."""
@@ -94,6 +99,8 @@ class IntentsMet(EvaluationBlocked):
         """Their transactions must end.  For a read, it is enough to push them above `ts`."""
         self.is_read = is_read
         """The request reads values, so it can also read through an intent whose commit timestamp is known."""
+        self.sees_blocks = sees_blocks
+        """The same for block intents that are not exclusive."""
 
 
 class LockMet(KvError):
@@ -127,16 +134,26 @@ def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
     if ts < state.threshold:
         raise KvError(BelowThreshold(state.threshold))
     try:
-        replica.machine.provisional.check_keys_read(keys, ts, request.attempt, replica.passable)
-        values = replica.rows.get_many(keys, View(ts, request.attempt, replica.passable, replica.committed, request.sequence))
+        view, rows = View(ts, request.attempt, replica.passable, replica.committed, request.sequence), replica.rows
+        if replica.machine.provisional and keys:
+            replica.machine.provisional.check_keys_read(keys, view)
+            rows = rows_seen_by(replica, view, Span(min(keys), key_after(max(keys))))
+        values = rows.get_many(keys, view)
     except IntentsFoundError as error:
-        raise IntentsMet(error.intents, ts, is_write=False, is_read=True) from None
+        raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
     note = replica.cache.note_key
     for key in keys:
         note(key, ts, request.attempt)
     size = sum(map(len, filter(None, values)))
     replica.read_bytes += size
     return ReadReply(ts, first_values(values) if size > REPLY_BYTES_MAX and request.may_cut else tuple(values))
+
+
+def rows_seen_by(replica: Replica, view: View, span: Span) -> Rows:
+    """Return a reader of a span's rows that includes the block intents which a view sees.  Do not use it across an await."""
+    if not replica.machine.provisional or not (seen := replica.machine.provisional.seen_by(view, span)):
+        return replica.rows
+    return FoldedRows(Blocks(WithIntents(replica.context.blocks, seen), replica.context.column_cache))
 
 
 def first_values(values: Sequence[bytes | None]) -> tuple[bytes | None, ...]:
@@ -192,10 +209,10 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
         check_span_read(replica, span, ts, is_past=is_past)
         try:
             if not is_past:
-                replica.machine.provisional.check_span_read(span, ts, request.attempt, replica.passable)
+                replica.machine.provisional.check_span_read(span, view)
             keys, values, size, is_over = _first_rows(replica, span, view, reverse, min(rows_max, rows_left), bytes_left)
         except IntentsFoundError as error:
-            raise IntentsMet(error.intents, ts, is_write=False, is_read=True) from None
+            raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
         if size > bytes_left and replies:
             break
         done, resume = (span, None) if is_over else _cut_after(span, keys[-1], reverse)
@@ -217,7 +234,8 @@ def _first_rows(
     values: list[bytes] = []
     size = 0
     # A scan backwards knows the newest version of a row only when it has met the next one.
-    for chunk_keys, chunk_values in replica.rows.scan(span, view, reverse=reverse, chunk_rows=min(rows_max + 1, SCAN_CHUNK_ROWS)):
+    rows = rows_seen_by(replica, view, span)
+    for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=min(rows_max + 1, SCAN_CHUNK_ROWS)):
         keys += chunk_keys
         values += chunk_values
         size += sum(map(len, chunk_values))

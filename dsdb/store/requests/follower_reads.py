@@ -76,9 +76,9 @@ def _vouch(replica: Replica, request: VouchRequest) -> VouchReply:
     span, ts = request.span, request.ts
     evaluate.check_span_read(replica, span, ts)
     try:
-        replica.machine.provisional.check_span_read(span, ts, request.attempt, replica.passable)
+        replica.machine.provisional.check_span_read(span, View(ts, request.attempt, replica.passable, replica.committed))
     except IntentsFoundError as error:
-        raise IntentsMet(error.intents, ts, is_write=False, is_read=True) from None
+        raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
     replica.cache.note_span(span, ts, request.attempt)
     passable = {AttemptId(attempt): up_to for attempt, up_to in replica.passable.items() if up_to >= ts}
     committed = {AttemptId(attempt): committed_ts for attempt, committed_ts in replica.committed.items()}

@@ -7,6 +7,7 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 import trio
@@ -16,7 +17,10 @@ from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import (
     BeginTxnRequest,
     EndTxnRequest,
+    LayBlockReply,
     LayBlockRequest,
+    LayChangesReply,
+    LayChangesRequest,
     PrewriteReply,
     PrewriteRequest,
     Pusher,
@@ -43,8 +47,8 @@ from dsdb.store.context import StoreContext
 from dsdb.store.replica.commands import IntentCommand, PrewriteCommand, StageCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import IntentsMet, Started, Starter
-from dsdb.store.transactions import block_intents, flushed_intents, intents
-from dsdb.store.transactions.conflicts import IntentClearer, evaluate_latched, evaluate_latched_nowait
+from dsdb.store.transactions import block_changes, block_intents, flushed_intents, intents
+from dsdb.store.transactions.conflicts import IntentClearer, evaluate_in_steps, evaluate_latched, evaluate_latched_nowait
 from dsdb.store.transactions.intents import SLICE_KEYS, Awaited, Writes, record_latch
 from dsdb.store.transactions.provisional_blocks import ProvisionalBlock
 
@@ -57,7 +61,7 @@ LOOKED_AT_ROWS = 2_048
 UNPACKED_MAX = 2
 """Block intents unpacked by one request, about a second of work.  The reply lists the spans that are left."""
 BLOCKS_AT_ONCE = 16
-"""Block intents resolved by one command, which takes a millisecond or two to apply."""
+"""Exclusive block intents resolved by one command, which takes a millisecond or two to apply."""
 SPANS_KEYS_MAX = 8_192
 SPANS_ROWS_MAX = 200_000
 """Intents and entries processed by one request about spans, half a second of work.  The reply lists the spans that are left."""
@@ -84,6 +88,7 @@ class IntentRequestServer:
             RollBackRequest: self._roll_back,
             ResolveSpansRequest: self._resolve_spans,
             LayBlockRequest: self._lay_block,
+            LayChangesRequest: self._lay_changes,
             UnpackBlocksRequest: self._unpack_blocks,
         }
         """Handlers by request type."""
@@ -247,6 +252,16 @@ class IntentRequestServer:
             highest = max(highest, answer.ts)
             return []
 
+        until = self._context.clock.now() + SPANS_S
+        for span in request.spans:
+            replica.require_span(span)
+            for block in replica.machine.provisional.own_in(span, request.meta.attempt):
+                if request.to_sequence < block.sequence < request.sequence:
+                    decided = await evaluate_latched(replica, (), partial(block_changes.roll_back, replica, request, block), (block.span,))
+                    if isinstance(decided, Waiter):
+                        await decided.wait()
+                        if self._context.clock.now() > until:
+                            return SpansReply(request.spans)
         rest, replies = await self._over_spans(replica, request.spans, request.meta.attempt, act)
         for reply in replies:
             assert isinstance(reply, PrewriteReply), reply
@@ -260,14 +275,14 @@ class IntentRequestServer:
             return await self._clearer.begin_resolving(replica, (ResolveItem(request.attempt, tuple(keys), request.commit_ts),))
 
         until = self._context.clock.now() + SPANS_S
-        for place, span in enumerate(request.spans):
+        for span in request.spans:
             replica.require_span(span)
-            names = [block.first_key for block in replica.machine.provisional.own_in(span, request.attempt)]
-            for begin in range(0, len(names), BLOCKS_AT_ONCE):
+            while blocks := replica.machine.provisional.own_in(span, request.attempt)[:BLOCKS_AT_ONCE]:
                 if self._context.clock.now() > until:
-                    return SpansReply(request.spans[place:])
-                for waiter in await act(names[begin : begin + BLOCKS_AT_ONCE]):
-                    await waiter.wait()
+                    return SpansReply(request.spans)
+                names = [block.first_key for block in blocks if block.is_exclusive] or [blocks[0].first_key]
+                item = ResolveItem(request.attempt, tuple(names), request.commit_ts)
+                await self._clearer.resolve(replica, (item,), only_existing=True)
                 replica.require_lease()
         rest, _ = await self._over_spans(replica, request.spans, request.attempt, act)
         return SpansReply(rest)
@@ -279,6 +294,25 @@ class IntentRequestServer:
         await self._writable(replica)
         span = block_intents.span_of(request)
         return await self._answer(await evaluate_latched(replica, (), lambda: block_intents.lay(replica, request), (span,)))
+
+    async def _lay_changes(self, replica: Replica, request: LayChangesRequest) -> Reply:
+        keys, span = block_changes.check_changes(request), block_intents.span_of(request.block)
+        running: set[bytes] = set()
+        until = 0.0
+        while True:
+            await self._writable(replica)
+            try:
+                decided = await evaluate_in_steps(replica, span, block_changes.lay(replica, request, keys, running))
+            except IntentsMet as intents_met:
+                met = intents_met
+            else:
+                reply = await self._answer(decided)
+                return LayChangesReply(reply.ts, b"") if isinstance(reply, LayBlockReply) and reply.ts is not None else reply
+            until = until or self._clearer.deadline()
+            if found := await self._clearer.running(met, until):
+                running.update([intent.attempt_id for _, intent in found])
+            else:
+                await self._clearer.push_and_resolve(replica, met, pusher_of(request.block.meta), until)
 
     async def _unpack_blocks(self, replica: Replica, request: UnpackBlocksRequest) -> Reply:
         await self._writable(replica)
@@ -294,7 +328,7 @@ class IntentRequestServer:
         return SpansReply()
 
     async def _unpack(self, replica: Replica, block: ProvisionalBlock) -> None:
-        if replica.machine.provisional.named(block.first_key, block.meta.attempt) is not block:
+        if not block.is_exclusive or not block_intents.is_standing(replica, block):
             # The transaction was aborted, or another copy of the request was faster.  The chunks of the block are gone.
             return
         answers: list[Waiter[Reply] | PrewriteReply] = []

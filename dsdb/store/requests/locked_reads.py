@@ -12,8 +12,10 @@ from itertools import compress, pairwise
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
 from dsdb.kv.lock_requests import LOCKED_KEYS_MAX, LockedReadReply, LockedReadRequest, LockMode, NewerReply
 from dsdb.kv.requests import ReadRequest
-from dsdb.storage.mvcc import Intent
+from dsdb.storage.keys import Span, key_after
+from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+from dsdb.storage.versions import View
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests import evaluate
 from dsdb.store.requests.evaluate import Blocked, IntentsMet, first_values
@@ -43,9 +45,13 @@ def intents_of(replica: Replica, attempt: bytes, keys: Sequence[bytes]) -> list[
 
 
 def keys_under(replica: Replica, keys: Sequence[bytes], intents: Sequence[tuple[bytes, Intent]]) -> list[bytes]:
-    """Return those of some keys that have one of these intents.  A block intent is named by its first key, and covers others."""
-    names, blocks = {key for key, _ in intents}, replica.machine.provisional
-    return [key for key in keys if key in names or ((block := blocks.at(key)) is not None and block.first_key in names)]
+    """Return those of some keys that have one of these intents.  A block intent is named by its first key, and holds others."""
+    named, blocks = {(key, intent.attempt_id) for key, intent in intents}, replica.machine.provisional
+    found = {key for key in keys if (intent := get_intent(replica.context.engine, key)) is not None and (key, intent.attempt_id) in named}
+    for block, begin, end in blocks.around(keys):
+        if (block.first_key, block.meta.attempt) in named:
+            found.update(blocks.held(block, keys[begin:end]))
+    return sorted(found)
 
 
 def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[bool], ts: Timestamp) -> LockedReadReply | NewerReply:
@@ -80,11 +86,10 @@ def _newest(
     replica: Replica, request: LockedReadRequest, keys: Sequence[bytes], ts: Timestamp
 ) -> tuple[Timestamp, dict[bytes, bytes | None]]:
     """Return the timestamp of the newest version of some keys, and their newest values.  Raises Blocked, IntentsMet, KvError."""
-    latches, rows, attempt = replica.latches, replica.rows, request.attempt
+    latches, attempt = replica.latches, request.attempt
+    rows = evaluate.rows_seen_by(replica, View(ts, attempt), Span(keys[0], key_after(keys[-1])))
     newest = MIN_TIMESTAMP
-    met = replica.machine.provisional.foreign_at(keys, attempt)
-    if not met and not request.write_modes:
-        replica.machine.provisional.check_keys_read(keys, ts, attempt, replica.passable)
+    met = replica.machine.provisional.foreign_at(keys, attempt, passes_changes=request.mode is LockMode.KEY_SHARE)
     values: dict[bytes, bytes | None] = {}
     for key in keys:
         # Wait also for a write above `ts`: after it, this read would have to be repeated.

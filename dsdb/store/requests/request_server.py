@@ -250,15 +250,16 @@ class RequestServer:
     def scan_snapshot_nowait(self, replica: Replica, span: Span, ts: Timestamp, attempt: AttemptId | None) -> SnapshotScan:
         """Open a scan of a span at `ts`.  Raises Blocked, IntentsMet, KvError."""
         evaluate.check_span_read(replica, span, ts)
+        view = View(ts, attempt, dict(replica.passable), dict(replica.committed))
         try:
-            replica.machine.provisional.check_span_read(span, ts, attempt, replica.passable)
+            replica.machine.provisional.check_span_read(span, view)
         except IntentsFoundError as error:
-            raise IntentsMet(error.intents, ts, is_write=False, is_read=True) from None
+            raise IntentsMet(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
         replica.cache.note_span(span, ts, attempt)
-        return self._open_scan(replica, span, View(ts, attempt, dict(replica.passable), dict(replica.committed)))
+        return self._open_scan(replica, span, view)
 
     def _open_scan(self, replica: Replica, span: Span, view: View) -> SnapshotScan:
-        scan = self._context.open_scan(span, view, has_blocks=replica.has_blocks)
+        scan = self._context.open_scan(span, view, replica.machine.provisional.seen_by(view, span), has_blocks=replica.has_blocks)
         scan.on_unreadable = partial(self._context.on_unreadable, replica.range_id)
         scan.on_tables = partial(self.column_refresh.note, replica.range_id, span)
         return scan

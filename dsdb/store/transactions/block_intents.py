@@ -1,9 +1,9 @@
-"""Evaluates requests about block intents: laying one, and unpacking it into an intent for each row (rule 33).
+"""Evaluates requests about exclusive block intents: laying one, and unpacking it into an intent for each row (rule 33).
 
     lay      under a latch over the span, which must be empty, at a timestamp above every read of it
     unpack   some rows at a time, under latches on their keys; then the block intent is dropped, under a latch over its span
 
-Each function runs without a wait, as in `intents`.
+Each function runs without a wait, as in `intents`.  Gateways ask for unpacking only beside released nodes.
 
 Invariants:
 - A block intent is laid only where no version, tombstone, block or intent lies, not even one of its own transaction.
@@ -23,11 +23,11 @@ from dsdb.storage.columnar.blocks.provisional import decode_provisional
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.timestamp import MIN_TIMESTAMP, after
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, after
 from dsdb.storage.versions import SUFFIXES_END
 from dsdb.store.replica.commands import DropBlockCommand, LayBlockCommand, PrewriteCommand
 from dsdb.store.replica.replica import Replica
-from dsdb.store.transactions.provisional_blocks import OWN_BLOCK, ProvisionalBlock
+from dsdb.store.transactions.provisional_blocks import ProvisionalBlock
 
 BLOCK_BYTES_MAX = 16 << 20
 """Limit for the chunks of a block: the size of a log entry, and half of what may be in flight to a quorum."""
@@ -54,14 +54,19 @@ def lay(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBloc
     replica.require_writable()
     replica.require_keys(request.first_key, request.last_key)
     meta, ts, span = request.meta, request.ts, span_of(request)
-    standing = replica.machine.provisional.named(request.first_key, meta.attempt)
-    if standing is not None and standing.last_key == request.last_key and standing.sequence == request.sequence:
+    standing = replica.machine.provisional.find(request.last_key, meta.attempt, request.sequence)
+    if standing is not None:
         # The request was sent twice.
         return LayBlockReply(standing.ts)
     if not _is_void(replica, span, request.last_key) or replica.locks.has_others_in(meta.attempt, span):
         return LayBlockReply(None)
-    threshold = replica.machine.state.threshold
-    bound = max(threshold if ts <= threshold else MIN_TIMESTAMP, replica.cache.bound_of_span(span, ts, meta.attempt))
+    return command_of(replica, request, replica.cache.bound_of_span(span, ts, meta.attempt))
+
+
+def command_of(replica: Replica, request: LayBlockRequest, bound: Timestamp) -> LayBlockCommand:
+    """Return the command that lays a block above a timestamp; at the requested one if that is 0."""
+    meta, ts, threshold = request.meta, request.ts, replica.machine.state.threshold
+    bound = max(threshold if ts <= threshold else MIN_TIMESTAMP, bound)
     return LayBlockCommand(
         generation=replica.descriptor.generation,
         lease_term=replica.lease_term,
@@ -88,29 +93,12 @@ def _is_void(replica: Replica, span: Span, last_key: bytes) -> bool:
     return entry is None or entry.first_key > last_key
 
 
-def own_block_rows(replica: Replica, attempt: bytes, keys: Sequence[bytes]) -> frozenset[bytes]:
-    """Return those keys (of some, ascending) that are rows of the attempt's own block intents."""
-    provisional = replica.machine.provisional
-    held: dict[bytes, list[bytes]] = {}
-    for key in keys:
-        block = provisional.at(key)
-        if block is not None and block.meta.attempt == attempt:
-            held.setdefault(block.first_key, []).append(key)
-    found: list[bytes] = []
-    for first_key, some in held.items():
-        block = provisional.at(first_key)
-        assert block is not None, first_key
-        _, is_there = replica.context.blocks.keys(block.entry()).find(some)
-        found += [key for key, is_row in zip(some, is_there.tolist()) if is_row]
-    return frozenset(found)
-
-
-def own_block_error(key: bytes) -> KvError:
-    """Return the error for a write to a row of the attempt's own block intent.  The gateway should have unpacked it."""
-    return KvError(InvalidRequest(f"{OWN_BLOCK}: key {key.hex()}"))
-
-
 # ---- Unpacking ----
+
+
+def is_standing(replica: Replica, block: ProvisionalBlock) -> bool:
+    """Return whether a block intent still exists, unchanged."""
+    return replica.machine.provisional.find(block.last_key, block.meta.attempt, block.sequence) is block
 
 
 def row_values(blocks: SnapshotBlocks, block: ProvisionalBlock, begin: int, end: int) -> list[bytes]:
@@ -125,7 +113,7 @@ def unpack(replica: Replica, block: ProvisionalBlock, keys: Sequence[bytes], val
     """
     replica.require_writable()
     replica.require_keys(keys[0], keys[-1])
-    if replica.machine.provisional.named(block.first_key, block.meta.attempt) is not block:
+    if not is_standing(replica, block):
         # The transaction was aborted, or another copy of the request has finished.
         return PrewriteReply(block.ts)
     standing = replica.rows.key_states(keys)
@@ -148,6 +136,6 @@ def drop(replica: Replica, block: ProvisionalBlock) -> DropBlockCommand | Resolv
     """Drop a block intent after unpacking.  Raises KvError."""
     replica.require_writable()
     replica.require_keys(block.first_key, block.last_key)
-    if replica.machine.provisional.named(block.first_key, block.meta.attempt) is not block:
+    if not is_standing(replica, block):
         return ResolveReply()
     return DropBlockCommand(replica.descriptor.generation, replica.lease_term, block.meta.attempt, block.first_key)

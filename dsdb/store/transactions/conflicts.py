@@ -11,7 +11,8 @@ Invariants:
 - An error means that the request had no effect: IntentInTheWay, LockNotAvailable, or the reason why this replica does not serve.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Sequence
+from functools import partial
 from typing import TypeVar
 
 import trio
@@ -30,6 +31,7 @@ from dsdb.store.replica.commands import INTENT_COMMANDS, IntentCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import IntentsMet
 from dsdb.store.transactions import intents
+from dsdb.store.transactions.block_merging import to_merge
 from dsdb.store.transactions.merged_pushes import MergedPushes
 from dsdb.store.transactions.txn_pusher import PushResult
 
@@ -50,6 +52,22 @@ async def evaluate_latched(
     if not latch.is_granted:
         await replica.wait_latch(latch)
     return _evaluate_under(replica, latch, decide)
+
+
+async def evaluate_in_steps(replica: Replica, span: Span, steps: Generator[None, None, IntentCommand | R]) -> "Waiter[Reply] | R":
+    """Do the same as `evaluate_latched` for a span, and let other tasks run whenever the evaluation yields."""
+    latch = replica.latches.acquire((), (span,))
+    await replica.wait_latch(latch)
+    try:
+        while True:
+            next(steps)
+            await trio.lowlevel.checkpoint()
+    except StopIteration as end:
+        decided: IntentCommand | R = end.value
+    except BaseException:
+        replica.latches.release(latch)
+        raise
+    return _evaluate_under(replica, latch, lambda: decided)
 
 
 def evaluate_latched_nowait(replica: Replica, keys: Sequence[bytes], decide: Callable[[], IntentCommand | R]) -> "Waiter[Reply] | R | None":
@@ -138,7 +156,7 @@ class IntentClearer:
             is_above = settled.status is TxnStatus.COMMITTED and settled.ts is not None and settled.ts > met.ts
             if settled.status is TxnStatus.PUSHED or (is_above and not met.is_write):
                 replica.note_passable(attempt, met.ts)
-            elif met.is_read and settled.status is TxnStatus.COMMITTED and settled.ts is not None and len(found) > READ_THROUGH_MIN:
+            elif settled.status is TxnStatus.COMMITTED and settled.ts is not None and _reads_through(replica, met, attempt, found):
                 replica.note_committed(attempt, settled.ts)
             elif settled.status is not TxnStatus.PENDING:
                 # GONE: its record was removed after all of its intents were resolved, so an intent that still exists is a late copy.
@@ -185,19 +203,32 @@ class IntentClearer:
         only_existing: leave out keys whose intents are already resolved.
         """
         waiters: list[Waiter[Reply]] = []
+        for block, commit_ts in to_merge(replica.machine.provisional, items):
+            # No other command of the range is applied during a merge, so each block intent gets its own, after the one before.
+            item = ResolveItem(block.meta.attempt, (block.first_key,), commit_ts)
+            merged = await evaluate_latched(replica, item.keys, partial(intents.resolve, replica, (item,), only_existing=True))
+            if isinstance(merged, Waiter):
+                await merged.wait()
         for part in split_items(items):
             keys = sorted({key for item in part for key in item.keys})
 
             def decide(part: list[ResolveItem] = part) -> "IntentCommand | ResolveReply":
                 return intents.resolve(replica, part, only_existing=only_existing)
 
-            # A latch over the span of a block intent is needed, because reads there change once it is resolved.
-            named = replica.machine.provisional.named
-            blocks = [named(key, item.attempt) for item in part for key in item.keys] if replica.machine.provisional else []
-            decided = await evaluate_latched(replica, keys, decide, [block.span for block in blocks if block is not None])
+            # A latch over the span of an exclusive block intent is needed, because reads there change once it is resolved.
+            blocks = [block for item in part for block in replica.machine.provisional.named(item.keys, item.attempt)]
+            decided = await evaluate_latched(replica, keys, decide, [block.span for block in blocks if block.is_exclusive])
             if isinstance(decided, Waiter):
                 waiters.append(decided)
         return waiters
+
+
+def _reads_through(replica: Replica, met: IntentsMet, attempt: AttemptId, found: Sequence[tuple[bytes, Intent]]) -> bool:
+    """Return whether a request reads the intents of a committed attempt as versions, because resolving them would take longer."""
+    blocks = replica.machine.provisional.named([key for key, _ in found], attempt)
+    if blocks:
+        return met.sees_blocks and not any(block.is_exclusive for block in blocks)
+    return met.is_read and len(found) > READ_THROUGH_MIN
 
 
 def split_items(items: Sequence[ResolveItem]) -> list[list[ResolveItem]]:

@@ -5,7 +5,7 @@
 
 Each function runs without a wait, under the latches that it needs.  It returns a reply, a command to propose, or a reason to wait.
 
-Not here: requests that only large transactions send (`flushed_intents`, `block_intents`).
+Not here: requests that only large transactions send (`flushed_intents`, `block_intents`, `block_changes`).
 
 Invariants:
 - A decision about a record sees all earlier commands about it applied, because each holds the record's latch until then.
@@ -46,6 +46,7 @@ from dsdb.store.replica.commands import (
     EndTxnCommand,
     IntentCommand,
     LayBlockCommand,
+    LayChangesCommand,
     PrewriteCommand,
     RemoveRecordsCommand,
     ResolveCommand,
@@ -53,12 +54,11 @@ from dsdb.store.replica.commands import (
 )
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import IntentsMet, require_unlocked
-from dsdb.store.transactions.block_intents import own_block_error, own_block_rows
+from dsdb.store.transactions.block_changes import own_rows, replaced_rows
 
 SLICE_KEYS = 512
 """Keys of one command that lays or resolves intents: a millisecond or two to look up, and as long to apply."""
 
-_NONE: frozenset[bytes] = frozenset()
 _RECORD_LATCH = b"\xff\xff\xff"
 """Lies above every key."""
 RECORD_LATCHES = Span(_RECORD_LATCH, b"\xff" * 32)
@@ -113,9 +113,9 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     existing: tuple[bytes, Timestamp] | None = None
     blocks = replica.machine.provisional
     met = blocks.foreign_at(keys, meta.attempt)
-    in_blocks = own_block_rows(replica, meta.attempt, keys) if blocks else _NONE
+    in_blocks = own_rows(replica, meta.attempt, keys) if blocks else {}
     for at, (key, value, current) in enumerate(zip(keys, writes.values, replica.rows.key_states(keys))):
-        intent = current.intent
+        intent = in_blocks[key].intent if key in in_blocks else current.intent
         if intent is not None:
             if intent.attempt_id != meta.attempt:
                 met.append((key, intent))
@@ -128,12 +128,8 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
                 older.append((len(missing), kept))
         elif writes.is_checked:
             _check_unchanged(key, current, writes.read_ts or MIN_TIMESTAMP, threshold)
-        if key in in_blocks:
-            if not (writes.absent and writes.absent[at]):
-                raise own_block_error(key)
-            existing = existing or (key, MIN_TIMESTAMP)
         if writes.absent and writes.absent[at] and existing is None:
-            existing = _existing_since(key, current)
+            existing = _existing_since(key, current, intent)
         missing.append(key)
         missing_values.append(value)
         bound = max(bound, cache.bound(key, ts, meta.attempt))
@@ -157,6 +153,7 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
         closed=replica.newly_closed(),
         sequence=sequence,
         older=tuple(older),
+        replaced=replaced_rows([in_blocks[key] for key in missing if key in in_blocks]) if in_blocks else (),
     )
 
 
@@ -179,9 +176,8 @@ def kept_writes(intent: Intent, marks: Sequence[int]) -> tuple[tuple[int, bytes 
     return tuple([write for write in writes if write[0] in kept])
 
 
-def _existing_since(key: bytes, standing: KeyState) -> tuple[bytes, Timestamp] | None:
-    """Return the key and the time since when it exists, or None.  `standing.intent`, if any, belongs to the writer."""
-    own = standing.intent
+def _existing_since(key: bytes, standing: KeyState, own: Intent | None) -> tuple[bytes, Timestamp] | None:
+    """Return the key and the time since when it exists, or None.  own: the writer's intent there."""
     if own is not None and not own.is_rolled_back:
         return None if own.value is None else (key, MIN_TIMESTAMP)
     return (key, standing.ts) if standing.is_there else None
@@ -230,10 +226,8 @@ def resolve(replica: Replica, items: Sequence[ResolveItem], *, only_existing: bo
 
 def _existing_intents(replica: Replica, item: ResolveItem) -> ResolveItem:
     found = [(key, get_intent(replica.context.engine, key)) for key in item.keys]
-    named = replica.machine.provisional.named
-    keys = tuple(
-        [key for key, intent in found if (intent is not None and intent.attempt_id == item.attempt) or named(key, item.attempt) is not None]
-    )
+    named = {block.first_key for block in replica.machine.provisional.named(item.keys, item.attempt)}
+    keys = tuple([key for key, intent in found if (intent is not None and intent.attempt_id == item.attempt) or key in named])
     return ResolveItem(item.attempt, keys, item.commit_ts)
 
 
@@ -419,6 +413,8 @@ def evaluated_ts(command: IntentCommand) -> Timestamp | None:
     match command:
         case PrewriteCommand() | LayBlockCommand():
             return command.ts
+        case LayChangesCommand():
+            return command.block.ts
         case StageCommand() if command.laid:
             return command.ts
         case EndTxnCommand():

@@ -114,6 +114,15 @@ class WeakLevel:
         self.note_writes()
         await self.checks.of_keys(self._buffer.by_key).refresh(sender, attempt, ts)
 
+    async def before_block(self, sender: Sender, attempt: AttemptId, ts: Timestamp, keys: Sequence[bytes]) -> None:
+        """Do the same for the keys of a block.  Existence checks become checks from `ts` on, because the block may leave rows out."""
+        if self.checks.keys or self.checks.present:
+            chosen = self.checks.of_keys(keys)
+            await chosen.refresh(sender, attempt, ts)
+            for key, check in chosen.present.items():
+                self.checks.present.pop(key, None)
+                self.checks.add_keys((key,), Check(max(ts, check.low), check.sequence))
+
     def after_flush(self, ts: Timestamp, *, may_be_unchecked: bool) -> None:
         """Forget the checks of the buffered keys, which have intents now.  may_be_unchecked: older nodes may have laid them."""
         self.checks.remove(self._buffer.by_key)

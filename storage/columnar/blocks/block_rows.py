@@ -1,6 +1,6 @@
 """The content of a block in memory.  It is read, changed, and written as one or several new blocks.
 
-    entry ─▶ read_content ─▶ Content ─▶ with_rows (fold) or cut_content ─▶ write_contents ─▶ entries and chunks in a write batch
+    entry ─▶ read_content ─▶ Content ─▶ with_rows or cut_content ─▶ write_contents ─▶ entries and chunks in a write batch
 
 A block may have rows of several layouts.  It then has a column for each distinct column of any layout, with NULL where a row's layout lacks
 it, and stores the layout of each row.  So the original value of each row can be rebuilt, byte by byte.
@@ -46,6 +46,8 @@ from dsdb.storage.versions import SUFFIX_BYTES, TOMBSTONE, suffix_of, suffix_ts,
 BLOCK_ROWS_MAX = 16_384
 BLOCK_BYTES_MAX = 8 << 20
 """Limit of a block's Arrow data, so that reading or writing it holds the GIL for far less than 20 ms."""
+HISTORY_TIMES = 2
+"""A block's history may have so many times more bytes.  Each update of all its rows adds a copy of them."""
 
 Places = npt.NDArray[np.int64]
 
@@ -91,43 +93,62 @@ def layout_id_of(value: bytes) -> int:
 # ---- Changing -----------------------------------------------------------------------------------------------------------------------
 
 
-def with_rows(
-    content: Content, kept: Places, fresh: Sequence[FreshRow], places: Places, layouts: Mapping[int, RowLayout], history: History
-) -> Content:
-    """Return a content with only the rows `kept` (ascending positions), and with new rows.
+def with_rows(content: Content, kept: Places, fresh: Content, places: Places) -> Content:
+    """Return a content with only the rows `kept` (ascending positions), with the rows of another one, and without history.
 
     places: for each new row, the number of old rows with a lower key.
     """
+    if not len(kept):
+        return fresh
     order = np.argsort(np.concatenate([kept * 2 + 1, places * 2]), kind="stable")
-    keys = [content.keys[row] for row in kept.tolist()] + [row.key for row in fresh]
-    versions = np.concatenate([content.versions[kept], np.fromiter([row.ts for row in fresh], np.uint64, len(fresh))])
-    ids = [layout_id_of(row.value) for row in fresh]
-    all_layouts, used = _used_layouts(content, kept, [layouts[layout_id] for layout_id in dict.fromkeys(ids)])
-    by_id = {layout.layout_id: place for place, layout in enumerate(all_layouts)}
-    old_places = np.array([by_id.get(layout.layout_id, 0) for layout in content.layouts] or [0], np.uint64)[
-        content.layout_places[kept].astype(np.int64)
-    ]
-    layout_places = np.concatenate([old_places, np.fromiter([by_id[layout_id] for layout_id in ids], np.uint64, len(ids))])
-    chosen, kept_array = pa.array(order), pa.array(kept)
-    is_all = len(kept) == len(content.keys)
-    decoded = _decoded(fresh, ids, layouts)
-    columns = {}
-    for column in used:
-        old = content.columns.get(column)
-        parts = [pa.nulls(len(kept), arrow_type(column)) if old is None else old if is_all else old.take(kept_array)]
-        parts.append(decoded[column] if column in decoded else pa.nulls(len(fresh), arrow_type(column)))
-        columns[column] = pa.concat_arrays(parts).take(chosen) if len(fresh) else parts[0]
-    order_list = order.tolist()
-    return Content([keys[at] for at in order_list], versions[order], all_layouts, layout_places[order], columns, history)
-
-
-def _used_layouts(content: Content, kept: Places, fresh: Sequence[RowLayout]) -> tuple[tuple[RowLayout, ...], list[LayoutColumn]]:
-    """Return the layouts of the remaining and the new rows, by id, and their distinct columns."""
+    at = np.concatenate([kept, len(content.keys) + np.arange(len(fresh.keys))])[order]
     present = np.unique(content.layout_places[kept]).astype(np.int64).tolist()
-    layouts = {layout.layout_id: layout for layout in [*(content.layouts[place] for place in present), *fresh]}
-    ordered = tuple(layouts[layout_id] for layout_id in sorted(layouts))
-    distinct = dict.fromkeys(column for layout in ordered for column in layout.columns)
-    return ordered, sorted(distinct, key=lambda column: column.column_id)
+    layouts = _in_order([*(content.layouts[place] for place in present), *fresh.layouts])
+    chosen = pa.array(at)
+    columns = {
+        column: pa.concat_arrays([_column_of(content, column), _column_of(fresh, column)]).take(chosen) for column in _columns_of(layouts)
+    }
+    layout_places = np.concatenate([_places_in(layouts, content), _places_in(layouts, fresh)])[at]
+    keys = list(map([*content.keys, *fresh.keys].__getitem__, at.tolist()))
+    return Content(keys, np.concatenate([content.versions, fresh.versions])[at], layouts, layout_places, columns, ([], []))
+
+
+def content_of(rows: Sequence[FreshRow], layouts: Mapping[int, RowLayout]) -> Content:
+    """Decode rows, in key order."""
+    ids = [layout_id_of(row.value) for row in rows]
+    used = _in_order([layouts[layout_id] for layout_id in dict.fromkeys(ids)])
+    by_id = {layout.layout_id: place for place, layout in enumerate(used)}
+    decoded = _decoded(rows, ids, layouts)
+    return Content(
+        [row.key for row in rows],
+        np.fromiter([row.ts for row in rows], np.uint64, len(rows)),
+        used,
+        np.fromiter(map(by_id.__getitem__, ids), np.uint64, len(ids)),
+        {column: decoded[column] for column in _columns_of(used)},
+        ([], []),
+    )
+
+
+def _in_order(layouts: Sequence[RowLayout]) -> tuple[RowLayout, ...]:
+    """Return the distinct layouts, by id."""
+    by_id = {layout.layout_id: layout for layout in layouts}
+    return tuple(by_id[layout_id] for layout_id in sorted(by_id))
+
+
+def _columns_of(layouts: Sequence[RowLayout]) -> list[LayoutColumn]:
+    """Return the distinct columns of layouts, by id."""
+    return sorted(dict.fromkeys(column for layout in layouts for column in layout.columns), key=lambda column: column.column_id)
+
+
+def _column_of(content: Content, column: LayoutColumn) -> pa.Array:
+    return content.columns[column] if column in content.columns else pa.nulls(len(content.keys), arrow_type(column))
+
+
+def _places_in(layouts: Sequence[RowLayout], content: Content) -> npt.NDArray[np.uint64]:
+    """Return the position of each row's layout among other layouts; any number for a row whose layout is not there."""
+    by_id = {layout.layout_id: place for place, layout in enumerate(layouts)}
+    places = np.array([by_id.get(layout.layout_id, 0) for layout in content.layouts], np.uint64)
+    return places[content.layout_places.astype(np.int64)]
 
 
 def _decoded(fresh: Sequence[FreshRow], ids: Sequence[int], layouts: Mapping[int, RowLayout]) -> dict[LayoutColumn, pa.Array]:
@@ -188,6 +209,7 @@ def write_contents(batch: WriteBatch, content: Content, generation: int, *, rows
             return [entry for half in halves for entry in write_contents(batch, half, generation, rows_max=rows_max)]
     rows = len(content.keys)
     size = sum(array.nbytes for array in content.columns.values())
+    size = max(size, sum(map(len, content.history[1])) // HISTORY_TIMES)
     count = max(min(max(-(-rows // rows_max), -(-size // BLOCK_BYTES_MAX)), rows), 1)
     entries, done = [], 0
     keys, values = content.history

@@ -28,6 +28,7 @@ from dsdb.storage.columnar.blocks.block_rows import (
     EMPTY,
     Content,
     FreshRow,
+    content_of,
     read_content,
     remove_block,
     with_rows,
@@ -248,7 +249,7 @@ def _folded(
     is_kept = np.ones(rows, np.bool_)
     is_kept[superseded] = False
     kept = np.flatnonzero(is_kept)
-    merged = with_rows(content, kept, fresh, np.array(fresh_places, np.int64), layouts, ([], []))
+    merged = with_rows(content, kept, content_of(fresh, layouts), np.array(fresh_places, np.int64))
     return merged._replace(history=retained(merged, history, threshold))
 
 

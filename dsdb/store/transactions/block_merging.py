@@ -1,0 +1,54 @@
+"""Merges the rows of committed block intents into a replica's data, ahead of the command that resolves them (rule 48).
+
+    ResolveCommand ─▶ one step in each turn of the Raft loop (`merge_changes`) ─▶ the command is applied: the block intents are removed
+
+Invariants:
+- Until the command is applied, no later one is, the replica does not fold, and requests still meet the block intents.
+- After a crash, or on a replica that got a Raft snapshot from the middle, all steps run again, and add no version twice.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from dsdb.kv.intent_requests import ResolveItem
+from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.folding.merge_changes import BlockLimits, Step, merge_steps
+from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.keys import index_span_of
+from dsdb.storage.timestamp import Timestamp
+from dsdb.store.transactions.provisional_blocks import ProvisionalBlock, ProvisionalBlocks
+
+
+def to_merge(provisional: ProvisionalBlocks, items: Sequence[ResolveItem]) -> list[tuple[ProvisionalBlock, Timestamp]]:
+    """Return the block intents that must be merged before they are resolved, with their commit timestamps."""
+    return [
+        (block, item.commit_ts)
+        for item in (items if provisional else ())
+        for block in provisional.named(item.keys, item.attempt)
+        if item.commit_ts is not None and block.commits_at(item.commit_ts) and not block.is_exclusive
+    ]
+
+
+class BlockMerging:
+    """The merging for one command."""
+
+    def __init__(
+        self, blocks: Blocks, provisional: ProvisionalBlocks, items: Sequence[ResolveItem], range_end: bytes, limits: BlockLimits
+    ) -> None:
+        self._steps = self._all_steps(blocks, provisional, items, range_end, limits)
+        self.grown_bytes = 0
+        self.rows = 0
+
+    def _all_steps(
+        self, blocks: Blocks, provisional: ProvisionalBlocks, items: Sequence[ResolveItem], range_end: bytes, limits: BlockLimits
+    ) -> Iterator[Step]:
+        for block, commit_ts in to_merge(provisional, items):
+            self.rows += len(block.actions)
+            end = min(index_span_of(block.first_key).end, range_end)
+            yield from merge_steps(blocks, provisional.rows_of(block), commit_ts, end, limits)
+
+    def take_step(self, batch: WriteBatch) -> bool:
+        """Put the next step into a batch; return False if none is left.  Earlier steps must be written.  Raises CorruptionError."""
+        for step in self._steps:
+            self.grown_bytes += 0 if step is None else step(batch)
+            return True
+        return False

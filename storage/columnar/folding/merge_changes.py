@@ -1,0 +1,158 @@
+"""Writes many versions of one timestamp, which arrive as columns: the rows of a committed block intent (rule 48).
+
+    changed keys ─▶ divided by the block that can hold them ─┬─ many for their block ─▶ it is rewritten; replaced rows go to its history
+                                                             └─ few, or with versions in the delta ─▶ the delta, as single versions
+
+Invariants:
+- Reads see the same as after one `mvcc.put` for each key.  So replicas may choose differently, as they do when they fold.
+- A key's versions in the delta stay newer than those in its block.
+- Writing the same changes again adds nothing, so a crash may interrupt the steps.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
+from itertools import compress
+from typing import NamedTuple, TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from dsdb.storage import mvcc
+from dsdb.storage.columnar.blocks.block import Blocks, History
+from dsdb.storage.columnar.blocks.block_rows import EMPTY, Content, Places, read_content, remove_block, with_rows, write_contents
+from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
+from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction
+from dsdb.storage.columnar.point_reads import newest_in_blocks
+from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+from dsdb.storage.versions import SUFFIX_BYTES, TOMBSTONE, VALUE, version_suffix
+
+DENSE_PART = 16
+"""A block is rewritten if one in so many of its rows changes.  A version in the delta costs as much as rewriting some rows, and is folded
+later."""
+VERSIONS_AT_ONCE = 1_024
+"""Versions that one step puts into the delta: some milliseconds."""
+
+Step: TypeAlias = Callable[[WriteBatch], int] | None
+"""Puts changes into a batch, and returns by how many bytes the data has grown.  None is only a pause."""
+
+
+class BlockLimits(NamedTuple):
+    """The sizes of the blocks that changes are merged into."""
+
+    rows_min: int
+    """Fewer keys that no block can hold go to the delta."""
+    rows_max: int
+
+
+class _Changes(NamedTuple):
+    """Some rows of a block intent."""
+
+    keys: list[bytes]
+    rows: Places
+    """Their positions in the block intent."""
+    is_deleted: npt.NDArray[np.bool_]
+
+    def part(self, begin: int, end: int) -> "_Changes":
+        return _Changes(self.keys[begin:end], self.rows[begin:end], self.is_deleted[begin:end])
+
+    def where(self, is_chosen: npt.NDArray[np.bool_]) -> "_Changes":
+        if is_chosen.all():
+            return self
+        return _Changes(list(compress(self.keys, is_chosen.tolist())), self.rows[is_chosen], self.is_deleted[is_chosen])
+
+
+def merge_steps(blocks: Blocks, intent: IntentRows, ts: Timestamp, end: bytes, limits: BlockLimits) -> Iterator[Step]:
+    """Yield the steps that write the rows of a block intent as versions at `ts`.  end: of the part of their index in their range.
+
+    Write the batch of each step before taking the next.  Nothing else may write to the range meanwhile.  Raises CorruptionError.
+    """
+    rows = intent.live_rows()
+    rest = _Changes(intent.keys.keys(rows), rows, intent.actions_of(rows) == RowAction.DELETE)
+    while rest.keys:
+        entry, count = _next_block(blocks, rest.keys, end, limits)
+        changes, rest = rest.part(0, count), rest.part(count, len(rest.keys))
+        if entry is not None and entry.max_ts >= ts:
+            changes = changes.where(newest_in_blocks(blocks, changes.keys, ts)[0] != np.uint64(ts))
+        least = limits.rows_min if entry is None else min(max(entry.rows, entry.history_rows) // DENSE_PART + 1, limits.rows_min)
+        if len(changes.keys) >= least:
+            in_delta = mvcc.stored_keys(blocks.reader, changes.keys)
+            is_single = np.fromiter(map(in_delta.__contains__, changes.keys), np.bool_, len(changes.keys))
+            if len(changes.keys) - len(in_delta) >= least:
+                content = yield from _merged(blocks, entry, intent, changes.where(~is_single), ts)
+                yield partial(_replace_block, entry, content, limits.rows_max)
+                changes = changes.where(is_single)
+        for begin in range(0, len(changes.keys), VERSIONS_AT_ONCE):
+            part = changes.part(begin, begin + VERSIONS_AT_ONCE)
+            yield partial(_put_versions, part.keys, intent.values(blocks, part.rows), ts)
+
+
+def _next_block(blocks: Blocks, keys: list[bytes], end: bytes, limits: BlockLimits) -> tuple[BlockEntry | None, int]:
+    """Return the block that takes the first keys, or None for a new one, and the number of these keys."""
+    entry = blocks.entry_at(keys[0])
+    if entry is None or entry.last_key >= end:
+        return None, len(keys)
+    below = bisect_left(keys, entry.first_key)
+    return (None, below) if below >= limits.rows_min else (entry, bisect_right(keys, entry.last_key))
+
+
+def _put_versions(keys: list[bytes], values: list[bytes | None], ts: Timestamp, batch: WriteBatch) -> int:
+    before = batch.size_bytes
+    for key, value in zip(keys, values):
+        mvcc.put(batch, key, ts, value)
+    return batch.size_bytes - before
+
+
+def _replace_block(entry: BlockEntry | None, content: Content, rows_max: int, batch: WriteBatch) -> int:
+    if entry is not None:
+        remove_block(batch, entry)
+    made = write_contents(batch, content, 0 if entry is None else entry.generation + 1, rows_max=rows_max)
+    return sum(block.stored_bytes for block in made) - (0 if entry is None else entry.stored_bytes)
+
+
+def _merged(
+    blocks: Blocks, entry: BlockEntry | None, intent: IntentRows, changes: _Changes, ts: Timestamp
+) -> Generator[None, None, Content]:
+    """Return the content of a block with changes, and yield between the parts of that work."""
+    content = EMPTY if entry is None else read_content(blocks, entry)
+    places, found = np.zeros(len(changes.keys), np.int64), np.zeros(len(changes.keys), np.bool_)
+    replaced: History = ([], [])
+    if entry is not None and entry.rows:
+        places, found = blocks.keys(entry).find(changes.keys)
+        yield None
+        suffixes = (np.uint64(MAX_TIMESTAMP) - content.versions[places[found]]).astype(">u8").view(f"V{SUFFIX_BYTES}").tolist()
+        engine_keys = list(map(bytes.__add__, changes.where(found).keys, suffixes))
+        replaced = engine_keys, list(map(VALUE.__add__, blocks.row_values(entry, places[found])))
+        yield None
+    suffix = version_suffix(ts)
+    deleted = [key + suffix for key in changes.where(changes.is_deleted).keys]
+    history = _joined([content.history, (deleted, [TOMBSTONE] * len(deleted)), replaced])
+    is_kept = np.ones(len(content.keys), np.bool_)
+    is_kept[places[found]] = False
+    fresh = _content_of(blocks, intent.entry, changes.where(~changes.is_deleted), ts)
+    merged = with_rows(content, np.flatnonzero(is_kept), fresh, places[~changes.is_deleted])
+    yield None
+    return merged._replace(history=history)
+
+
+def _joined(histories: list[History]) -> History:
+    """Merge histories that have no version in common."""
+    histories = [history for history in histories if history[0]]
+    if len(histories) <= 1:
+        return histories[0] if histories else ([], [])
+    keys = [key for history in histories for key in history[0]]
+    values = [value for history in histories for value in history[1]]
+    order = sorted(range(len(keys)), key=keys.__getitem__)
+    return list(map(keys.__getitem__, order)), list(map(values.__getitem__, order))
+
+
+def _content_of(blocks: Blocks, entry: BlockEntry, changes: _Changes, ts: Timestamp) -> Content:
+    """Return new rows of a block intent, with the timestamp of their commit."""
+    count = len(changes.keys)
+    if not count:
+        return EMPTY
+    chunks, rows = blocks.chunks(entry, [zone.slot for zone in entry.zones]), pa.array(changes.rows)
+    columns = {zone.column: chunks[zone.slot].array().take(rows) for zone in entry.zones}
+    return Content(changes.keys, np.full(count, ts, np.uint64), entry.layouts, np.zeros(count, np.uint64), columns, ([], []))
