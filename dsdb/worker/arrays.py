@@ -69,6 +69,7 @@ def _as_array(values: Any, wanted: pa.DataType) -> pa.Array:
         if isinstance(values, pa.ChunkedArray):
             values = values.combine_chunks()
         elif isinstance(values, list | tuple):
+            values = [None if type(value).__name__ in ("NAType", "NaTType") else value for value in values]  # pandas' missing values
             # pyarrow would cut the fractions off floats for a type of integers.
             values = pa.array(values, None if pa.types.is_integer(wanted) else wanted)
         elif not isinstance(values, pa.Array):

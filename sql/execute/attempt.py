@@ -42,6 +42,8 @@ async def run_attempt(
     """
     catalog, session, audit = execution.catalog, execution.session, execution.services.audit
     session.now, session.reads_past, execution.text, arrays = now, is_of_past(session, statement), statement.text, None
+    if not execution.is_replay:
+        session.statement_began = execution.services.now() if execution.is_in_block else now
     try:
         cached = planner.known_plan(session, statement, parameters, catalog)
         cached = cached or await planner.plan_in_thread(session, statement, parameters, catalog)
@@ -52,19 +54,19 @@ async def run_attempt(
             session.locks.of_transaction.update(cached.locks)
         if catalog.fences or session.reads_past or execution.services.watches.by_table:
             await enter_tables(cached, execution)
-        is_heavy, number = cached.is_long or are_heavy(list(map(value_of_parameter, parameters))), session.caller.number
+        is_heavy, last = cached.is_long or are_heavy(list(map(value_of_parameter, parameters))), session.statement_values()
         mark_statement(is_heavy)
         session.caller.reader = StatementReader(execution)
         if is_heavy:
-            execution.parameters = await run_in_thread(cached.values, parameters, now, number)
+            execution.parameters = await run_in_thread(cached.values, parameters, last)
             arrays = hold_items(sum([len(value) for value in execution.parameters if type(value) is tuple]))
         else:
-            execution.parameters = cached.values(parameters, now, number)
+            execution.parameters = cached.values(parameters, last)
         # Some plans choose casts while they run, for instance when they see the types of the client's rows.
         formats = enter_formats(session.settings.formats)
         try:
             if session.next_runs and execution.is_in_block and may_run_together(statement, execution.services):
-                result = await NextRuns(cached, execution, (now, number)).run()
+                result = await NextRuns(cached, execution, last).run()
             else:
                 result = await cached.plan.run(execution)
             await finish_statement(cached, execution)

@@ -32,9 +32,9 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
     size: int
     is_long: bool
 
-    def values(self, parameters: Sequence[Parameter], now: int, session: int) -> tuple[Datum, ...]:
+    def values(self, parameters: Sequence[Parameter], last: tuple[Datum, ...]) -> tuple[Datum, ...]:
         """Return the plan's parameter values: the converted parameters, the literals, the statement values (`binder.STATEMENT_VALUES`)."""
         if self.converts:
             given = [p.value if f is None or p.value is None else f(p.value) for p, f in zip(parameters, self.converters)]
-            return (*given, *self.literals, now, session)
-        return (*map(value_of_parameter, parameters), *self.literals, now, session)
+            return (*given, *self.literals, *last)
+        return (*map(value_of_parameter, parameters), *self.literals, *last)

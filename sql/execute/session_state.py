@@ -67,6 +67,8 @@ class SessionState:
         """The most that the memory settings may be, in kB."""
         self.caller = Caller()
         """Lets the engine's functions read the catalogue for this session."""
+        self.statement_began = 0
+        """The value of statement_timestamp()."""
         self.now = 0
         """The value of now() in the running statement, for literals such as 'today' in what it stores."""
         self.reads_past = False
@@ -267,6 +269,10 @@ class SessionState:
         """Undo SET LOCAL at the end of the transaction."""
         if self.settings.lasting is not None:
             self.restore_settings(self.settings.lasting)
+
+    def statement_values(self) -> tuple[int, ...]:
+        """Return the values that end the parameters of the running statement (`binder.STATEMENT_VALUES`)."""
+        return self.statement_began, self.now, self.caller.number
 
     def restore_settings(self, settings: Settings) -> None:
         """Replace all settings with an earlier mapping."""

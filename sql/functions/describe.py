@@ -35,7 +35,7 @@ Some have their own syntax:
 | time | `EXTRACT(… FROM …)`, `AT TIME ZONE '…'`, `(…, …) OVERLAPS (…, …)` |
 | clock | `'now'`, `'today'`, `'tomorrow'`, `'yesterday'`, `now()`, `CURRENT_DATE`, `CURRENT_TIMESTAMP`, `LOCALTIME`, `LOCALTIMESTAMP` |
 | | `age(x)`, `timeofday()`, `pg_postmaster_start_time()`, which is the start of the connected node |
-| | `statement_timestamp()` is `now()`, the start of the transaction, unlike in PostgreSQL; `clock_timestamp()` advances within one |
+| | `now()` is the start of the transaction, `statement_timestamp()` that of the statement; `clock_timestamp()` advances within one |
 | Unicode | `normalize(…, NFC)`, `… IS [NOT] [NFC] NORMALIZED`, and the other forms |
 | transactions | `txid_current()`, `pg_current_xact_id()`, `…_if_assigned()`: a `bigint` that is unique, but not in the order of commits |
 | sizes | `pg_column_size`: as in PostgreSQL without compression; `numeric`, `jsonb`, bits and arrays count as their text |

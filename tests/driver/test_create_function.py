@@ -80,6 +80,12 @@ def test_a_vectorised_function_takes_series(connection: Connection) -> None:
     rows = "(VALUES (1, 9007199254740993, 'a'), (2, NULL, 'a'), (3, 5, 'b')) AS v(id, n, s)"
     assert connection.execute(f"SELECT following(n, s) FROM {rows} ORDER BY id").fetchall() == [(9007199254740994,), (None,), (None,)]
 
+    def positive(number: int) -> int:
+        return number if number > 0 else pd.NA
+
+    connection.create_function(positive)
+    assert connection.execute("SELECT positive(1), positive(0)").fetchone() == (1, None)
+
 
 @pytest.mark.long
 def test_hints_of_arrays_make_a_vectorised_function(connection: Connection) -> None:

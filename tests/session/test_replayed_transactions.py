@@ -142,3 +142,21 @@ async def test_the_victim_of_a_deadlock_is_replayed_with_its_advisory_lock_taken
 
     await trio.to_thread.run_sync(work)
     assert scene.parts.services.replays.succeeded >= 1
+
+
+@in_scene
+async def test_a_replayed_statement_keeps_its_own_timestamp(scene):
+    def work() -> None:
+        with connections(scene) as (one, two):
+            one.execute("CREATE TABLE log (n INT, at TIMESTAMPTZ DEFAULT statement_timestamp(), began TIMESTAMPTZ DEFAULT now())")
+            with one.transaction():
+                one.execute(VISIT)
+                seen = [one.execute("INSERT INTO log (n) VALUES (%s) RETURNING at, began", (n,)).fetchone() for n in (1, 2)]
+                two.execute(TOUCH)
+                one.execute(TOUCH)
+            assert one.execute("SELECT at, began FROM log ORDER BY n").fetchall() == seen
+            assert seen[0][1] == seen[1][1] < seen[0][0] < seen[1][0]
+            assert one.execute("SELECT statement_timestamp() = now()").fetchone() == (True,)
+
+    await trio.to_thread.run_sync(work)
+    assert metrics(scene.parts)["txn_replays_succeeded"][1] == 1

@@ -22,10 +22,11 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import NO_TABLES, GivenTables
 from dsdb.sql.types.sql_type import BIGINT, TIMESTAMPTZ, SqlType
 
-STATEMENT_VALUES: tuple[tuple[str, SqlType], ...] = (("now", TIMESTAMPTZ), ("session", BIGINT))
+STATEMENT_VALUES: tuple[tuple[str, SqlType], ...] = (("statement_timestamp", TIMESTAMPTZ), ("now", TIMESTAMPTZ), ("session", BIGINT))
 """Values that each execution appends to the client's parameters, in this order.
 
-now: the time at which the statement started; session: the session's number, for functions that read the catalogue.
+statement_timestamp, now: the times at which the client's statement and its transaction began; session: the session's number, for
+functions that read the catalogue.
 """
 
 

@@ -151,7 +151,7 @@ def _bind_coalesce(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) ->
 def _bind_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
     if arguments:
         raise SqlSyntaxError(f"{node.this}() takes no argument", position=position_of(node))
-    return binder.statement_value("now")
+    return binder.statement_value("statement_timestamp" if str(node.this).lower() == "statement_timestamp" else "now")
 
 
 def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:

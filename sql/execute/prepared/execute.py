@@ -123,5 +123,6 @@ async def _arguments(
         parameter.value if convert is None or parameter.value is None else convert(parameter.value)
         for parameter, convert in zip(parameters, parameter_converters(types, binder))
     ]
-    values += (services.now() if transaction is None else transaction.now, session.caller.number)
+    now = services.now()
+    values += (now, now if transaction is None else transaction.now, session.caller.number)
     return tuple(Parameter(type_, binder.compile(node, {})((), values)) for node, type_ in zip(bound, prepared.types))

@@ -88,7 +88,7 @@ class NestedStatements:
                 known = statement.last_scalar = self._scalar(frame, statement, parameters, context)
             if known.compute is None:
                 return None
-            values = known.values(parameters, session.now, session.caller.number)
+            values = known.values(parameters, session.statement_values())
             if are_heavy(values) and not _take_long_arrays(values, frame.nesting):
                 return None
             return known.type, known.compute((), values)
@@ -308,7 +308,7 @@ async def _run_once(
     root, session = caller.root, caller.session
     execution, before = _execution_within(caller, frame.is_volatile), root.catalog
     execution.text, execution.tables, execution.plan = statement.text, cached.tables, plan
-    execution.parameters = cached.values(parameters, session.now, session.caller.number)
+    execution.parameters = cached.values(parameters, session.statement_values())
     mark_statement(cached.is_long or are_heavy(list(map(value_of_parameter, parameters))))
     nesting.tables |= cached.tables
     nesting.is_writing |= plan.is_writing

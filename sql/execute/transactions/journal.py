@@ -73,6 +73,7 @@ class Ran(msgspec.Struct, eq=False):
     last_sequence: int | None
     calls: CallRecord
     query_text: str | None = None
+    began: int = 0
     next_runs: Sequence[Row] = ()
     """Further parameters for which it has run."""
     outcome: Outcome = msgspec.field(default_factory=Outcome)

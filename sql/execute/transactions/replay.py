@@ -110,6 +110,7 @@ class Replayer:
             _record_failure(session, transaction, step, error)
             raise
         finally:
+            step.began = session.statement_began
             RUNNING_CALLS.set(None)
         if transaction.draft is not None:
             transaction.journal.close()
@@ -197,7 +198,7 @@ class Replayer:
     async def _repeat_statement(self, session: SessionState, transaction: OpenTransaction, step: Ran) -> bool:
         session.restore_settings(step.settings)
         session.sequence_values, session.last_sequence = dict(step.sequence_values), step.last_sequence
-        transaction.constraint_modes, session.query_text = step.constraint_modes, step.query_text
+        transaction.constraint_modes, session.query_text, session.statement_began = step.constraint_modes, step.query_text, step.began
         calls = transaction.calls = step.calls.for_replay()
         RUNNING_CALLS.set(calls)
         mark = transaction.txn.savepoint(is_kept=False)
