@@ -9,7 +9,7 @@ Invariants:
 - A block lies in one range.
 - A key with a buffered write is left out, because the flush of that write would replace the row.
 
-Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.copy.ingest`).
+Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.copy.block_ingest`).
 """
 
 from bisect import bisect_left

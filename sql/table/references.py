@@ -8,12 +8,15 @@ Invariants:
 - A row with a NULL in its foreign key refers to nothing.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from decimal import Decimal
 from typing import Any, NamedTuple, Protocol
 
+import pyarrow as pa
+
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexState, TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
+from dsdb.sql.table.column_changes import datum_rows, first_of_each
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.types.sql_type import SqlType
@@ -178,6 +181,7 @@ class TableReferences:
     """The foreign keys of a table, and those that refer to it, for one version of the catalogue."""
 
     def __init__(self, table: TableDescriptor, tables: TableLookup) -> None:
+        self._rows = rows_of(table)
         self._parents = [
             Reference(table, key, _found(key.parent_id, table, tables)) for key in table.foreign_keys if table.can_enforce(key)
         ]
@@ -222,6 +226,21 @@ class TableReferences:
                 key = reference.key_in_parent(row)
                 if key is not None:
                     removed[key] = RemovedKey(row, None)
+
+    async def note_columns(
+        self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None, positions: Collection[int], changed: ChangedKeys
+    ) -> None:
+        """Do the same as the other notes for Arrow rows.  positions: of the columns that may differ between old and new rows."""
+        every = range(len(self._rows.table.columns))
+        if olds is None:
+            assert news is not None, "old or new rows"
+            for reference in self._parents:
+                chosen = news.take(first_of_each([news.column(position) for position in reference.child_positions]))
+                self.note_inserted(list(datum_rows(self._rows, chosen, every)), changed)
+        elif news is None:
+            self.note_deleted(list(datum_rows(self._rows, olds, every)), changed)
+        else:
+            self.note_updated(list(zip(datum_rows(self._rows, olds, every), datum_rows(self._rows, news, every))), changed)
 
 
 def _found(table_id: int, table: TableDescriptor, tables: TableLookup) -> TableDescriptor:

@@ -13,7 +13,7 @@ Invariants:
 - It notes each key that a foreign key adds or misses, and each new value of a deferrable index, in the statement's `changed_keys`, for
   the checks at its end.
 
-Not here: NOT NULL, CHECK and the check of foreign keys (`dsdb.sql.execute.dml`), and bulk loads (`dsdb.sql.execute.copy.ingest`).
+Not here: NOT NULL, CHECK and the check of foreign keys (`dsdb.sql.execute.dml`), and writes of Arrow columns (`bulk_changes` there).
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -22,15 +22,15 @@ from typing import NamedTuple, Protocol, TypeAlias
 import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
-from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.ports import LockStrength, Transaction
 from dsdb.sql.slices import pause, slices
+from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.references import ChangedKeys, TableReferences
 from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
 from dsdb.sql.table.violations import unique_violation
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
+from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.keys import Span
 
 RowFunction: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
@@ -79,14 +79,19 @@ class _Entry(NamedTuple):
 class IndexEntries:
     """The entries of one index, computed from the rows of its table.
 
-    expressions: compiled, in the order of the descriptor's; predicate: compiled WHERE of a partial index.
+    expressions: compiled, in the order of the descriptor's; predicate: compiled WHERE of a partial index; operands: positions of the
+    columns that these read.
     """
 
     def __init__(
-        self, table: TableDescriptor, index: IndexDescriptor, expressions: Sequence[RowFunction] = (), predicate: RowFunction | None = None
+        self,
+        table: TableDescriptor,
+        index: IndexDescriptor,
+        expressions: Sequence[RowFunction] = (),
+        predicate: RowFunction | None = None,
+        operands: Collection[int] = (),
     ) -> None:
         self.index = index
-        self._table = table
         self.rows = rows_of(index_table(table, index)) if index is not table.primary else rows_of(table)
         self.is_primary = index is table.primary
         self.is_kept = index.state >= IndexState.WRITE_ONLY
@@ -103,6 +108,9 @@ class IndexEntries:
         )
         self.positions = tuple(source for source in self._sources if isinstance(source, int))
         """Positions, in the table's rows, of the columns that entries have without a change."""
+        self._operands = frozenset(operands)
+        self.inputs = self._operands.union(self.rows.key_positions if self.is_primary else self.positions)
+        """Positions of the table's columns that decide an entry; of the primary index, its key."""
         self._table_rows = rows_of(table)
         within = {column.column_id: position for position, column in enumerate(self.rows.table.columns)}
         self._row_key_positions = tuple([within[part.column_id] for part in table.primary.columns])
@@ -112,6 +120,10 @@ class IndexEntries:
     def reads(self, positions: Collection[int]) -> bool:
         """Tell whether a change of the table's columns at some positions can change entries."""
         return not self._is_plain or self._predicate is not None or any(position in positions for position in self.positions)
+
+    def moved_by(self, positions: Collection[int]) -> list[int]:
+        """Return those of some positions whose columns decide an entry."""
+        return sorted(self.inputs.intersection(positions))
 
     def row(self, row: Row) -> Row | None:
         """Return the index's row for a row of the table; None if a partial index leaves it out."""
@@ -138,19 +150,21 @@ class IndexEntries:
 
     async def batch(self, rows: pa.RecordBatch) -> pa.RecordBatch:
         """Return what `row` returns for each of many rows.  Pause if entries must be computed."""
-        if self.plain_positions is not None:
-            columns = [rows.column(position) for position in self.plain_positions]
-        else:
-            layouts = [layout_column(0, column.type) for column in self._table.columns]
-            entries: list[Row] = []
-            for part in slices(range(rows.num_rows), len(layouts)):
-                arrays = rows.slice(part.start, len(part)).columns
-                datums = zip(*[array_to_datums(layout, array) for layout, array in zip(layouts, arrays)])
-                entries += [entry for row in datums if (entry := self.row(row)) is not None]
-                await pause(part)
-            layout = self.rows.layout.columns
-            columns = [datums_to_arrow(column, [entry[at] for entry in entries]) for at, column in enumerate(layout)]
+        if self._predicate is not None:
+            rows = rows.filter(pa.array([truth is True for truth in await self._computed(self._predicate, rows)], pa.bool_()))
+        columns = [
+            rows.column(source) if isinstance(source, int) else datums_to_arrow(layout, await self._computed(source, rows))
+            for source, layout in zip(self._sources, self.rows.layout.columns)
+        ]
         return pa.RecordBatch.from_arrays(columns, names=[f"c{at}" for at in range(len(columns))])
+
+    async def _computed(self, function: RowFunction, rows: pa.RecordBatch) -> list[Datum]:
+        """Evaluate an expression for each row.  The engine might round or spell a value differently, which would lose its entry."""
+        values: list[Datum] = []
+        for part in slices(range(rows.num_rows), len(self._operands) + 1):
+            values += [function(row, ()) for row in datum_rows(self._table_rows, rows.slice(part.start, len(part)), self._operands)]
+            await pause(part)
+        return values
 
 
 class TableWriter:

@@ -8,8 +8,8 @@ import pytest
 
 import dsdb
 from dsdb.driver.cursor import Cursor
-from dsdb.sql.execute.copy import ingest
-from dsdb.sql.execute.copy.ingest import BLOCK_ROWS_MIN, GATHER_ROWS
+from dsdb.sql.execute.dml import bulk_limits
+from dsdb.sql.execute.dml.bulk_limits import BLOCK_ROWS_MIN, GATHER_ROWS
 
 ROWS = 2 * BLOCK_ROWS_MIN
 
@@ -56,8 +56,8 @@ def test_a_query_by_key_sees_rows_ingested_on_both_sides_of_its_bound(cursor: Cu
 
 
 def test_unordered_rows_are_sorted_and_written_as_blocks(cursor: Cursor, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ingest, "GATHER_ROWS", 4 * BLOCK_ROWS_MIN)
-    monkeypatch.setattr(ingest, "SPAN_BYTES", 512 << 10)
+    monkeypatch.setattr(bulk_limits, "GATHER_ROWS", 4 * BLOCK_ROWS_MIN)
+    monkeypatch.setattr(bulk_limits, "SPAN_BYTES", 512 << 10)
     count = 12 * BLOCK_ROWS_MIN
     rows = numbers(0, count)
     shuffled = rows.take(pa.array(np.random.default_rng(1).permutation(count)))

@@ -198,7 +198,7 @@ class IngestClients(Clients):
         return sorted(keys)
 
     async def _lay_all(self, txn: KvTransaction, record: Pending, keys: list[bytes], value: int) -> list[bytes]:
-        """Lay rows as `dsdb.sql.execute.copy.ingest` does: as blocks, or as single rows where blocks have no room.
+        """Lay rows as `dsdb.sql.execute.copy.block_ingest` does: as blocks, or as single rows where blocks have no room.
 
         Returns the keys of the single rows.
         """

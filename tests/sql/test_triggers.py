@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.dml import mutate
+from dsdb.sql.execute.dml import bulk_limits, mutate
 from dsdb.sql.table import references
 from tests.sql.test_constraints_model import check_indexes
 from tests.sql.test_replay import READ, TOUCH, conflicts
@@ -47,7 +47,7 @@ def test_a_bulk_insert_that_has_released_the_catalogue_does_not_miss_a_change(ch
             return await write_many(*arguments)
 
         monkeypatch.setattr(mutate, "write_many", change_and_write)
-        monkeypatch.setattr(mutate, "ROWS_ONE_BY_ONE_MAX", 10)
+        monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 10)
         await one.run(f"{LOG} SET executor = engine; INSERT INTO u SELECT g, g FROM generate_series(1, 100) g")
         assert not changes
         assert await one.run("SELECT count(*) FROM log") == [("TRIGGER" in change,)]

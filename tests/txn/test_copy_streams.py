@@ -12,7 +12,7 @@ from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.errors import CheckViolationError, SerializationError, SqlError
 from dsdb.sql.execute.client_inputs import inputs_of
-from dsdb.sql.execute.copy import ingest
+from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.ports import TransactionRetryError
@@ -30,9 +30,9 @@ BATCH_ROWS = 64
 def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use small blocks, and run worker calls in the event loop, because threads know no simulated time."""
     monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
-    monkeypatch.setattr(ingest, "BLOCK_ROWS_MIN", 16)
-    monkeypatch.setattr(ingest, "BLOCK_ROWS_MAX", 32)
-    monkeypatch.setattr(ingest, "GATHER_ROWS", 128)
+    monkeypatch.setattr(bulk_limits, "BLOCK_ROWS_MIN", 16)
+    monkeypatch.setattr(bulk_limits, "BLOCK_ROWS_MAX", 32)
+    monkeypatch.setattr(bulk_limits, "GATHER_ROWS", 128)
 
 
 class Stream:

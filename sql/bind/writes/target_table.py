@@ -14,6 +14,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import TESTED
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test
 from dsdb.sql.catalog.code.triggers import replaces_writes
@@ -151,12 +152,16 @@ def bind_writer(target: Target, binder: TableBinder) -> TableWriter:
 
 def bind_index(index: IndexDescriptor, target: Target, binder: TableBinder) -> IndexEntries:
     """Compile the expressions of an index of the target."""
+    operands: set[int] = set()
 
     def compiled(text: str, use: Use) -> RowFunction:
-        return binder.compile(binder.bind_stored(text, use, target.table, target.stored_scope), target.columns)
+        bound = binder.bind_stored(text, use, target.table, target.stored_scope)
+        operands.update([target.columns[name] for name in column_names([bound]) if name in target.columns])
+        return binder.compile(bound, target.columns)
 
     predicate = None if index.predicate is None else compiled(index.predicate, Use.INDEX_PREDICATE)
-    return IndexEntries(target.table, index, [compiled(found.text, Use.INDEX_KEY) for found in index.expressions], predicate)
+    expressions = [compiled(found.text, Use.INDEX_KEY) for found in index.expressions]
+    return IndexEntries(target.table, index, expressions, predicate, operands)
 
 
 def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: bool = False) -> Relation:

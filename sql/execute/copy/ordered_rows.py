@@ -1,6 +1,6 @@
-"""Rows with their keys, in key order, as bulk writes need them.
+"""Rows with their keys and actions, in key order, as bulk writes need them.
 
-    record batches ─▶ checked values ─▶ keys ─▶ sorted: `Ordered`
+    record batches ─▶ checked values ─▶ keys ─▶ sorted ─▶ one row for each key: `Ordered`
 
 All functions may take milliseconds for thousands of rows, so call them in a worker thread.  A function in C keeps the interpreter's lock
 until it returns, so it gets PIECE_ROWS at a time.
@@ -9,11 +9,11 @@ until it returns, so it gets PIECE_ROWS at a time.
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from functools import reduce
-from itertools import pairwise
-from operator import eq, ge
-from typing import NamedTuple
+from operator import ge
+from typing import NamedTuple, TypeAlias
 
 import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -21,6 +21,7 @@ from dsdb.sql.execute.copy.sorted_runs import Runs, Span
 from dsdb.sql.limits import ROW_BYTES_MAX
 from dsdb.sql.table.table_rows import TableRows, out_of_range
 from dsdb.sql.table.violations import unique_violation
+from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.encoding.row_batches import checked
 from dsdb.storage.errors import ValueRangeError
@@ -29,6 +30,9 @@ PIECE_ROWS = 8_192
 """About a millisecond of work."""
 SORTED_WIDTH_MAX = 64
 """Longest keys that are sorted as numbers."""
+
+Actions: TypeAlias = npt.NDArray[np.uint8]
+"""A `RowAction` for each row."""
 
 
 def _pieces(rows: int) -> Iterator[slice]:
@@ -40,7 +44,7 @@ def _has_pair(compare: Callable[[bytes, bytes], bool], keys: Sequence[bytes]) ->
     return any(any(map(compare, keys[piece], keys[piece.start + 1 : piece.stop + 1])) for piece in _pieces(len(keys)))
 
 
-def keys_of(rows: TableRows, columns: Sequence[pa.Array]) -> list[bytes]:
+def _keys_of(rows: TableRows, columns: Sequence[pa.Array]) -> list[bytes]:
     """Return the keys of complete rows, and check the sizes of the rows.  Raises NumericOutOfRangeError, ProgramLimitError."""
     _check_sizes(rows, columns)
     return rows.keys(columns)
@@ -76,21 +80,34 @@ class Ordered(NamedTuple):
 
     keys: list[bytes]
     columns: list[pa.Array]
+    actions: Actions
     was_ordered: bool
 
     def part(self, begin: int, end: int) -> "Ordered":
-        """Return some of the rows."""
-        return Ordered(self.keys[begin:end], [column.slice(begin, end - begin) for column in self.columns], self.was_ordered)
+        """Return some adjacent rows."""
+        return Ordered(self.keys[begin:end], [column[begin:end] for column in self.columns], self.actions[begin:end], self.was_ordered)
+
+    def take(self, places: npt.NDArray[np.int64]) -> "Ordered":
+        """Return the rows at some ascending places."""
+        keys = [self.keys[place] for place in places.tolist()]
+        return Ordered(keys, [column.take(places) for column in self.columns], self.actions[places], self.was_ordered)
+
+    def are_all(self, action: RowAction) -> bool:
+        """Tell whether all rows have an action."""
+        return bool((self.actions == action).all())
 
     def batch(self) -> pa.RecordBatch:
         """Return the rows without their keys."""
         return pa.RecordBatch.from_arrays(self.columns, names=[f"c{at}" for at in range(len(self.columns))])
 
 
-def in_order(rows: TableRows, gathered: list[pa.RecordBatch], *, drops_duplicates: bool = False) -> Ordered:
-    """Check the values of rows, and sort the rows by key.  Raises SqlErrors.
+def in_order(
+    rows: TableRows, gathered: list[pa.RecordBatch], actions: Sequence[RowAction] = (), *, drops_duplicates: bool = False
+) -> Ordered:
+    """Check the values of rows, and sort the rows by key.  A key that is deleted and inserted is replaced.  Raises SqlErrors.
 
-    drops_duplicates: keep one of several rows with the same key, instead of raising UniqueViolationError.
+    actions: one for each batch, by default INSERT; drops_duplicates: keep one of several rows with the same key, instead of raising
+    UniqueViolationError.
     """
     chunks = [batch.columns for batch in gathered]
     columns = [pa.concat_arrays(arrays) if len(arrays) > 1 else arrays[0] for arrays in map(list, zip(*chunks))]
@@ -98,27 +115,40 @@ def in_order(rows: TableRows, gathered: list[pa.RecordBatch], *, drops_duplicate
         columns = [checked(column, array, at) for at, (column, array) in enumerate(zip(rows.layout.columns, columns))]
     except ValueRangeError as error:
         raise out_of_range(f'a value of table "{rows.table.name}"', error) from error
+    of_rows = np.repeat(np.array(actions or [RowAction.INSERT] * len(gathered), np.uint8), [batch.num_rows for batch in gathered])
     keys: list[bytes] = []
     for piece in _pieces(len(columns[0])):
-        keys += keys_of(rows, [column[piece] for column in columns])
+        keys += _keys_of(rows, [column[piece] for column in columns])
     if not _has_pair(ge, keys):
-        return Ordered(keys, columns, was_ordered=True)
-    return _sorted(rows, keys, columns, drops_duplicates=drops_duplicates)
+        return Ordered(keys, columns, of_rows, was_ordered=True)
+    return _sorted(rows, keys, columns, of_rows, drops_duplicates=drops_duplicates)
 
 
-def _sorted(rows: TableRows, keys: list[bytes], columns: list[pa.Array], *, drops_duplicates: bool) -> Ordered:
-    order = key_order(keys)
+def _sorted(rows: TableRows, keys: list[bytes], columns: list[pa.Array], actions: Actions, *, drops_duplicates: bool) -> Ordered:
+    order = key_order(keys).to_numpy()
     arranged = pa.concat_arrays([pa.array(keys[piece], pa.large_binary()) for piece in _pieces(len(keys))]).take(order)
+    actions = actions[order]
+    is_first = np.concatenate([[True], pc.not_equal(arranged[1:], arranged[:-1]).to_numpy(zero_copy_only=False)])
+    if not is_first.all():
+        chosen, actions, repeated = _one_for_each_key(is_first, actions)
+        if len(repeated) and not drops_duplicates:
+            raise duplicate(rows, columns, int(order[repeated[0]]))
+        order, arranged = order[chosen], arranged.take(chosen)
     found: list[bytes] = []
-    for piece in _pieces(len(keys)):
+    for piece in _pieces(len(order)):
         found += arranged[piece].to_pylist()
-    if _has_pair(eq, found):
-        repeated = frozenset(at for at, (one, other) in enumerate(pairwise(found), start=1) if one == other)
-        if not drops_duplicates:
-            raise duplicate(rows, [array.take(order) for array in columns], min(repeated))
-        order = pa.array([place for at, place in enumerate(order.to_pylist()) if at not in repeated], pa.int64())
-        found = [key for at, key in enumerate(found) if at not in repeated]
-    return Ordered(found, [array.take(order) for array in columns], was_ordered=False)
+    return Ordered(found, [array.take(order) for array in columns], actions, was_ordered=False)
+
+
+def _one_for_each_key(is_first: npt.NDArray[np.bool_], actions: Actions) -> tuple[npt.NDArray[np.int64], Actions, npt.NDArray[np.int64]]:
+    """Combine sorted rows.  Return the place and the action for each key, and the places of rows that write a key a second time."""
+    key_numbers, chosen = np.cumsum(is_first) - 1, np.flatnonzero(is_first)
+    is_deleted = actions == RowAction.DELETE
+    written = np.flatnonzero(~is_deleted)
+    chosen[key_numbers[written]] = written
+    combined, freed = actions[chosen], key_numbers[is_deleted]
+    combined[freed[combined[freed] == RowAction.INSERT]] = RowAction.PUT
+    return chosen, combined, written[1:][np.diff(key_numbers[written]) == 0]
 
 
 def key_order(keys: Sequence[bytes]) -> pa.Array:
@@ -142,13 +172,13 @@ def key_order(keys: Sequence[bytes]) -> pa.Array:
 
 
 def add_run(runs: Runs, ordered: Ordered) -> None:
-    """Add a run, with the keys as its last column."""
-    runs.add(ordered.keys, [*ordered.columns, pa.array(ordered.keys, pa.large_binary())])
+    """Add a run, with the actions and the keys as its last columns."""
+    runs.add(ordered.keys, [*ordered.columns, pa.array(ordered.actions), pa.array(ordered.keys, pa.large_binary())])
 
 
 def of_span(rows: TableRows, runs: Runs, span: Span, *, drops_duplicates: bool = False) -> Ordered:
     """Return the sorted rows of a span of runs that `add_run` has added.  Raises SqlErrors."""
-    *columns, keys = [pa.concat_arrays(arrays) for arrays in zip(*[batch.columns for batch in runs.read(span)])]
-    ordered = _sorted(rows, keys.to_pylist(), columns, drops_duplicates=drops_duplicates)
+    *columns, actions, keys = [pa.concat_arrays(arrays) for arrays in zip(*[batch.columns for batch in runs.read(span)])]
+    ordered = _sorted(rows, keys.to_pylist(), columns, actions.to_numpy(), drops_duplicates=drops_duplicates)
     end = len(ordered.keys) if span.end is None else bisect_left(ordered.keys, span.end)
     return ordered.part(bisect_left(ordered.keys, span.begin), end)

@@ -22,12 +22,13 @@ import pyarrow as pa
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.errors import UniqueViolationError
-from dsdb.sql.execute.copy.ingest import ENTRIES_GATHERED, GATHER_ROWS, open_blocks
-from dsdb.sql.execute.copy.ordered_rows import add_run, in_order, of_span
+from dsdb.sql.execute.copy.block_ingest import open_blocks
+from dsdb.sql.execute.copy.ordered_rows import Ordered, add_run, in_order, of_span
 from dsdb.sql.execute.copy.sorted_runs import Runs
 from dsdb.sql.execute.copy.sorted_runs import Span as KeysBetween
 from dsdb.sql.execute.ddl.alter.rewrite import error_of_old_row
 from dsdb.sql.execute.ddl.work_parts import WorkParts
+from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.services import Services
 from dsdb.sql.ports import LeafStage, Transaction
 from dsdb.sql.table.writer import IndexEntries
@@ -83,7 +84,7 @@ async def _gathered(
                 parts.note(rows)
                 if batch.num_rows:
                     gathered.append(batch)
-                if sum(found.num_rows for found in gathered) >= GATHER_ROWS * ENTRIES_GATHERED:
+                if sum(found.num_rows for found in gathered) >= bulk_limits.GATHER_ROWS * bulk_limits.ENTRIES_GATHERED:
                     yield gathered
                     gathered = []
     if gathered:
@@ -109,17 +110,10 @@ async def _write_span(
     assert writer is not None, "it was there before"
     ordered = await writer.run_in_thread(partial(of_span, entries.rows, runs, span, drops_duplicates=drops_duplicates))
     if ordered.keys:
-        async with open_blocks(entries.rows, writer, _Existing(), txn.flush, services.engine.spill_directory) as blocks:
+        async with open_blocks(entries.rows, writer, _leave_out, txn.flush, services.engine.spill_directory) as blocks:
             await blocks.write_ordered(ordered, PART_BYTES)
             await blocks.finish()
 
 
-class _Existing:
-    """Takes entries among existing ones, which an earlier try has written."""
-
-    async def write(self, rows: pa.RecordBatch) -> None:
-        """Leave them out."""
-
-    async def finish(self) -> int:
-        """Return the number of rows that were written."""
-        return 0
+async def _leave_out(rows: Ordered) -> None:
+    """Take entries among existing ones, which an earlier try has written."""

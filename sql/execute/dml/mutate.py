@@ -22,6 +22,7 @@ from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.copy.ingest import write_many
+from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.dml.new_rows import CompiledAction
 from dsdb.sql.execute.dml.on_conflict import OnConflict
 from dsdb.sql.execute.dml.row_writes import RowWrites
@@ -38,8 +39,6 @@ from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import stored_type
 
-ROWS_ONE_BY_ONE_MAX = 2_048
-"""More rows of a query are inserted as Arrow columns."""
 TRIGGER_COST = 50
 """Work of one row's triggers, for `Meter`."""
 
@@ -114,7 +113,7 @@ class _Mutation:
         async def take(rows: Sequence[Row]) -> int:
             before = changes.source_rows
             await self._compute(rows, changes, run)
-            if changes.source_rows // ROWS_ONE_BY_ONE_MAX > before // ROWS_ONE_BY_ONE_MAX:
+            if changes.source_rows // bulk_limits.ROWS_ONE_BY_ONE_MAX > before // bulk_limits.ROWS_ONE_BY_ONE_MAX:
                 await self._store(changes, run)
             return ALL
 
@@ -124,7 +123,7 @@ class _Mutation:
         found = await self._source.read(run)
         if not isinstance(found, pa.Table):
             await self._compute(found, changes, run)
-        elif len(found) > ROWS_ONE_BY_ONE_MAX and self._is_bulk and run.execution.txn is changes.statement.txn:
+        elif len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX and self._is_bulk and run.execution.txn is changes.statement.txn:
             changes.rows.count = await self._insert_many(found, run)
         else:
             parts, found = row_parts(found, self._source.columns), ()

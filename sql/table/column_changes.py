@@ -1,0 +1,51 @@
+"""Compares and narrows batches of a table's rows, without a step in Python for each row."""
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import reduce
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb.sql.table.table_rows import Row, TableRows
+from dsdb.storage.encoding.row_arrow import array_to_datums
+
+
+def differing(olds: pa.RecordBatch, news: pa.RecordBatch, positions: Iterable[int]) -> pa.BooleanArray:
+    """Tell for each row whether a column at some positions may be stored differently.  There must be at least one position."""
+    return reduce(pc.or_, [_differing(olds.column(position), news.column(position)) for position in positions])
+
+
+def _differing(old: pa.Array, new: pa.Array) -> pa.BooleanArray:
+    if pa.types.is_nested(old.type):
+        return pc.or_(old.is_valid(), new.is_valid())
+    old, new = comparable(old), comparable(new)
+    return pc.coalesce(pc.not_equal(old, new), pc.or_(old.is_valid(), new.is_valid()))
+
+
+def comparable(array: pa.Array) -> pa.Array:
+    """Return values in a type that Arrow compares by their bytes, so that 0.0 differs from -0.0, and NaN equals NaN."""
+    return array.view(pa.binary(array.type.byte_width)) if pa.types.is_floating(array.type) or pa.types.is_interval(array.type) else array
+
+
+def first_of_each(columns: Sequence[pa.Array]) -> pa.Array:
+    """Return the number of the first row with each combination of values, in ascending order.  Arrays count as all different."""
+    numbers = pa.array(np.arange(len(columns[0])))
+    if any(pa.types.is_nested(column.type) for column in columns):
+        return numbers
+    names = [f"c{at}" for at in range(len(columns))]
+    numbered = pa.table([*map(comparable, columns), numbers], names=[*names, "row"])
+    return pa.array(np.sort(numbered.group_by(names, use_threads=False).aggregate([("row", "min")]).column("row_min").to_numpy()))
+
+
+def only_columns(rows: pa.RecordBatch, positions: Collection[int]) -> pa.RecordBatch:
+    """Return rows with NULL in all columns but those at some positions."""
+    columns = [column if at in positions else pa.nulls(len(column), column.type) for at, column in enumerate(rows.columns)]
+    return pa.RecordBatch.from_arrays(columns, names=rows.schema.names)
+
+
+def datum_rows(table: TableRows, rows: pa.RecordBatch, positions: Collection[int]) -> Iterator[Row]:
+    """Return rows of datums with the columns at some positions, and NULL in the others."""
+    nulls = [None] * rows.num_rows
+    columns = zip(table.layout.columns, rows.columns)
+    return zip(*[array_to_datums(layout, column) if at in positions else nulls for at, (layout, column) in enumerate(columns)])
