@@ -4,25 +4,32 @@ r"""Reads and writes the rows of COPY in binary form.
 
 Invariants:
 - Parts of the data may end anywhere.
+- Many rows are read as columns (`binary_columns`).  If that fails, they are read again one by one, which names the first wrong row.
 
 Not here: the binary form of the values (`values`).
 """
 
 import struct
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import pyarrow as pa
 
+from dsdb.protocol.postgres.binary_columns import Values, decode_usual, find_rows, read_columns
 from dsdb.protocol.postgres.errors import BadCopyFormatError, InvalidBinaryError
 from dsdb.protocol.postgres.values import binary_decoder, encoder
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS
-from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
+from dsdb.sql.errors import SqlError
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
 from dsdb.storage.datum import Datum
+from dsdb.storage.errors import ValueRangeError
 
 PART_BYTES = 1 << 20
 """Rows are read in parts of at least this size."""
+BULK_BYTES_MIN = 4 << 10
+"""For less data the calls of NumPy cost more than they save."""
 _SIGNATURE = b"PGCOPY\n\xff\r\n\0"
 HEADER = _SIGNATURE + bytes(8)
 TRAILER = b"\xff\xff"
@@ -44,6 +51,7 @@ class BinaryRowReader:
         """Types of the values that are returned, UNKNOWN for text that the node converts."""
         self._decode = [decode for _, decode in decoders]
         self._columns = [ResultColumn(name, type_) for name, type_ in zip(self._names, self.types)]
+        self._decode_columns = [partial(_decode_column, *each) for each in zip(columns, self._columns, self._decode)]
         self._partial = bytearray()
         self._has_begun = self._is_ended = False
         self._row = 0
@@ -62,6 +70,7 @@ class BinaryRowReader:
         """Return the rows that are complete, None if there is none.  Raises BadCopyFormatError, InvalidBinaryError."""
         data = bytes(self._partial)
         at = 0 if self._has_begun else self._read_header(data)
+        many, at = self._read_columns(data, at)
         rows: list[Row] = []
         while self._has_begun and not self._is_ended:
             row, end = self._read_row(data, at)
@@ -70,7 +79,8 @@ class BinaryRowReader:
             rows.append(row)
             at = end
         del self._partial[:at]
-        return batch_of_rows(rows, self._columns) if rows else None
+        assert many is None or not rows, "only the trailer, an error or an incomplete row can follow"
+        return batch_of_rows(rows, self._columns) if rows else many
 
     def finish(self) -> pa.RecordBatch | None:
         """Return the last rows.  Raises as `next_part`."""
@@ -92,6 +102,19 @@ class BinaryRowReader:
             return 0
         self._has_begun = True
         return _HEADER.size + max(more, 0)
+
+    def _read_columns(self, data: bytes, at: int) -> tuple[pa.RecordBatch | None, int]:
+        """Return the complete rows from a position on, and their end; no rows if they must be read one by one."""
+        if not self._has_begun or self._is_ended or not self._columns or len(data) < BULK_BYTES_MIN:
+            return None, at
+        rows, end = find_rows(data, at, len(self._columns))
+        schema = arrow_schema(self._columns)
+        try:
+            arrays = read_columns(data, rows, self._decode_columns, schema.types)
+        except (SqlError, ValueRangeError):
+            return None, at
+        self._row += len(rows)
+        return pa.RecordBatch.from_arrays(arrays, schema=schema) if len(rows) else None, end
 
     def _read_row(self, data: bytes, at: int) -> tuple[Row | None, int]:
         """Return the row at a position, None if it is not complete, and its end."""
@@ -121,6 +144,11 @@ class BinaryRowReader:
             end += length
         self._row += 1
         return tuple(values), end
+
+
+def _decode_column(sent: ResultColumn, read: ResultColumn, decode: Callable[[bytes], Datum], values: Values) -> pa.Array:
+    found = decode_usual(values, sent.type, is_text=read.type.is_unknown)
+    return batch_of_rows([(decode(data),) for data in values.binary().to_pylist()], [read]).column(0) if found is None else found
 
 
 def _decoder(type_: SqlType) -> tuple[SqlType, Callable[[bytes], Datum]]:

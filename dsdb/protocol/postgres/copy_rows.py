@@ -16,6 +16,7 @@ import io
 import re
 from collections.abc import Iterator, Sequence
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.csv
@@ -26,6 +27,7 @@ from dsdb.sql.parse.copy_command import CopyFormat
 from dsdb.sql.plurals import counted
 from dsdb.sql.types.array_format import repeated
 from dsdb.sql.types.utf8 import decode_value
+from dsdb.storage.encoding.row_arrow import parts_of
 
 PART_BYTES = 1 << 20
 """Rows are parsed in parts of at least this size, because each costs some calls of Arrow."""
@@ -37,7 +39,6 @@ _ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{1,2})|([0-7]{1,3})|(.))", re.DOTALL)
 _LINE_END = r"(?:\r?\n|\r(?=[^\n]))"
 _END = b"\\."
 _END_LINE = re.compile(rb"^\\\.\r?$", re.MULTILINE)
-_ESCAPE_IN_FIELD = re.compile(rb"\\(?:(?<=[^\t\n]\\)|(?!N(?:[\t\n]|\Z)))")
 
 
 def _sign(character: str) -> str:
@@ -72,9 +73,15 @@ class _CsvGrammar:
         """Tell whether Arrow reads the rows alike."""
         form = self._form
         has_escapes = form.escape != form.quote and (form.escape.encode() in data or form.quote.encode() * 2 in data)
-        if form.force_null or form.not_null or has_escapes:
+        if form.force_null or form.not_null or has_escapes or data.startswith(codecs.BOM_UTF8):
             return False
+        if form.quote.encode() not in data:
+            return _has_plain_lines(data)
         return bool(pc.match_substring_regex(pa.array([data], pa.large_binary()), self._plain)[0].as_py())
+
+    def values(self, fields: pa.Array) -> pa.Array:
+        """Return the values of a column that Arrow has read."""
+        return fields
 
     def fields(self, line: str, *, is_header: bool = False) -> list[str | None]:
         """Return the values of a line."""
@@ -102,13 +109,24 @@ class _TextGrammar:
         self.row = re.compile(f"({line})(\\r\\n|\\n|\\r|\\Z)", re.DOTALL)
         self.rows = re.compile(repeated(line + _LINE_END).encode(), re.DOTALL)
         self._field = re.compile(f"(?:\\A|{delimiter})((?:[^\\\\{delimiter}]++|\\\\.)*)", re.DOTALL)
+        self._escaped_end = re.compile(f"\\\\(?:[{delimiter}\\r\\n]|\\Z)".encode())
 
     def is_plain(self, data: bytes) -> bool:
-        r"""Tell whether Arrow reads the rows alike: they have no escapes but `\N` as a whole field, and no line is empty."""
-        if b"\r" in data or b"\n\n" in data or data.startswith(b"\n"):
+        """Tell whether Arrow finds the same fields: no delimiter or end of a line is escaped, and no line is empty."""
+        if not _has_plain_lines(data) or data.startswith(codecs.BOM_UTF8):
             return False
-        is_usual = (self._form.delimiter, self._form.null) == ("\t", "\\N")
-        return b"\\" not in data or (is_usual and _ESCAPE_IN_FIELD.search(data) is None)
+        return b"\\" not in data or self._escaped_end.search(data.replace(b"\\\\", b"")) is None
+
+    def values(self, fields: pa.Array) -> pa.Array:
+        """Return the values of a column that Arrow has read.  Raises ArrowInvalid for an unusual escape."""
+        if not _has_backslash(fields):
+            return fields
+        # No field has a NUL, so it can stand for an escaped backslash meanwhile.
+        for escape, value in (("\\", "\0"), *_ESCAPED.items()):
+            fields = pc.replace_substring(fields, f"\\{escape}", value) if _has_backslash(fields) else fields
+        if _has_backslash(fields):
+            raise pa.ArrowInvalid("an unusual escape")
+        return pc.replace_substring(fields, "\0", "\\")
 
     def fields(self, line: str, *, is_header: bool = False) -> list[str | None]:
         """Return the values of a line.  Raises CharacterError."""
@@ -122,6 +140,19 @@ class _TextGrammar:
         r"""Return the data up to the line `\.`, with which some clients end it."""
         found = _END_LINE.search(data) if _END in data else None
         return data if found is None else data[: found.start()]
+
+
+def _has_plain_lines(data: bytes) -> bool:
+    """Tell whether no line is empty, and each carriage return precedes a line feed."""
+    if b"\r" in data and (data.count(b"\r") != data.count(b"\r\n") or b"\n\r" in data):
+        return False
+    is_end = np.frombuffer(data, np.uint8) == ord("\n")
+    return not data.startswith((b"\n", b"\r")) and not (is_end[1:] & is_end[:-1]).any()
+
+
+def _has_backslash(texts: pa.Array) -> bool:
+    bounds, data = parts_of(texts.cast(pa.large_binary()))
+    return ord("\\") in data[bounds[0] : bounds[-1]]
 
 
 def _unescape(match: re.Match[bytes]) -> bytes:
@@ -182,6 +213,8 @@ class RowReader:
         if not is_plain:
             complete = self._grammar.rows.match(self._partial)
             data = bytes(self._partial[: 0 if complete is None else complete.end()])
+            # The last line end may have been within quotes.
+            is_plain = bool(data) and self._grammar.is_plain(data)
         del self._partial[: len(data)]
         if len(self._partial) > LINE_BYTES_MAX:
             raise BadCopyFormatError(f"the row from line {self._line} on has no end", hint="A quote may be missing.")
@@ -259,7 +292,7 @@ class RowReader:
         return pa.RecordBatch.from_arrays([pa.array(column, pa.string()) for column in zip(*rows)], schema=self._schema)
 
     def _read_plain(self, data: bytes) -> pa.RecordBatch | None:
-        """Raises ArrowInvalid for a row of another width."""
+        """Raises ArrowInvalid for a row of another width, and for an unusual escape."""
         form, self._ends_with_return = self._format, False
         table = pyarrow.csv.read_csv(
             # Without a line end, Arrow takes an empty last field for quoted if the one before is.
@@ -279,7 +312,7 @@ class RowReader:
             ),
         )
         (batch,) = table.combine_chunks().to_batches() or [None]
-        return batch
+        return None if batch is None else pa.RecordBatch.from_arrays(list(map(self._grammar.values, batch.columns)), schema=self._schema)
 
     def _check_header(self, names: Sequence[str | None]) -> None:
         if len(names) != len(self._columns):

@@ -17,7 +17,8 @@ An ErrorResponse ends a Query, or makes the node skip all messages up to the nex
 import struct
 from collections.abc import Callable, Sequence
 from functools import cache, lru_cache
-from itertools import product
+from itertools import groupby, product
+from operator import itemgetter
 from typing import Any, TypeAlias, cast
 
 import msgspec
@@ -169,7 +170,7 @@ _WITH_TEXTS: dict[int, type] = dict(zip(b"QPBDECf", (Query, Parse, Bind, Describ
 DROPPABLE: dict[int, type] = {ord("Q"): Query, ord("P"): Parse, ord("B"): Bind, ord("d"): CopyData}
 """The messages whose size depends on the user's statement or data, by type."""
 
-_BIND = ord("B")
+_BIND, _COPY_DATA = b"Bd"
 _REPEATED = frozenset(b"PDESCH")
 """Types of the messages that clients send again and again with the same bytes, so that their decoding is cached."""
 CACHED_MAX, CACHED_BYTES_MAX = 1_024, 4_096
@@ -200,6 +201,15 @@ def decode_first(data: bytes) -> FirstMessage:
 def decode_message(kind: int, data: bytes) -> ClientMessage:
     """Decode a client's message by its type.  Raises ProtocolError."""
     return _decode_repeated(kind, data) if kind in _REPEATED and len(data) <= CACHED_BYTES_MAX else _decode(kind, data)
+
+
+def joined_rows(messages: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
+    """Join adjacent CopyData messages, before they are decoded.  Many clients send one for each row."""
+    found: list[tuple[int, bytes]] = []
+    for kind, group in groupby(messages, itemgetter(0)):
+        same = list(group)
+        found += [(kind, b"".join(map(itemgetter(1), same)))] if kind == _COPY_DATA else same
+    return found
 
 
 def _decode(kind: int, data: bytes) -> ClientMessage:

@@ -45,6 +45,7 @@ from dsdb.protocol.postgres.messages import (
     data_rows,
     decode_message,
     error_response,
+    joined_rows,
     notice_response,
     notification_response,
     parameter_description,
@@ -573,4 +574,5 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         # Dropped bytes take no memory.
         self._inbox_bytes += max(len(data) - self._reader.bytes_to_drop, 0)
         self._has_run = False
-        self._inbox += list(starmap(decode_message, self._reader.receive(data)))
+        messages = self._reader.receive(data)
+        self._inbox += list(starmap(decode_message, joined_rows(messages) if self.is_reading_input else messages))

@@ -14,7 +14,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import trio
 
-from dsdb.sql.bind.scalars.session_formats import assignment_function, text_parser
+from dsdb.sql.bind.scalars.session_formats import assignment_function, session_zone, text_parser
 from dsdb.sql.bind.writes.target_table import RowRules, TableBinder, Target, bind_default, bind_generated
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -26,9 +26,11 @@ from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.exact_casts import exact_cast
 from dsdb.sql.functions.rows.from_json import json_reader
+from dsdb.sql.rows.text_columns import BULK_TEXTS_MIN, parse_column
 from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.time_zone import UTC
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import row_arrow
 from dsdb.storage.errors import ValueRangeError
@@ -84,12 +86,16 @@ class ColumnConverter:
                 cast_function(given, column.type, explicit=False) or _same if is_written and given.is_array else assignment(given, column)
             )
         self._convert: Callable[[Any], Any] = exact_cast(given, column.type, cast) if is_exact else cast
+        self._is_parsed = given.is_unknown or (given.name in (TypeName.TEXT, TypeName.VARCHAR) and column.type.name is TypeName.CHAR)
+        self._zone = session_zone() or UTC
 
     def convert(self, array: pa.Array, first_row: int) -> pa.Array:
         """Return the array in the column's Arrow type.  Raises SqlErrors that name the row."""
         if array.null_count == len(array):
             return pa.nulls(len(array), self._arrow_type)
         found = self._in_bulk(array)
+        if found is None and self._is_parsed and len(array) >= BULK_TEXTS_MIN:
+            found = parse_column(array, self._column.type, self._zone, self._convert)
         return self._one_by_one(array, first_row) if found is None else found
 
     def _in_bulk(self, array: pa.Array) -> pa.Array | None:

@@ -1,0 +1,150 @@
+"""Reads the rows of a binary COPY by array operations: finds the rows, then decodes one column at a time.
+
+    each place that has the number of columns ─▶ skip as many values ─▶ the end of that supposed row ─▶ the chain from the first row
+
+Invariants:
+- The values are those that `values.binary_decoder` gives.  A column about which there is doubt is left to it, so only it raises errors.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb.sql.rows.result_columns import arrow_type
+from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS
+from dsdb.storage.encoding.row_arrow import has_nul
+
+_COUNT_BYTES, _LENGTH_BYTES = 2, 4
+_NUMERIC_HEAD_BYTES, _NEGATIVE = 8, 0x4000
+_GROUPS_MAX = 4
+"""Groups of four digits on each side of a NUMERIC's point that fit 64 bits."""
+
+_Numbers: TypeAlias = npt.NDArray[np.int64]
+
+
+class Values(NamedTuple):
+    """The values of a column that are not NULL: where each begins in the data, and its length."""
+
+    data: bytes
+    starts: _Numbers
+    lengths: _Numbers
+
+    def binary(self) -> pa.Array:
+        """Return the bytes of each value."""
+        cuts = np.column_stack([self.starts, self.starts + self.lengths]).reshape(-1)
+        pieces = pa.Array.from_buffers(pa.large_binary(), len(cuts) - 1, [None, pa.py_buffer(cuts), pa.py_buffer(self.data)])
+        return pieces.take(np.arange(0, len(cuts), 2))
+
+
+_Decoder: TypeAlias = Callable[[Values], pa.Array]
+
+
+def _numbers_at(data: bytes, form: str) -> npt.NDArray[np.generic]:
+    """Return the number that begins at each byte."""
+    return np.ndarray((max(0, len(data) - np.dtype(form).itemsize + 1),), form, data, strides=(1,))
+
+
+def find_rows(data: bytes, begin: int, columns: int) -> tuple[_Numbers, int]:
+    """Return the starts of the complete rows that follow each other from a position on, and the end of the last."""
+    lengths = _numbers_at(data, ">i4")
+    starts = np.flatnonzero(_numbers_at(data, ">i2")[begin:] == columns) + begin
+    ends = starts + _COUNT_BYTES
+    for _ in range(columns):
+        is_within = ends < len(lengths)
+        starts, ends = starts[is_within], ends[is_within]
+        ends += np.maximum(lengths[ends].astype(np.int64), 0) + _LENGTH_BYTES
+    starts, ends = starts[ends <= len(data)], ends[ends <= len(data)]
+    if not len(starts) or starts[0] != begin:
+        return starts[:0], begin
+    # Bytes within a value may look like a row, but no real row ends there.
+    following = np.minimum(np.searchsorted(starts, ends), len(starts) - 1)
+    successors, chain, row = np.where(starts[following] == ends, following, -1).tolist(), [], 0
+    while row >= 0:
+        chain.append(row)
+        row = successors[row]
+    return starts[chain], int(ends[chain[-1]])
+
+
+def read_columns(data: bytes, rows: _Numbers, decoders: Sequence[_Decoder], types: Sequence[pa.DataType]) -> list[pa.Array]:
+    """Decode the rows that `find_rows` has found.  Raises what the decoders raise."""
+    numbers, at, found = _numbers_at(data, ">i4"), rows + _COUNT_BYTES, []
+    for decode, type_ in zip(decoders, types):
+        lengths = numbers[at].astype(np.int64)
+        is_valid = lengths >= 0
+        if is_valid.any():
+            array = decode(Values(data, at[is_valid] + _LENGTH_BYTES, lengths[is_valid]))
+            found.append(array if is_valid.all() else array.take(pa.array(np.cumsum(is_valid) - 1, mask=~is_valid)))
+        else:
+            found.append(pa.nulls(len(rows), type_))
+        at = at + np.maximum(lengths, 0) + _LENGTH_BYTES
+    return found
+
+
+def decode_usual(values: Values, type_: SqlType, *, is_text: bool) -> pa.Array | None:
+    """Decode values of a common type; None if they must be decoded one by one.  is_text: their texts are wanted."""
+    if type_.name in (TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR):
+        return _texts(values)
+    if type_.name is TypeName.DECIMAL:
+        return _decimal_texts(values)
+    if is_text:
+        return None
+    if type_.name is TypeName.BYTEA:
+        return values.binary().cast(pa.binary())
+    if (values.lengths != type_.definition.entry.size).any():
+        return None
+    if type_.name is TypeName.UUID:
+        return values.binary().cast(pa.binary(16))
+    if type_.name is TypeName.BOOL:
+        return pa.array(_numbers_at(values.data, "u1")[values.starts] != 0)
+    return _numbers(values, type_)
+
+
+def _texts(values: Values) -> pa.Array | None:
+    try:
+        texts = values.binary().cast(pa.string())
+    except pa.ArrowInvalid:
+        return None
+    return None if has_nul(texts) else texts
+
+
+def _numbers(values: Values, type_: SqlType) -> pa.Array | None:
+    is_time = type_.name is TypeName.TIME
+    form, shift = (">q", 0) if is_time else type_.definition.bulk_form or ("", 0)
+    if not form or np.dtype(form).itemsize != arrow_type(type_).byte_width:
+        return None
+    numbers = _numbers_at(values.data, form)[values.starts].astype(form[1:])
+    if shift or is_time:
+        least, most = (0, DAY_MICROSECONDS) if is_time else CALENDAR_BOUNDS[type_.kind]
+        if int(numbers.min()) + shift < least or int(numbers.max()) + shift > most:
+            return None
+        numbers += shift
+    return pa.array(numbers).view(arrow_type(type_))
+
+
+def _decimal_texts(values: Values) -> pa.Array | None:
+    """Return the texts of NUMERICs with at most 16 digits on each side of the point."""
+    if (values.lengths < _NUMERIC_HEAD_BYTES).any():
+        return None
+    words = _numbers_at(values.data, ">i2")
+    count, weight, sign, scale = (words[values.starts + at].astype(np.int64) for at in range(0, _NUMERIC_HEAD_BYTES, 2))
+    is_usual = (values.lengths == _NUMERIC_HEAD_BYTES + 2 * count) & ((sign == 0) | (sign == _NEGATIVE)) & (weight < _GROUPS_MAX)
+    if not (is_usual & (count - weight - 1 <= _GROUPS_MAX) & (scale >= 0) & (scale <= 4 * _GROUPS_MAX)).all():
+        return None
+    whole, fraction = np.zeros((2, len(count)), np.int64)
+    for power in range(_GROUPS_MAX - 1, -_GROUPS_MAX - 1, -1):
+        place = weight - power
+        is_there = (place >= 0) & (place < count)
+        groups = words[values.starts + np.where(is_there, _NUMERIC_HEAD_BYTES + 2 * place, 0)].astype(np.int64) * is_there
+        if groups.min() < 0 or groups.max() > 9_999:
+            return None
+        part = whole if power >= 0 else fraction
+        part[:] = part * 10_000 + groups
+    # A leading 1 keeps the zeros after the point, and then becomes the point.
+    after = pa.array(fraction // 10 ** (4 * _GROUPS_MAX - scale) + 10**scale).cast(pa.string())
+    after = pc.if_else(scale > 0, pc.utf8_replace_slice(after, 0, 1, "."), "")
+    return pc.binary_join_element_wise(pc.if_else(sign == 0, "", "-"), pa.array(whole).cast(pa.string()), after, "")

@@ -1,0 +1,184 @@
+"""COPY's ways for whole columns give the values and the errors of its ways for single values."""
+
+import random
+import struct
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+import pyarrow as pa
+import pytest
+
+from dsdb.protocol.postgres import binary_rows, copy_rows
+from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
+from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter
+from dsdb.protocol.postgres.frames import HEAD_BYTES
+from dsdb.protocol.postgres.messages import copy_row, joined_rows
+from dsdb.protocol.postgres.values import encoder
+from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
+from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.dml import whole_rows
+from dsdb.sql.execute.dml.whole_rows import ColumnConverter
+from dsdb.sql.parse.copy_command import CopyFormat, parse_format
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.text_format import parse_text
+from dsdb.sql.types.time_zone import UTC
+from dsdb.sql.types.usual_texts import has_usual_texts, parse_usual
+from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import array_to_datums
+
+SEEDS = [0, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 3)]]
+NEVER = 1 << 60
+INTEGERS = ("0", "-0", "007", "32767", "-32768", "2147483647", "-9223372036854775808", "9223372036854775807", "0x1f", "+5")
+FLOATS = ("1.5", "-0", "0.1", "1e-05", "3.4028235e+38", "3.4028236e38", "1e-45", "7e-46", "16777217", "NaN", "1e15", "0.0001", "1234567.25")
+DECIMALS = ("12.34", "-0.00", "0.005", "999.995", "-0.0000001", "10000", "007.10", "0", "NaN", "1e2", "1234567890123456.1234567890123456")
+MOMENTS = (
+    *("2024-02-29 23:59:59", "2026-03-29 02:30:00", "2026-10-25T02:30:00.5", "2026-07-01 12:00:00.123456+05:30", "infinity"),
+    *("1893-04-01 00:03:00", "1969-12-31 23:59:59.9995Z", "9999-12-31 23:59:59-14", "2100-06-01 24:00:00", "0099-01-01 00:00:00 BC"),
+)
+TEXTS = ("a", "", "héé", "abc  ", "abcd", "a\tb\\", '"x", y\r\n', "\\N", "\\.")
+EXAMPLES: dict[SqlType, Sequence[str]] = {
+    SqlType(TypeName.BOOL): ("t", "f", "true", "False", "1", "0", "on"),
+    **dict.fromkeys(map(SqlType, (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)), INTEGERS),
+    **dict.fromkeys(map(SqlType, (TypeName.REAL, TypeName.DOUBLE)), FLOATS),
+    **dict.fromkeys([SqlType(TypeName.DECIMAL, *size) for size in ((), (5, 2), (3, 3), (4, 0), (38, 16))], DECIMALS),
+    SqlType(TypeName.DATE): ("2024-02-29", "1000-01-01", "9999-12-31", "0001-01-01", "1969-12-31", "-infinity", "12345-01-01"),
+    **dict.fromkeys(
+        [SqlType(TypeName.TIME, None, digits) for digits in (None, 0)], ("23:59:59.999999", "00:00:00", "24:00:00", "10:20:30.5")
+    ),
+    **{SqlType(name, None, digits): MOMENTS for name in (TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ) for digits in (None, 3)},
+    SqlType(TypeName.UUID): (
+        "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11",
+        "A0EEBC999C0B4EF8BB6D6BB9BD380A11",
+        "{a0eebc999c0b4ef8bb6d6bb9bd380a11}",
+    ),
+    SqlType(TypeName.BYTEA): ("\\x", "\\x00ffAb", "\\x00010000000100", "abc", "\\001"),
+    **dict.fromkeys((SqlType(TypeName.CHAR, length=3), SqlType(TypeName.VARCHAR, length=3), SqlType(TypeName.TEXT)), TEXTS),
+    SqlType(TypeName.INTERVAL): ("1 day", "-01:02:03"),
+    SqlType(TypeName.JSONB): ('{"b":1, "a":"\\n"}', "1.50"),
+}
+
+
+def varied(text: str, chance: random.Random) -> str:
+    """Return a text with other digits, or with one character more or less."""
+    at = chance.randrange(len(text) + 1)
+    match chance.randrange(6):
+        case 0 | 1:
+            return "".join([chance.choice("0123456789") if sign.isdigit() and chance.random() < 0.2 else sign for sign in text])
+        case 2:
+            return text[:at] + chance.choice("09-+.e :x_٣\n\0") + text[at:]
+        case 3:
+            return text[:at] + text[at + 1 :]
+    return text
+
+
+def outcome(work: Callable[..., object], *arguments: object) -> str:
+    try:
+        return repr(work(*arguments))
+    except SqlError as error:
+        return f"{error.sqlstate} {error.message} {error.detail}"
+
+
+def some_values(type_: SqlType, chance: random.Random, count: int) -> list[Datum]:
+    """Return values of a type, from only a few examples, so that some lists have usual ones alone."""
+    found: list[Datum] = [None]
+    for text in chance.choices(EXAMPLES[type_], k=3) * count:
+        with suppress(SqlError):
+            found.append(parse_text(varied(text, chance), type_))
+    return chance.choices(found, k=count)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_columns_of_texts_are_parsed_as_single_texts_are(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    def converted(type_: SqlType, texts: list[str | None], zone: str, least: int) -> list[Datum]:
+        monkeypatch.setattr(whole_rows, "BULK_TEXTS_MIN", least)
+        with in_formats((zone, "hex")):
+            converter = ColumnConverter(UNKNOWN, ColumnDescriptor(column_id=1, name="c", type=type_), is_exact=True)
+        array = converter.convert(pa.array(["", *texts], pa.string()).slice(1), 1)
+        return [str(array.type), *array_to_datums(layout_column(0, type_), array)]
+
+    chance = random.Random(seed)
+    for type_, examples in EXAMPLES.items():
+        parsed = [parse_usual(pa.array([text]), type_, UTC) for text in examples]
+        assert any(found is not None and not found.null_count for found in parsed) == has_usual_texts(type_)
+        for _ in range(200 if seed else 8):
+            texts = [None if chance.random() < 0.2 else varied(chance.choice(examples), chance) for _ in range(chance.randint(1, 4))]
+            zone = chance.choice(("UTC", "Europe/Berlin", "Asia/Kolkata"))
+            assert outcome(converted, type_, texts, zone, 1) == outcome(converted, type_, texts, zone, NEVER), (type_, texts, zone)
+
+
+def read_all(reader: RowReader | BinaryRowReader, data: bytes, cut: int) -> list[pa.RecordBatch]:
+    reader.add(data[:cut])
+    first = reader.next_part()
+    reader.add(data[cut:])
+    return [batch for batch in (first, reader.finish()) if batch is not None]
+
+
+def damaged(data: bytes, pieces: Sequence[bytes], chance: random.Random) -> bytes:
+    at = chance.randrange(len(data) + 1)
+    return data if chance.random() < 0.5 else data[:at] + chance.choice(pieces) + data[at + chance.randrange(2) :]
+
+
+FORMATS = ("", "(DELIMITER '|', NULL '')", "(FORMAT csv)", "(FORMAT csv, HEADER, NULL 'a')", "(FORMAT csv, QUOTE '|', ESCAPE '\\')")
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_lines_are_split_by_arrow_as_by_the_grammar(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read(form: CopyFormat, names: str, data: bytes, cut: int) -> list[object]:
+        return [row for batch in read_all(RowReader(form, names), data, cut) for row in batch.to_pylist()]
+
+    chance = random.Random(seed)
+    forms = [parse_format(options, is_from=True) for options in FORMATS]
+    pieces = (b"\\", b"\\\\", b"\t", b",", b'"', b"\n", b"\r", b"\\x41", b"\\377", b"\\N", b"\\.\n", b"\xff", b"\0", b"\\v", b"")
+    for _ in range(3_000 if seed else 150):
+        form, names = chance.choice(forms), "abc"[: chance.randint(1, 3)]
+        lines = [RowWriter(form, names).line(chance.choices((*TEXTS, None, "\ufeffa", "1"), k=len(names))) for _ in range(3)]
+        end = chance.choice((b"\n", b"\n", b"\r\n"))
+        data = damaged(b"".join([line[:-1] + end for line in lines]), pieces, chance)
+        arguments = form, names, data, chance.choice((0, len(data), chance.randrange(len(data))))
+        with monkeypatch.context() as patch:
+            patch.setattr(RowReader, "_read_plain", refuse)
+            expected = outcome(read, *arguments)
+        assert outcome(read, *arguments) == expected, arguments
+
+
+def refuse(*_: object) -> None:
+    raise pa.ArrowInvalid("the grammar is to read it")
+
+
+def test_usual_escapes_and_line_ends_are_read_by_arrow(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(copy_rows._TextGrammar, "fields", None)
+    [batch] = read_all(RowReader(parse_format("", is_from=True), "ab"), b"a\\\\n\\\\\t\\N\r\n\\n\\t\t\\\\N\r\n", 0)
+    assert [column.to_pylist() for column in batch.columns] == [["a\\n\\", "\n\t"], [None, "\\N"]]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_binary_rows_are_read_as_columns_as_one_by_one(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read(types: list[SqlType], data: bytes, cut: int, least: int) -> list[list[Datum]]:
+        monkeypatch.setattr(binary_rows, "BULK_BYTES_MIN", least)
+        reader = BinaryRowReader([ResultColumn("c", type_) for type_ in types])
+        batches, found = read_all(reader, data, cut), []
+        for at, (given, type_) in enumerate(zip(reader.types, types)):
+            convert = ColumnConverter(given, ColumnDescriptor(column_id=1, name="c", type=type_), is_exact=True).convert
+            found.append([value for batch in batches for value in array_to_datums(layout_column(0, type_), convert(batch.column(at), 1))])
+        return found
+
+    chance = random.Random(seed)
+    for _ in range(2_000 if seed else 60):
+        types = chance.choices(list(EXAMPLES), k=chance.choice((1, 2, 4)))
+        columns = [
+            [None if value is None else encoder(type_, DEFAULT_FORMATS, is_binary=True)(value) for value in some_values(type_, chance, 4)]
+            for type_ in types
+        ]
+        data = HEADER + b"".join([copy_row(row)[HEAD_BYTES:] for row in zip(*columns)]) + chance.choice((TRAILER, b""))
+        data = damaged(data, (b"\0", b"\xff", b"\x7f", b"\x01", b"", struct.pack(">h", len(types))), chance)
+        cut = chance.randrange(len(data))
+        assert outcome(read, types, data, cut, 0) == outcome(read, types, data, cut, NEVER), (types, data, cut)
+
+
+def test_only_adjacent_messages_with_rows_are_joined() -> None:
+    rows, sync = b"dS"
+    messages = [(rows, b"1"), (rows, b"2"), (sync, b""), (sync, b""), (rows, b"3")]
+    assert joined_rows(messages) == [(rows, b"12"), (sync, b""), (sync, b""), (rows, b"3")]
