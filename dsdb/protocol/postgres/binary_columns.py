@@ -15,8 +15,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.sql.rows.result_columns import arrow_type
-from dsdb.sql.types.sql_type import SqlType, TypeName
-from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, Kind
 from dsdb.storage.encoding.row_arrow import has_nul
 
 _COUNT_BYTES, _LENGTH_BYTES = 2, 4
@@ -87,19 +87,19 @@ def read_columns(data: bytes, rows: _Numbers, decoders: Sequence[_Decoder], type
 
 def decode_usual(values: Values, type_: SqlType, *, is_text: bool) -> pa.Array | None:
     """Decode values of a common type; None if they must be decoded one by one.  is_text: their texts are wanted."""
-    if type_.name in (TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR):
+    if type_.is_text and type_.definition.column_type is None:
         return _texts(values)
-    if type_.name is TypeName.DECIMAL:
+    if type_.kind is Kind.DECIMAL:
         return _decimal_texts(values)
     if is_text:
         return None
-    if type_.name is TypeName.BYTEA:
+    if type_.kind is Kind.BYTES:
         return values.binary().cast(pa.binary())
     if (values.lengths != type_.definition.entry.size).any():
         return None
-    if type_.name is TypeName.UUID:
+    if type_.kind is Kind.UUID:
         return values.binary().cast(pa.binary(16))
-    if type_.name is TypeName.BOOL:
+    if type_.kind is Kind.BOOL:
         return pa.array(_numbers_at(values.data, "u1")[values.starts] != 0)
     return _numbers(values, type_)
 
@@ -113,7 +113,7 @@ def _texts(values: Values) -> pa.Array | None:
 
 
 def _numbers(values: Values, type_: SqlType) -> pa.Array | None:
-    is_time = type_.name is TypeName.TIME
+    is_time = type_.kind is Kind.TIME
     form, shift = (">q", 0) if is_time else type_.definition.bulk_form or ("", 0)
     if not form or np.dtype(form).itemsize != arrow_type(type_).byte_width:
         return None
