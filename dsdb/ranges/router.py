@@ -48,7 +48,7 @@ from dsdb.kv.errors import (
     Unavailable,
 )
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
-from dsdb.kv.intent_requests import IntentRequest
+from dsdb.kv.intent_requests import IntentRequest, LayChangesRequest
 from dsdb.kv.lock_requests import KeepLocksRequest, LockRequest, UnlockRequest
 from dsdb.kv.merge_requests import MergeRequest, MergeStepRequest, ReadFrozenRequest
 from dsdb.kv.requests import (
@@ -77,9 +77,9 @@ CHANGES_CALL: Method[Request, Reply] = Method(
     11, "changes", MethodKind.CALL, Request, Reply, error_type=KvErrorDetail, error_exception=KvError
 )
 """The same for a LaterRequest."""
-LaterRequest = ChangesRequest | MergeStepRequest | ReadFrozenRequest | MergeRequest
+LaterRequest = ChangesRequest | LayChangesRequest | MergeStepRequest | ReadFrozenRequest | MergeRequest
 """Requests that nodes of the first release do not know.  They refuse an unknown method, but would close the connection, with all requests
-on it, after an unknown request."""
+on it, after an unknown request.  Gateways send a LayChangesRequest only once no node of any release is left."""
 
 DEADLINE_S = 10.0
 """Time after which a request that found no leaseholder fails."""

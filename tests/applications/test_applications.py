@@ -27,6 +27,7 @@ def server(tmp_path_factory):
         node.terminate()
 
 
+@pytest.mark.long
 def test_a_django_site_migrates_and_serves(server):
     outcome = run.run_script("django_site", Path(sys.executable), server)
     assert outcome.has_passed, outcome.output

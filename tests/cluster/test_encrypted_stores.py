@@ -37,6 +37,7 @@ def write(node: NodeProcess, text: str) -> None:
         connection.execute("INSERT INTO safes VALUES (?)", (text,))
 
 
+@pytest.mark.long
 def test_the_disk_has_rows_of_a_plain_store_but_not_of_an_encrypted_one(disk: Path) -> None:
     key, new_key = disk.parent / "key", disk.parent / "new-key"
     for path in (key, new_key):

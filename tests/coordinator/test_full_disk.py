@@ -1,5 +1,6 @@
 """A node with a full disk keeps running, and writes its events, range addresses and node states once there is space."""
 
+import pytest
 import trio
 
 from dsdb.coordinator.events import read_events
@@ -42,6 +43,7 @@ async def is_event_written(parts: NodeParts) -> bool:
     return any(event.what == TOLD for _, event in await read_events(parts.transactions))
 
 
+@pytest.mark.long
 def test_events_addresses_and_states_are_written_once_there_is_space() -> None:
     async def main() -> None:
         engine = SmallEngine()

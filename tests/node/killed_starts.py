@@ -45,7 +45,7 @@ STEPS: list[tuple[object, str, Callable[..., object]]] = [
     (Store, "create", _die_after(Store.create)),
     (Path, "rename", _die),
     (Path, "rename", _die_after(Path.rename)),
-    (store_directory, "_sync", _die),
+    (store_directory, "sync_directory", _die),
 ]
 
 

@@ -29,10 +29,12 @@ HERE = Path(__file__).parent
 VERSIONS = [HERE / release / "formats.json" for release in RELEASES]
 RENAMED = {"CutOrder": "PartitionOrder", "Scattered": "ScatterResult", "Settled": "PushResult"}
 """Structs that have another name today.  Only those without a tag can be renamed."""
-LATER_REPLIES = {"ChangesReply", "MergeReply", "MergeStepReply", "ReadFrozenReply"}
+LATER_REPLIES = {"ChangesReply", "LayChangesReply", "MergeReply", "MergeStepReply", "ReadFrozenReply"}
 """Replies that only answer requests which released versions do not send."""
 LATER_COMMANDS = {
     "BecomeOnlyMemberCommand",  # only `dsdb debug recover` sends it, and only to nodes that know it
+    "LayChangesCommand",  # gateways ask for these two only when all nodes have version 3 of the cluster
+    "RollBackBlockCommand",
     "MergeCommand",  # ranges are merged since version 2 of the cluster
     "MergeStepCommand",
 }

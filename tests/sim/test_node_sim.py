@@ -98,6 +98,7 @@ def test_listeners_hear_everything_or_are_disconnected() -> None:
     simulate_until(wanted, 1, 6, ("gateway", "partition", "split", "storm"), ("notify",))
 
 
+@pytest.mark.long
 def test_schema_changes_beside_writes_and_crashes() -> None:
     """B10, B11: an index misses rows that were written while it was built, or while nodes died."""
     simulate_until(SCHEMA_EVENTS, 30, 3, ("schema change", "transfer"), ("schema", "transfers"))

@@ -583,6 +583,7 @@ def bytes_read() -> int:
     return int(Path("/proc/self/io").read_text().split()[1])
 
 
+@pytest.mark.long
 def test_a_point_read_does_not_load_the_filter_of_a_whole_file(directory: Path) -> None:
     def key(number: int) -> bytes:
         return b"\x10" + number.to_bytes(12, "big") + bytes(8)

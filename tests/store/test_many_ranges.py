@@ -227,6 +227,7 @@ def test_a_store_asks_for_support_more_often_while_it_is_written_to() -> None:
     simulate(3, body)
 
 
+@pytest.mark.long
 def test_who_leads_very_many_ranges_is_found_out_together_after_a_restart_of_all() -> None:
     """A full scan waits until all ranges have leaders.  Meanwhile a request for a single range does not wait."""
 

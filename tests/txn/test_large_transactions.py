@@ -346,6 +346,7 @@ def test_a_gateway_that_dies_after_its_commit_leaves_all_of_it() -> None:
     on_nodes(body)
 
 
+@pytest.mark.long
 def test_a_gateway_that_lives_is_not_taken_for_dead() -> None:
     async def body(cluster: Cluster) -> None:
         txn = cluster.begin()
