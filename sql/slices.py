@@ -4,12 +4,15 @@
         …
         await pause(part)
 
+Long jobs also leave time to small statements between their steps (`WorkPacer`).
+
 Invariants:
 - A slice takes some milliseconds, at a few microseconds a value.  A single row never pauses.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import TypeVar
+from contextlib import AbstractAsyncContextManager
+from typing import Protocol, TypeVar
 
 import trio
 
@@ -17,6 +20,23 @@ SLICE_VALUES = 1_024
 SLICE_ROWS_MAX = 256
 
 RowsT = TypeVar("RowsT", bound=Sequence[object])
+
+
+class WorkPace(Protocol):
+    """Paces the steps of one statement."""
+
+    def step(self) -> AbstractAsyncContextManager[None]:
+        """Run a step, and pause after it if small statements need the node.  Steps may be concurrent, and may contain paced work."""
+
+
+class WorkPacer(Protocol):
+    """Makes long work yield to small statements (implemented by `dsdb.env.pacer`)."""
+
+    is_yielding: bool
+    """Whether work pauses now.  Its steps should then take a few milliseconds."""
+
+    def pace(self) -> WorkPace:
+        """Return the pace for work that holds no row locks between its steps."""
 
 
 def slices(rows: RowsT, width: int) -> Iterable[RowsT]:

@@ -156,14 +156,15 @@ class IncrementalBackup(Backup):
         versions = _Versions(table)
         files: list[TableFile] = []
         writer: TableFileWriter | None = None
-        rows = 0
+        rows, pace = 0, self._services.pacer.pace()
         pieces: AsyncIterator[VersionBatch] = self._services.begin().changes(rows_of(table).span, since, until)
         async with aclosing(pieces) as stream:  # type: ignore[type-var]
             async for piece in stream:
                 if writer is None:
                     name = f"changes-{number}-{len(files) + 1:04}.parquet"
                     writer = await in_thread(TableFileWriter, self._folder, TableFile(name=name, start="", end=""), versions.columns)
-                await in_thread(writer.write, [await in_thread(versions.batch, piece)])
+                async with pace.step():
+                    await in_thread(writer.write, [await in_thread(versions.batch, piece)])
                 job.note(len(piece.keys))
                 rows += len(piece.keys)
                 if rows >= FILE_ROWS:

@@ -303,14 +303,15 @@ class Backup:
         scan = rows_of(table).scan(places, [f"c{at}" for at in places], spans=(span,))
         writer = await in_thread(TableFileWriter, self._folder, file, columns)
         gathered: list[pa.RecordBatch] = []
-        rows = size = 0
+        rows, size, pace = 0, 0, self._services.pacer.pace()
         try:
             async with aclosing(self._services.runner.run(LeafStage(scan=scan, ordered=True), txn)) as batches:  # type: ignore[type-var]
                 async for batch in batches:
                     gathered.append(batch)
                     size += batch.nbytes
                     if size >= GATHER_BYTES:
-                        await in_thread(writer.write, gathered)
+                        async with pace.step():
+                            await in_thread(writer.write, gathered)
                         rows += sum(each.num_rows for each in gathered)
                         job.note(sum(each.num_rows for each in gathered))
                         gathered, size = [], 0

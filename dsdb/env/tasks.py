@@ -21,6 +21,7 @@ import msgspec
 import trio
 
 from dsdb.env.clock import Clock, SystemClock
+from dsdb.env.pacer import Pacer
 
 log = logging.getLogger("dsdb.tasks")
 
@@ -94,6 +95,8 @@ class BackgroundTasks:
 
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()
+        self.pacer = Pacer(self._clock)
+        """Long work rests there between its steps."""
         self._tasks: dict[str, _Task] = {}
         self._resting: OrderedDict[tuple[str, Hashable], _Rest] = OrderedDict()
         """By task name and item."""

@@ -23,7 +23,8 @@ import msgspec
 import pyarrow as pa
 import trio
 
-from dsdb.env import Clock, Offload
+from dsdb.env import Offload
+from dsdb.env.pacer import Pacer
 from dsdb.flow.gather import Gatherer
 from dsdb.flow.scanning import Piece, Scanner, ScanSource
 from dsdb.kv.errors import KvError, KvErrorDetail, sentence
@@ -58,7 +59,7 @@ PAUSE_S = 0.1
 class SurveyRequest(msgspec.Struct, frozen=True, array_like=True):
     """Survey the pieces of a table that a node serves.
 
-    scan: layouts and columns; counted: ids of the columns whose distinct values are counted; work_share: part of the time to work, 0 … 1.
+    scan: layouts and columns; counted: ids of the columns whose distinct values are counted; work_share: below 1, the limit of paced work.
     """
 
     scan: TableScan
@@ -113,10 +114,10 @@ class _Left(NamedTuple):
 class SurveyRunner:
     """Surveys the ranges that this node serves."""
 
-    def __init__(self, source: ScanSource, worker: Offload, clock: Clock) -> None:
+    def __init__(self, source: ScanSource, worker: Offload, pacer: Pacer) -> None:
         self._source = source
         self._worker = worker
-        self._clock = clock
+        self._pacer = pacer
 
     async def serve(self, request: SurveyRequest) -> AsyncIterator[bytes]:
         """Run a survey, and return its reply as one chunk."""
@@ -186,7 +187,7 @@ class SurveyRunner:
         few: collects small batches, which the caller adds together.
         """
         scanner = Scanner(self._source, request.scan, request.ts, None, Overlay())
-        begun = self._clock.now()
+        begun = self._pacer.now()
         read_to = piece.span.start
         number = -1
         try:
@@ -201,8 +202,7 @@ class SurveyRunner:
                             await self._worker.run(step)
                     read_to = end
                     if request.work_share < 1:
-                        await trio.sleep((self._clock.now() - begun) * (1 / request.work_share - 1))
-                        begun = self._clock.now()
+                        begun = await self._pacer.rest(begun, share_max=request.work_share)
         except KvError as error:
             return _Left(Piece(piece.range_id, Span(read_to, piece.span.end)), error.detail)
         return None
@@ -255,7 +255,7 @@ class Surveyor:
         """Survey a table at an issued timestamp.  Raises PortError.
 
         counted: ids of the columns whose distinct values are counted; is_past: all replicas are resolved up to `ts`, so any may serve;
-        work_share: the part of the time in which a node works.
+        work_share: below 1, the survey is background work, and takes at most this share of the time beside statements.
         """
         rows = rows_of(table)
         columns = rows.layout.columns

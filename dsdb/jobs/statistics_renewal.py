@@ -29,7 +29,7 @@ TASK = "statistics of tables"
 EXPECTED = (KvError, PortError, SqlError)
 """Errors that the next check retries."""
 WORK_SHARE = 0.2
-"""Part of the time in which a background survey works."""
+"""Largest share of the time for a background survey while statements run."""
 
 
 class Tables(Protocol):

@@ -23,6 +23,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
 from dsdb.node.cluster.joining import MEET
+from dsdb.node.foreground import Foreground
 from dsdb.node.node_config import DRAIN_S, NodeConfig, StartError
 from dsdb.node.opening import OpenStore, open_store
 from dsdb.node.parts import NodeParts
@@ -170,6 +171,7 @@ class Node:
                 # All tasks that belong to no session, for instance those for other nodes, share an account.
                 ACCOUNT.set(Account(parts.sessions.memory))
                 await parts.start(nursery, partial(self._run_store, parts.store))
+                parts.tasks.start_soon(nursery, "latency of statements", Foreground(parts).run)
                 await self._check_join(parts)
                 if opened.is_founder:
                     self.has_founded = True

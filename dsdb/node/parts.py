@@ -339,7 +339,6 @@ class NodeParts:
             imports=self.imports,
             failed_tasks=lambda: self.activity.failed_tasks(),
         )
-
         self.recovery = Recovery(
             node_id=self.identity.node_id,
             store=self.store,
@@ -406,6 +405,7 @@ class NodeParts:
             sequence_route=self.sequences,
             now=lambda: self._clock.wall_ms() * 1000,
             clock=self._clock.now,
+            pacer=self.tasks.pacer,
             latest_issued=lambda: self.oracle.latest,
             time_line=lambda: self.oracle.line,
             follower_read_ts=self.store.follower_read_ts,

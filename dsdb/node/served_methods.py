@@ -23,6 +23,7 @@ from dsdb.node.cluster.range_checks import CHECK_RANGE, COPIES
 from dsdb.node.cluster.range_descriptions import LED_RANGES
 from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE
 from dsdb.node.cluster.steering import SCATTER, UNDERWAY
+from dsdb.node.foreground import FOREGROUND
 from dsdb.node.node_locks import LOCKS_GRANTED
 from dsdb.node.parts import NodeParts
 from dsdb.node.sequences import SEQUENCE
@@ -43,6 +44,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(KV_CALL, parts.store.serve, parts.store.try_start)
     registry.serve_calls(CHANGES_CALL, parts.store.serve)
     registry.serve_calls(WAITS, parts.deadlocks.serve, parts.deadlocks.try_serve)
+    registry.serve_oneway(FOREGROUND, parts.tasks.pacer.hear)
     registry.serve_oneway(HURRY, parts.cleaner.serve_hurry)
     registry.serve_oneway(ANNOUNCE, lambda _, commit: parts.hear_announcement(commit))
     registry.serve_oneway(LOCKS_GRANTED, lambda _, targets: parts.services.locks.look_at(targets))

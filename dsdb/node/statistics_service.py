@@ -36,7 +36,7 @@ class NodeStatistics:
         tasks: BackgroundTasks,
     ) -> None:
         self._tasks = tasks
-        self.surveys = SurveyRunner(store, worker, clock)
+        self.surveys = SurveyRunner(store, worker, tasks.pacer)
         self.source = Statistics(
             node_id=node_id,
             router=router,

@@ -7,10 +7,11 @@
 
 Invariants:
 - There are at most `sessions_max` sessions.  Another client receives 53300 after its Hello, and is disconnected.
-- A statement that ends within one sweep costs the server two dictionary operations.
+- A statement that ends within one sweep costs the server two dictionary operations and an append.
 """
 
 import logging
+from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 
 import trio
@@ -43,6 +44,9 @@ from dsdb.sql.ports import CatalogSnapshot
 
 _LOG = logging.getLogger(__name__)
 
+LATENCIES_MAX = 1_024
+"""Latencies that are kept for their reader."""
+
 
 class SessionServer:
     """The sessions of one node."""
@@ -71,6 +75,10 @@ class SessionServer:
         """Passes a process id and a secret on to the session's node: behind a load balancer, a CancelRequest may reach any."""
         self.slow_statements = SlowStatements()
         self.statement_statistics = StatementStatistics()
+        self.latencies: deque[float] = deque(maxlen=LATENCIES_MAX)
+        """Seconds of the latest statements, and lags of the event loop between them.  Their reader clears them."""
+        self.ended = 0
+        """Statements that have ended."""
         # In the order in which they began.
         self._sessions: dict[Session, None] = {}
         self._by_pid: dict[int, Session] = {}
@@ -153,6 +161,7 @@ class SessionServer:
             await beats.sleep_until(due)
             now = trio.current_time()
             self.slots.note_lag(now - due)
+            self.latencies.append(now - due)
             for session in list(self._running):
                 session.sweep(now)
             for session in [session for session in self._idle if now >= session.idle_deadline]:
@@ -172,8 +181,10 @@ class SessionServer:
             self._sweep_asleep.set()
             self._sweep_asleep = None
 
-    def statement_ended(self, session: Session, runs: int) -> None:
-        """Record that a session's statement has ended, after so many runs."""
+    def statement_ended(self, session: Session, runs: int, seconds: float) -> None:
+        """Record that a session's statement has ended, after so many runs and seconds."""
+        self.ended += 1
+        self.latencies.append(seconds)
         self._statements += runs - 1
         self._running.pop(session, None)
         if session.state.settings.idle_in_transaction_timeout_ms and session.idle_deadline < NEVER:

@@ -72,8 +72,8 @@ class RunningStatements(Protocol):
     def statement_began(self, session: "Session") -> None:
         """Record the begin of a statement."""
 
-    def statement_ended(self, session: "Session", runs: int) -> None:
-        """Record the end of a statement that ran so many times."""
+    def statement_ended(self, session: "Session", runs: int, seconds: float) -> None:
+        """Record the end of a statement that ran so many times, and took so long."""
 
 
 class Admission(Protocol):
@@ -292,7 +292,7 @@ class Session:
             if seconds > SLOW_S:
                 running.slow_statements.record(user=user, database=database, text=text, parameters=self.parameters, seconds=seconds)
         self._text, self.parameters = "", ()
-        running.statement_ended(self, self._runs)
+        running.statement_ended(self, self._runs, now - self._began)
 
     def fail_statement(self, error: Exception) -> SqlError:
         """Fail the open transaction, and return the error for the client.

@@ -50,6 +50,7 @@ class StoreContext:
     ) -> None:
         self.engine = engine
         self.tasks = tasks
+        self.pacer = tasks.pacer
         self.store_id = store_id
         self.config = config
         self.clock = clock

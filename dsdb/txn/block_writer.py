@@ -23,6 +23,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.env.disk import Offload
+from dsdb.env.pacer import Pace
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest, LayChangesReply, LayChangesRequest
@@ -63,6 +64,7 @@ class BlockWriter:
         begin: Callable[[bytes, bytes], Awaitable[BlockPlace]],
         port_error: Callable[[KvError], PortError | SqlError],
         worker: Offload | None,
+        pace: Pace,
         *,
         can_change: bool,
     ) -> None:
@@ -71,11 +73,13 @@ class BlockWriter:
         self._begin = begin
         self._port_error = port_error
         self._worker = worker
+        self._pace = pace
         self._place: BlockPlace | None = None
 
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Run a computation in the worker thread, or at once if there is none."""
-        return work() if self._worker is None else await self._worker.run(work)
+        async with self._pace.step():
+            return work() if self._worker is None else await self._worker.run(work)
 
     async def begin(self, first_key: bytes, last_key: bytes) -> None:
         """Announce rows between two keys.  Must precede `write`.  Raises PortError, SqlError."""
@@ -158,7 +162,8 @@ class BlockWriter:
             part = [column.slice(begin, end - begin) for column in columns]
             stored, chunks = await self.run_in_thread(partial(encode_rows, keys[begin:end], self._layout, part))
             try:
-                await send(begin, end, stored, chunks)
+                async with self._pace.step():
+                    await send(begin, end, stored, chunks)
             except KvError as error:
                 if not isinstance(error.detail, RangeKeyMismatch):
                     raise

@@ -165,7 +165,8 @@ class KvTransaction(TxnReads, eq=False):
         has_older_nodes = self._services.has_older_nodes()
         if has_older_nodes and self._buffer.marks:
             return None
-        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, can_change=not has_older_nodes)
+        pace = self._services.cleaner.pacer.pace(self.attempt)
+        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, pace, can_change=not has_older_nodes)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:

@@ -121,6 +121,8 @@ class CatalogLeases:
         """The lease row as last written."""
         self._renewed_at = -math.inf
         """When the last successful renewal began, on this node's clock."""
+        self.fence_waits = 0
+        """Statements that wait for a fenced table now."""
         self._drained = 0
         """The latest version for which this node has seen that no older one is in use.
 
@@ -450,7 +452,11 @@ class CatalogLeases:
                 fence = None if self._current is None else self._current.fences.get(table_id)
                 if fence is None:
                     return
-                await trio.sleep(_FENCE_POLL_S)
+                self.fence_waits += 1
+                try:
+                    await trio.sleep(_FENCE_POLL_S)
+                finally:
+                    self.fence_waits -= 1
             if fence is not None and await self._fresh_timestamp() > fence.until:
                 await self.lift_fences(fence.owner)
             await self.renew()

@@ -49,6 +49,7 @@ from dsdb.sql.plan.operators import EngineQuery
 from dsdb.sql.ports import DeadlineExceededError, Isolation, LockStrength, RowWait, StageRunner, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.sized_cache import SizedCache
+from dsdb.sql.slices import WorkPacer
 from dsdb.sql.statistics.source import StatisticsSource
 from dsdb.sql.table.references import ChangedKeys
 from dsdb.storage.datum import Datum
@@ -186,6 +187,7 @@ class Services:
         statistics: StatisticsSource,
         sequence_route: IssuerRoute,
         now: Callable[[], int],
+        pacer: WorkPacer,
         clock: Callable[[], float] = trio.current_time,
         audit: AuditSink | None = None,
         latest_issued: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP,
@@ -200,7 +202,7 @@ class Services:
         self.begin = begin
         """Begins a transaction."""
         self.runner = runner
-        self.engine = engine
+        self.engine, self.pacer = engine, pacer
         self.cluster = cluster
         self.steering = steering
         self.statistics = statistics

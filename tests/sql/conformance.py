@@ -15,6 +15,8 @@ from typing import Any
 
 import trio
 
+from dsdb.env import SystemClock
+from dsdb.env.pacer import Pacer
 from dsdb.node.node_config import PythonConfig
 from dsdb.node.python_workers import python_workers
 from dsdb.sql.catalog.leases import CatalogLeases
@@ -64,6 +66,7 @@ class LocalDatabase:
             duration_ms=3_600_000,
         )
         self.services = Services(
+            pacer=Pacer(SystemClock()),
             catalogs=self.catalogs,
             begin=self.store.begin,
             runner=self.runner,

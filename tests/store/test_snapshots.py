@@ -21,8 +21,6 @@ from dsdb.store.raft_loop.loop import PROMPT_BYTES_MAX
 from dsdb.store.replica.stored_state import ReplicaKeys, staging_prefix
 from dsdb.store.snapshots.chunks import StagedSnapshot
 from dsdb.store.snapshots.receiver import EXPIRY_FACTOR
-from dsdb.store.snapshots.throttle import give_way
-from tests.sim.simulated_time import run_in_simulated_time
 
 TABLES = RangeId(2)
 ROWS = 400
@@ -225,29 +223,6 @@ def test_it_keeps_within_its_rate_and_does_not_hold_up_writes() -> None:
         assert slowest_s < 0.5
 
     simulate(2, body, config=StoreConfig(snapshot_bytes_per_s=100_000.0, snapshot_chunk_bytes=8192, snapshot_part_bytes=65536))
-
-
-@pytest.mark.parametrize(("late_s", "paused_s"), [(0.0, 0.003), (0.0005, 0.003), (0.002, 0.003 + 0.008), (0.5, 0.003 + 0.01)])
-def test_work_in_slices_leaves_the_loop_to_others_and_a_busy_one_for_longer(late_s: float, paused_s: float) -> None:
-    class Time:
-        """The clock of an event loop that continues so late after a pause."""
-
-        def now(self) -> float:
-            return trio.current_time() + worked_s + (late_s if trio.current_time() > before else 0.0)
-
-        def wall_ms(self) -> int:
-            return 0
-
-    async def main() -> None:
-        nonlocal before, worked_s
-        clock, before = Time(), trio.current_time()
-        began = clock.now()
-        worked_s += 0.003
-        await give_way(clock, began)
-        assert trio.current_time() - before == pytest.approx(paused_s)
-
-    before = worked_s = 0.0
-    run_in_simulated_time(main)
 
 
 class WeighingEngine(MemoryEngine):

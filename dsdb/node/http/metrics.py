@@ -43,6 +43,8 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         "loop_lag_p50_seconds": ("Median lag of the event loop over the last minute", parts.lag.quantile(0.5), False),
         "loop_lag_p99_seconds": ("99th percentile of the event loop's lag over the last minute", parts.lag.quantile(0.99), False),
         "loop_lag_worst_seconds": ("Largest lag of the event loop since the start", parts.lag.worst_s, False),
+        "background_share": ("Share of the time that background work may take now", parts.tasks.pacer.share, False),
+        "background_paused_seconds": ("Time in which background work has yielded to statements", parts.tasks.pacer.paused_s, True),
         "sessions": ("Open sessions", float(sessions.sessions), False),
         "statements_running": ("Statements running now", float(sessions.running), False),
         "statements_refused": ("Statements refused because of an overload", float(parts.sessions.slots.refused), True),

@@ -5,7 +5,7 @@
 
 Invariants:
 - A refresh only fills the cache.  Readers check what they find there as always (`storage.columnar.caches.column_cache`).
-- Without further queries, a span is refreshed REFRESHES_MAX times on average, and all refreshes together take REFRESH_SHARE of the time.
+- Without further queries, a span is refreshed REFRESHES_MAX times on average.
 """
 
 from collections import OrderedDict
@@ -31,7 +31,7 @@ LOOK_S = 0.5
 SPANS_MAX = 256
 """Spans to look at; the least recently queried go first."""
 REFRESH_SHARE = 0.2
-"""Share of the time that refreshes may take."""
+"""Share of the time that refreshes may take while statements run."""
 REFRESHES_MAX = 3
 """Refreshes of each segment between queries: after some updates, and again after these were folded into new blocks."""
 
@@ -118,8 +118,7 @@ class ColumnRefresh:
             with scan:
                 began = context.clock.now()
                 for _ in scan.tables(columns, NO_WRITES):
-                    await trio.sleep((context.clock.now() - began) * (1 / REFRESH_SHARE - 1))
-                    began = context.clock.now()
+                    began = await context.pacer.rest(began, share_max=REFRESH_SHARE)
                 self.spans += 1
         except (IntentsFoundError, KvError):
             # A transaction writes there, or the span is unreadable, which the store notes itself.

@@ -34,7 +34,7 @@ from dsdb.store.maintenance.replica_repair import ReplicaRepair
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.commands import ChecksumCommand
 from dsdb.store.replica.replica import Replica
-from dsdb.store.snapshots.throttle import Throttle, give_way
+from dsdb.store.snapshots.throttle import Throttle
 from dsdb.store.store_messages import ChecksumReport, StoreFrame
 
 log = logging.getLogger("dsdb.store")
@@ -216,7 +216,7 @@ class ConsistencyChecker:
         clock = self._context.clock
         began = clock.now()
         for size in checksum.slices():
-            await give_way(clock, began)
+            await self._context.pacer.rest(began)
             await self.throttle.wait_for(size, times=times)
             began = clock.now()
         return checksum.digest()

@@ -3,7 +3,7 @@
     applied ─▶ context.to_fold ─▶ quiet for a while, or many writes ─▶ count versions by block ─▶ choose regions worth folding
       region ─▶ engine snapshot ─▶ worker thread: `fold` fills a write batch ─▶ event loop: replica unchanged? ─▶ write it
                      ▲                                                             └── otherwise drop it, and plan again later
-                     └─────────────── next batch, after a pause: folding takes `fold_share` of the time at most, half in an idle store
+                     └─────────────── next batch, after the pacer's pause: `fold_share` of the time at most, unless the cluster is idle
 
 When the garbage collection threshold rises, old versions in blocks are collected in the same way.  Nothing of this is replicated.  Replicas
 differ in what they have folded, and in size, but never in the results of reads (docs/decisions/storage.md).
@@ -46,10 +46,6 @@ log = logging.getLogger("dsdb.store")
 
 SHARE_MIN = 0.01
 """Used while folding is being switched off."""
-IDLE_SHARE = 0.5
-"""Share of the time in an idle store."""
-IDLE_EVENTS_PER_S = 20
-"""Most requests and turns of the Raft loop in an idle store."""
 CACHE_BYTES = 8 << 20
 """Cache for decompressed parts of the block that is folded."""
 REST_PART = 256
@@ -132,8 +128,6 @@ class Folding:
         self._pending: dict[RangeId, _Pending] = {}
         self._has_more = False
         """The current range has versions that can only be folded later."""
-        self._events, self._events_at = 0, context.clock.now()
-        """Requests and turns at the end of the last step."""
         self._next_sweep_at = 0.0
         """From this time on, another compaction stays within the share of the time."""
         self.batches = 0
@@ -311,7 +305,7 @@ class Folding:
 
     async def _sweep(self, replica: Replica, pending: _Pending, *, at_rest: bool) -> None:
         """Compact the delta of a range after many versions were folded.  They may all belong to a few rows, whose scans step over them."""
-        span, clock = replica.descriptor.span, self._context.clock
+        span, clock, pacer = replica.descriptor.span, self._context.clock, self._context.pacer
         enough, began = self._context.config.fold_sweep_versions, clock.now()
         if at_rest or began >= self._next_sweep_at:
             enough //= SMALL_SWEEP_PART
@@ -321,7 +315,7 @@ class Folding:
             await self.worker.run(lambda: self._context.engine.compact(Family.DELTA, span.start, span.end))
         except DiskFullError:
             return
-        pending.unswept, self._next_sweep_at = 0, began + (clock.now() - began) / max(self.share, SHARE_MIN)
+        pending.unswept, self._next_sweep_at = 0, began + (clock.now() - began) / max(min(self.share, pacer.share), SHARE_MIN)
         self.sweeps += 1
 
     # ---- Steps ----
@@ -353,16 +347,11 @@ class Folding:
         if len(batch) and not await self._write(replica, machine, stamp, batch, done.grown_bytes):
             self.dropped += 1
             return None
-        await self._rest(context.clock.now() - began)
+        await self._rest(began)
         return done
 
-    async def _rest(self, spent_s: float) -> None:
-        """Leave time to other work, as much as the share demands.  An idle store has none, so that it soon uses no processor at all."""
-        events, now = self._context.requests + self._loop.turns, self._context.clock.now()
-        is_idle = events - self._events <= IDLE_EVENTS_PER_S * (now - self._events_at)
-        self._events, self._events_at = events, now
-        share = max(self.share, IDLE_SHARE if is_idle and self.share else SHARE_MIN)
-        await trio.sleep(spent_s * (1 / share - 1))
+    async def _rest(self, began: float) -> None:
+        await self._context.pacer.rest(began, share_max=max(self.share, SHARE_MIN))
 
     async def _write(self, replica: Replica, machine: StateMachine, stamp: tuple[int, int], batch: WriteBatch, grown: int) -> bool:
         """Write a batch, unless its range has changed."""

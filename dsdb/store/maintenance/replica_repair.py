@@ -37,7 +37,6 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.stored_state import META
 from dsdb.store.requests.evaluate import EvaluationBlocked
 from dsdb.store.snapshots.replica_changes import MembershipChanges
-from dsdb.store.snapshots.throttle import give_way
 from dsdb.store.store_messages import DamageNotice, StoreFrame
 
 log = logging.getLogger("dsdb.store")
@@ -165,13 +164,12 @@ class ReplicaRepair:
 
     async def _find_damage(self, replica: Replica) -> CorruptionError | None:
         """Read all data of a replica from a new engine snapshot, with pauses.  Return the first error."""
-        clock = self._context.clock
+        pacer = self._context.pacer
         try:
             with self._context.snapshot() as snapshot:
-                began = clock.now()
+                began = pacer.now()
                 for _ in read_through(snapshot, replica.keys):
-                    await give_way(clock, began)
-                    began = clock.now()
+                    began = await pacer.rest(began)
         except CorruptionError as error:
             return error
         return None

@@ -19,6 +19,8 @@ Invariants:
 
 from collections.abc import Callable
 
+import trio
+
 from dsdb.env.disk import Offload
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, Unavailable
@@ -46,7 +48,6 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.stored_state import MergePhase, MergeState, read_replicated
 from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.snapshots.chunks import PROVISIONAL, RECORDS, open_chunk, range_chunks
-from dsdb.store.snapshots.throttle import give_way
 from dsdb.store.transactions.intents import RECORD_LATCHES
 
 CONTENTS_BYTES_MAX = 2 << 20
@@ -198,15 +199,15 @@ class RangeMerger:
             state = read_replicated(snapshot, replica.keys)
             assert state is not None, replica.range_id
             chunks: list[bytes] = []
-            size, began = 0, self._context.clock.now()
+            size = 0
             for chunk in range_chunks(snapshot, replica.keys, state.descriptor.span, self._context.config.snapshot_chunk_bytes):
                 size += len(chunk)
                 if size > CONTENTS_BYTES_MAX:
                     raise KvError(InvalidRequest(f"range {replica.range_id} is too large to be merged"))
                 _check_chunk(replica, chunk)
                 chunks.append(chunk)
-                await give_way(self._context.clock, began)
-                began = self._context.clock.now()
+                # The work is not paced, because requests wait while the range is frozen.
+                await trio.lowlevel.checkpoint()
         finally:
             snapshot.release()
         return FrozenContents(state.descriptor, state.floor, state.threshold, replica.machine.applied.size_bytes, tuple(chunks))

@@ -274,7 +274,12 @@ class IntentRequestServer:
         async def act(keys: list[bytes]) -> list[Waiter[Reply]]:
             return await self._clearer.begin_resolving(replica, (ResolveItem(request.attempt, tuple(keys), request.commit_ts),))
 
-        until = self._context.clock.now() + SPANS_S
+        async def rest(began: float) -> None:
+            # A request that meets one of the intents resolves it itself, so it does not wait for this pause.
+            with trio.move_on_after(SPANS_S / 2):
+                await pacer.rest(began)
+
+        pacer, until = self._context.pacer, self._context.clock.now() + SPANS_S
         for span in request.spans:
             replica.require_span(span)
             while blocks := replica.machine.provisional.own_in(span, request.attempt)[:BLOCKS_AT_ONCE]:
@@ -282,10 +287,16 @@ class IntentRequestServer:
                     return SpansReply(request.spans)
                 names = [block.first_key for block in blocks if block.is_exclusive] or [blocks[0].first_key]
                 item = ResolveItem(request.attempt, tuple(names), request.commit_ts)
+                began = pacer.now()
                 await self._clearer.resolve(replica, (item,), only_existing=True)
+                if not blocks[0].is_exclusive:
+                    await rest(began)
                 replica.require_lease()
-        rest, _ = await self._over_spans(replica, request.spans, request.attempt, act)
-        return SpansReply(rest)
+        began = pacer.now()
+        left, _ = await self._over_spans(replica, request.spans, request.attempt, act)
+        if left:
+            await rest(began)
+        return SpansReply(left)
 
     # ---- Block intents ----
 

@@ -545,7 +545,7 @@ class RequestServer:
 
     async def _collect_garbage(self, replica: Replica, request: CollectGarbageRequest) -> Reply:
         """Collect in steps: one command examines only as many versions as fit without a long pause."""
-        removed = 0
+        removed, began = 0, self._context.pacer.now()
         start: bytes | None = replica.descriptor.start_key
         while start is not None:
             replica.require_lease()
@@ -556,8 +556,7 @@ class RequestServer:
             span = Span(start, descriptor.end_key if end is None else end)
             reply = await self._collect_span(replica, span, request.threshold)
             assert isinstance(reply, CollectGarbageReply), reply
-            removed += reply.removed
-            start = end
+            removed, start, began = removed + reply.removed, end, await self._context.pacer.rest(began)
         return CollectGarbageReply(replica.machine.state.threshold, removed)
 
     async def _collect_span(self, replica: Replica, span: Span, threshold: Timestamp) -> Reply:

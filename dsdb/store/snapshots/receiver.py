@@ -54,7 +54,7 @@ from dsdb.store.replica.stored_state import (
     staging_prefix,
 )
 from dsdb.store.snapshots.chunks import StagedSnapshot, end_of, new_whole, put_chunk
-from dsdb.store.snapshots.throttle import Throttle, give_way
+from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
 from dsdb.store.store_messages import SnapshotHeader, TransportError
 
 log = logging.getLogger("dsdb.store")
@@ -222,7 +222,7 @@ class SnapshotReceiver:
             await self._write(batch)
             whole.update(chunk)
             number += 1
-            await give_way(self._context.clock, began)
+            await rest_in_snapshot(self._context.pacer, header, began)
         if received != header.part_chunks or header.is_last != (end is not None):
             raise TransportError(f"received {received} of {header.part_chunks} chunks of range {range_id}")
         if end is not None and end != (number, whole.digest()):
@@ -349,7 +349,7 @@ class SnapshotReceiver:
         for number in range(incoming.chunks):
             began = context.clock.now()
             await self._write(self._staged_batch(replica, number), replica)
-            await give_way(context.clock, began)
+            await rest_in_snapshot(context.pacer, incoming.header, began)
         batch = context.engine.new_batch()
         put_end(batch, replica.keys, replica.range_id)
         await self._write(batch, replica)

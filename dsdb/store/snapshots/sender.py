@@ -22,7 +22,7 @@ from dsdb.store.replica.stored_state import (
     read_replicated,
 )
 from dsdb.store.snapshots.chunks import range_chunks
-from dsdb.store.snapshots.throttle import Throttle, give_way
+from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
 from dsdb.store.store_messages import SnapshotHeader, StoreFrame, Transport, TransportError
 
 log = logging.getLogger("dsdb.store")
@@ -169,16 +169,16 @@ class SnapshotSender:
             log.info("range %d: sending a Raft snapshot at %d to replica %d on store %d", replica.range_id, applied.index, to, store)
             first, size = 0, 0
             part: list[bytes] = []
-            clock = self._context.clock
-            began = clock.now()
+            pacer = self._context.pacer
+            began = pacer.now()
             for chunk in range_chunks(snapshot, replica.keys, state.descriptor.span, self._context.config.snapshot_chunk_bytes):
-                await give_way(clock, began)
+                await rest_in_snapshot(pacer, header, began)
                 if size >= self._context.config.snapshot_part_bytes:
                     await self._send_part(replica, store, _part_of(header, first, part, is_last=False), part)
                     first, size, part = first + len(part), 0, []
                 part.append(chunk)
                 size += len(chunk)
-                began = clock.now()
+                began = pacer.now()
             await self._send_part(replica, store, _part_of(header, first, part, is_last=True), part)
             return applied.index
         finally:

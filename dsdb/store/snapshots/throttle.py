@@ -8,15 +8,12 @@ Invariants:
 import trio
 
 from dsdb.env.clock import Clock
+from dsdb.env.pacer import Pacer
+from dsdb.kv.descriptor import ReplicaKind
+from dsdb.store.store_messages import SnapshotHeader
 
 BURST_S = 0.1
 """Unused rate may be saved up for this long."""
-LATE_S = 0.001
-"""An idle event loop returns from a pause with less delay."""
-LATE_TIMES = 4.0
-"""Pause this many times as long as the delay, so that background work takes at most a fifth of the time that requests need."""
-AWAY_S = 0.01
-"""Longest extra pause.  With chunks of 64 KiB, a busy machine copies up to 6 MB/s."""
 
 
 class Throttle:
@@ -42,16 +39,10 @@ class Throttle:
             await trio.lowlevel.checkpoint()
 
 
-async def give_way(clock: Clock, began: float) -> None:
-    """Pause for at least as long as the work took that began at `began`.  Always a checkpoint.
-
-    Without the pause, sliced work would take every other turn of the loop, and a request that needs five turns would wait for five slices.
-    With it, the work takes at most half of the loop's time.  If the loop returns late from the pause, it has other work or no processor.
-    Then pause again for LATE_TIMES the delay, but at most AWAY_S, because the work must finish on a busy machine, too.
-    """
-    now = clock.now()
-    until = max(now, 2 * now - began)
-    await trio.sleep(until - now)
-    late_s = clock.now() - until
-    if late_s > LATE_S:
-        await trio.sleep(min(late_s * LATE_TIMES, AWAY_S))
+async def rest_in_snapshot(pacer: Pacer, header: SnapshotHeader, began: float) -> None:
+    """Pause after a chunk of a Raft snapshot, unless it goes to a voter: the range's writes may be waiting for that one."""
+    member = header.descriptor.replica(header.to)
+    if member is not None and member.kind is ReplicaKind.LEARNER:
+        await pacer.rest(began)
+    else:
+        await trio.lowlevel.checkpoint()

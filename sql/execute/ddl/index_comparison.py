@@ -75,6 +75,7 @@ class _Comparison:
         self._target = target
         self._services = services
         self._txn = txn
+        self._pace = services.pacer.pace()
 
     async def differences(self) -> list[Difference]:
         """Return the first differences, by key."""
@@ -91,28 +92,24 @@ class _Comparison:
         async with aclosing(read_entries(self._entries, self._target, self._target.rows.span, self._services, self._txn)) as batches:
             async for batch, _ in batches:
                 for begin in range(0, batch.num_rows, PAGE_ROWS):
-                    began = trio.current_time()
-                    some = batch.slice(begin, PAGE_ROWS)
-                    yield rows.keys(some.columns), rows.encode_batch(some)
-                    await _rest(began)
+                    async with self._pace.step():
+                        some = batch.slice(begin, PAGE_ROWS)
+                        page = rows.keys(some.columns), rows.encode_batch(some)
+                    yield page
+                    await trio.lowlevel.checkpoint()
 
     async def _stored(self) -> AsyncGenerator[_Page, None]:
         """Yield the entries of the index."""
         rows = self._entries.rows
         rest, has_rows = rows.span, any((column.type.element or column.type).is_row for column in rows.table.columns)
         while not rest.is_empty:
-            began = trio.current_time()
-            page = await self._txn.scan(rest, limit=PAGE_ROWS)
-            # A composite value is shorter if it was stored before its type got more fields.
-            values = [codec_for(rows.layout).encode(rows.decode(value)) if has_rows else value for _, value in page]
+            async with self._pace.step():
+                page = await self._txn.scan(rest, limit=PAGE_ROWS)
+                # A composite value is shorter if it was stored before its type got more fields.
+                values = [codec_for(rows.layout).encode(rows.decode(value)) if has_rows else value for _, value in page]
             yield [key for key, _ in page], values
-            await _rest(began)
+            await trio.lowlevel.checkpoint()
             rest = Span(key_after(page[-1][0]), rest.end) if len(page) == PAGE_ROWS else Span(rest.end, rest.end)
-
-
-async def _rest(began: float) -> None:
-    """Leave the event loops to others for as long as the work took that began at `began`.  Otherwise nodes could lose their leases."""
-    await trio.sleep(trio.current_time() - began)
 
 
 async def _sums(pages: AsyncGenerator[_Page, None]) -> _Numbers:

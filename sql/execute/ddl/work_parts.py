@@ -83,6 +83,7 @@ class OnlineParts:
         self.next_values = services.sequences.take
         self.values: Sequence[Datum] = (now, 0)
         self._is_due = is_due
+        self._pace = services.pacer.pace()
         self.note = note
 
     async def run(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
@@ -91,7 +92,8 @@ class OnlineParts:
         conflicts = failures = 0
         while True:
             try:
-                return await self._attempt(part)
+                async with self._pace.step():
+                    return await self._attempt(part)
             except (TransactionRetryError, DeadlineExceededError) as error:
                 conflicts += 1
                 if conflicts == CONFLICTS_MAX:

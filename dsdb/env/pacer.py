@@ -1,0 +1,173 @@
+"""The pacer: a node's background work pauses between its steps, for as long as the latency of small statements demands.
+
+    each gateway, every beat ── ForegroundReport ─▶ all nodes ─▶ more than 1 % of the statements were slow? ─ yes ─▶ the share falls
+                                                                                                          └─ no ──▶ it rises
+    began = pacer.now()  ▸  a step of some milliseconds  ▸  began = await pacer.rest(began)  ▸  the next step  ▸  …
+    pace = pacer.pace()  ▸  async with pace.step(): …                          for statements, whose steps may be concurrent or nested
+
+Invariants:
+- Without traffic of small statements, work does not pause.  Only a limit of its own holds, and only while some statement runs.
+- Each piece of work gets at least SHARE_MIN of the time, or its own limit if that is lower.  So it ends.
+- Work does not pause while a statement waits for its locks.  Work must not rest under a latch.
+- Pauses depend only on the clock and on the reports, so a simulation repeats them.
+
+Not here: measuring and sending the reports (`dsdb.node.foreground`).
+"""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+
+import msgspec
+import trio
+
+from dsdb.env.beats import BEAT_S
+from dsdb.env.clock import Clock
+
+SHARE_MIN = 0.1
+"""Least share of the time for one piece of work."""
+SHARE_FIRST = 0.15
+"""Share with which work begins beside traffic."""
+FALL, RISE = 0.6, 0.02
+"""After a beat with slow statements the share is multiplied by FALL; after any other, RISE is added."""
+SLOW_PART = 0.01
+"""Part of the statements that may be slow."""
+VALID_S = 3 * BEAT_S
+"""A report counts for so long, unless its node sends another one."""
+WORKING_S = 2.0
+"""Work that has not rested for so long has ended."""
+FREE_S = 0.05
+"""The steps of a `Pace` do not pause until they have taken so long, so that a short statement is not slowed."""
+ANY_HOLDER = b""
+"""Among the awaited transactions: a statement waits for a table, which any transaction may hold."""
+
+_ENCLOSING: ContextVar["Pace | None"] = ContextVar("pace of the enclosing step", default=None)
+
+
+class ForegroundReport(msgspec.Struct, frozen=True, array_like=True):
+    """The statements of one node in one beat."""
+
+    is_active: bool = False
+    """Some statement ran."""
+    samples: int = 0
+    """Latencies that were measured; 0 without steady traffic of small statements."""
+    slow: int = 0
+    """Those of them that were much longer than usual."""
+    awaited: tuple[bytes, ...] = ()
+    """Attempts for whose locks requests have waited since the last beat, or ANY_HOLDER."""
+
+
+class Pacer:
+    """One for each node."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.now = clock.now
+        self.is_yielding = False
+        """Some gateway has traffic of small statements, so work pauses, and should take small steps."""
+        self.paused_s = 0.0
+        """Sum of all pauses."""
+        self._share = SHARE_FIRST
+        """Share of the time for all work together, while it yields."""
+        self._is_idle = True
+        self._awaited: frozenset[bytes] = frozenset()
+        self._reports: dict[int, tuple[float, ForegroundReport]] = {}
+        """The latest report of each node, and when it came."""
+        self._samples = self._slow = 0
+        """Sums over the reports since the last beat."""
+        self._resting = 0
+        """Pieces of work that pause now."""
+        self._worked_at = -WORKING_S
+
+    @property
+    def share(self) -> float:
+        """Return the share of the time that background work may take now."""
+        return self._share if self.is_yielding else 1.0
+
+    # ---- Working ----
+
+    async def rest(self, began: float, *, share_max: float = 1.0, holder: bytes | None = None) -> float:
+        """Pause after a step that began at `began`, and return the time at which the next one begins.  Always a checkpoint.
+
+        share_max: the work's own limit, unless the cluster is idle.  holder: the attempt whose locks the work holds meanwhile.
+        """
+        ended = self._worked_at = self.now()
+        await trio.lowlevel.checkpoint()
+        self._resting += 1
+        try:
+            while (left_s := ended + (ended - began) * (1 / self._own_share(share_max, holder) - 1) - self.now()) > 0:
+                # A long pause is taken in parts, because its reason may end.
+                await trio.sleep(min(left_s, BEAT_S))
+                self.paused_s += min(left_s, BEAT_S)
+                if left_s <= BEAT_S:
+                    break
+        finally:
+            self._resting -= 1
+        if (enclosing := _ENCLOSING.get()) is not None:
+            enclosing.began = self.now()
+        return self.now()
+
+    def pace(self, holder: bytes = ANY_HOLDER) -> "Pace":
+        """Return the pace for the work of a statement.  holder: its attempt, if it holds row locks between its steps."""
+        return Pace(self, holder)
+
+    def _own_share(self, share_max: float, holder: bytes | None) -> float:
+        if self._is_idle or (holder is not None and not self._awaited.isdisjoint((holder, ANY_HOLDER))):
+            return 1.0
+        return min(max(self._share / self._resting, SHARE_MIN), share_max) if self.is_yielding else share_max
+
+    # ---- Adapting ----
+
+    def hear(self, node_id: int, report: ForegroundReport) -> None:
+        """Take the report of this node or of another one."""
+        self._reports[node_id] = self.now(), report
+        self._samples += report.samples
+        self._slow += report.slow
+        self._read_reports()
+
+    def adapt(self) -> None:
+        """Adapt the share to the reports since the last call.  Call it once in each beat."""
+        self._read_reports()
+        if not self.is_yielding or (not self._resting and self.now() - self._worked_at >= WORKING_S):
+            self._share = SHARE_FIRST
+        elif self._slow > SLOW_PART * self._samples:
+            self._share = max(self._share * FALL, SHARE_MIN)
+        else:
+            self._share = min(self._share + RISE, 1.0)
+        self._samples = self._slow = 0
+
+    def _read_reports(self) -> None:
+        oldest = self.now() - VALID_S
+        self._reports = {node_id: heard for node_id, heard in self._reports.items() if heard[0] >= oldest}
+        reports = [report for _, report in self._reports.values()]
+        self._is_idle = not any(report.is_active for report in reports)
+        self.is_yielding = any(report.samples for report in reports)
+        self._awaited = frozenset(holder for report in reports for holder in report.awaited)
+
+
+class Pace:
+    """Paces the steps of one statement."""
+
+    def __init__(self, pacer: Pacer, holder: bytes) -> None:
+        self._pacer = pacer
+        self._holder = holder
+        self._one_at_a_time = trio.Semaphore(1)
+        self._worked_s = 0.0
+        self.began = 0.0
+        """When the current step began, or when paced work within it last rested."""
+
+    @asynccontextmanager
+    async def step(self) -> AsyncIterator[None]:
+        """Run a step, and pause after it.  While the pacer yields, concurrent steps take turns."""
+        pacer = self._pacer
+        if not pacer.is_yielding or _ENCLOSING.get() is self:
+            yield
+            return
+        async with self._one_at_a_time:
+            self.began, token = pacer.now(), _ENCLOSING.set(self)
+            try:
+                yield
+            finally:
+                _ENCLOSING.reset(token)
+            self._worked_s += pacer.now() - self.began
+            if self._worked_s > FREE_S:
+                await pacer.rest(self.began, holder=self._holder)
