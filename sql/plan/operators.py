@@ -300,6 +300,8 @@ class Mutate(Unary, frozen=True, kw_only=True, eq=False):
     scalars: tuple[exp.Expr, ...]
     locking: Locking
     has_siblings: bool
+    shares_table: bool
+    """Whether one of these writes to the same table."""
     calls_volatile: bool = False
     """Whether it calls a user's volatile function, which must see the rows that it has written so far."""
     is_streamed: bool = False

@@ -8,7 +8,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.sql.table.table_rows import Row, TableRows
-from dsdb.storage.encoding.row_arrow import array_to_datums
+from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, arrow_type
 
 
 def differing(olds: pa.RecordBatch, news: pa.RecordBatch, positions: Iterable[int]) -> pa.BooleanArray:
@@ -44,8 +44,15 @@ def only_columns(rows: pa.RecordBatch, positions: Collection[int]) -> pa.RecordB
     return pa.RecordBatch.from_arrays(columns, names=rows.schema.names)
 
 
-def datum_rows(table: TableRows, rows: pa.RecordBatch, positions: Collection[int]) -> Iterator[Row]:
-    """Return rows of datums with the columns at some positions, and NULL in the others."""
+def table_batch(table: TableRows, arrays: Sequence[pa.Array]) -> pa.RecordBatch:
+    """Return a batch of an array for each column of a table, in the columns' Arrow types."""
+    types = map(arrow_type, table.layout.columns)
+    columns = [array if array.type == type_ else array.cast(type_) for array, type_ in zip(arrays, types, strict=True)]
+    return pa.RecordBatch.from_arrays(columns, names=[f"c{at}" for at in range(len(columns))])
+
+
+def datum_rows(layouts: Sequence[LayoutColumn], rows: pa.RecordBatch, positions: Collection[int] | None = None) -> Iterator[Row]:
+    """Return rows of datums.  positions: of the columns that are needed, if the others may be NULL."""
     nulls = [None] * rows.num_rows
-    columns = zip(table.layout.columns, rows.columns)
-    return zip(*[array_to_datums(layout, column) if at in positions else nulls for at, (layout, column) in enumerate(columns)])
+    columns = enumerate(zip(layouts, rows.columns))
+    return zip(*[array_to_datums(*column) if positions is None or at in positions else nulls for at, column in columns])

@@ -10,13 +10,16 @@ Invariants:
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from decimal import Decimal
+from functools import reduce
 from typing import Any, NamedTuple, Protocol
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from dsdb.sql.catalog.descriptors import ForeignKeyDescriptor, IndexState, TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
-from dsdb.sql.table.column_changes import datum_rows, first_of_each
+from dsdb.sql.slices import pause, slices
+from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.types.sql_type import SqlType
@@ -26,6 +29,8 @@ from dsdb.storage.keys import Span
 
 UNIQUE_VALUES_MAX = 50_000
 """New values of a deferrable index that a statement keeps for its check: some 15 MB."""
+EXACT_KINDS = frozenset({Kind.INT, Kind.TEXT, Kind.BYTES, Kind.UUID, Kind.DATE, Kind.TIMESTAMP})
+"""Kinds whose equal values have one form, so that Arrow can compare them."""
 
 
 class TableLookup(Protocol):
@@ -83,6 +88,14 @@ class Reference:
         """Return the key of a row of the parent; None if no row can refer to it, because of a NULL."""
         return self._key(self.parent_values(row))
 
+    def removed_keys(self, changes: Iterable[tuple[Row, Row | None]]) -> "dict[bytes, RemovedKey]":
+        """Return the keys that rows of the parent lose.  changes: (old, new), with None for a deleted row."""
+        return {
+            key: RemovedKey(old, new)
+            for old, new in changes
+            if (key := self.key_in_parent(old)) is not None and (new is None or key != self.key_in_parent(new))
+        }
+
     def child_values(self, row: Sequence[Datum]) -> list[Datum]:
         """Return the values of the foreign key in a row of the child, in the order of the parent's index."""
         return [row[position] for position in self.child_positions]
@@ -113,6 +126,22 @@ class Reference:
         except ValueRangeError:
             # The child's column is too narrow for this value.
             return None
+
+    @property
+    def leading_column(self) -> int:
+        """The number of the column, in the order of the parent's index, with which the keys of `child_rows` begin."""
+        assert self._access is not None, "only with an index"
+        return self._access[1][0]
+
+    def span_between(self, values: Sequence[Datum]) -> Span:
+        """Return the span of `child_rows` from one value of the `leading_column` to another."""
+        assert self._access is not None, "only with an index"
+        rows = self._access[0]
+        try:
+            spans = [rows.key_codec.span_of_prefix([value], rows.prefix) for value in values]
+        except ValueRangeError:
+            return rows.span
+        return Span(min(span.start for span in spans), max(span.end for span in spans))
 
 
 def _is_padded(column_type: SqlType) -> bool:
@@ -150,6 +179,13 @@ class RemovedKey(NamedTuple):
     new: Row | None
 
 
+class RemovedRows(NamedTuple):
+    """Rows of the parent whose referenced columns are changed, or deleted without `news`.  The other columns are NULL."""
+
+    olds: pa.RecordBatch
+    news: pa.RecordBatch | None
+
+
 class ChangedKeys:
     """What a statement has changed about foreign keys and deferrable unique keys.
 
@@ -159,6 +195,10 @@ class ChangedKeys:
     def __init__(self) -> None:
         self.added: dict[tuple[Reference, bytes], Row] = {}
         self.removed: dict[Reference, dict[bytes, RemovedKey]] = {}
+        self.added_rows: list[tuple[Reference, pa.RecordBatch]] = []
+        """Instead of many entries in `added`: rows with the child's primary key, and the foreign key without NULL."""
+        self.removed_rows: dict[Reference, list[RemovedRows]] = {}
+        """Instead of many entries in `removed`, which has these foreign keys too."""
         self.has_unknown_children = False
         """Whether keys were removed that a table may refer to which this version of the catalogue does not have yet."""
         self.unique: dict[TableRows, dict[Span, None] | None] = {}
@@ -166,7 +206,7 @@ class ChangedKeys:
 
     def __bool__(self) -> bool:
         """Whether there are foreign keys to check."""
-        return bool(self.added or self.removed)
+        return bool(self.added or self.removed or self.added_rows)
 
     def note_unique(self, index: TableRows, spans: Iterable[Span]) -> None:
         """Note values that were added to a deferrable index."""
@@ -212,35 +252,57 @@ class TableReferences:
                     changed.added.setdefault((reference, key), new)
         changed.has_unknown_children |= self._has_unknown_children
         for reference in self._children:
-            for old, new in changes:
-                key = reference.key_in_parent(old)
-                if key is not None and key != reference.key_in_parent(new):
-                    changed.removed.setdefault(reference, {})[key] = RemovedKey(old, new)
+            if keys := reference.removed_keys(changes):
+                changed.removed.setdefault(reference, {}).update(keys)
 
     def note_deleted(self, rows: Sequence[Row], changed: ChangedKeys) -> None:
         """Note the keys that deleted rows had."""
         changed.has_unknown_children |= self._has_unknown_children
         for reference in self._children:
-            removed = changed.removed.setdefault(reference, {})
-            for row in rows:
-                key = reference.key_in_parent(row)
-                if key is not None:
-                    removed[key] = RemovedKey(row, None)
+            changed.removed.setdefault(reference, {}).update(reference.removed_keys([(row, None) for row in rows]))
 
     async def note_columns(
         self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None, positions: Collection[int], changed: ChangedKeys
     ) -> None:
         """Do the same as the other notes for Arrow rows.  positions: of the columns that may differ between old and new rows."""
-        every = range(len(self._rows.table.columns))
+        for reference in self._parents:
+            if news is not None and (olds is None or not set(positions).isdisjoint(reference.child_positions)):
+                rows = only_columns(news, {*reference.child_positions, *self._rows.key_positions})
+                await self._note_added(
+                    reference, rows if olds is None else rows.filter(differing(olds, news, reference.child_positions)), changed
+                )
         if olds is None:
-            assert news is not None, "old or new rows"
-            for reference in self._parents:
-                chosen = news.take(first_of_each([news.column(position) for position in reference.child_positions]))
-                self.note_inserted(list(datum_rows(self._rows, chosen, every)), changed)
-        elif news is None:
-            self.note_deleted(list(datum_rows(self._rows, olds, every)), changed)
-        else:
-            self.note_updated(list(zip(datum_rows(self._rows, olds, every), datum_rows(self._rows, news, every))), changed)
+            return
+        changed.has_unknown_children |= self._has_unknown_children
+        for reference in self._children:
+            referenced = reference.parent_positions
+            if news is None:
+                removed = RemovedRows(only_columns(olds, referenced), None)
+            elif not set(positions).isdisjoint(referenced) and (moves := differing(olds, news, referenced)).true_count:
+                removed = RemovedRows(only_columns(olds, referenced).filter(moves), only_columns(news, referenced).filter(moves))
+            else:
+                continue
+            changed.removed.setdefault(reference, {})
+            changed.removed_rows.setdefault(reference, []).append(removed)
+
+    async def _note_added(self, reference: Reference, rows: pa.RecordBatch, changed: ChangedKeys) -> None:
+        rows = rows.take(first_of_each([rows.column(position) for position in reference.child_positions]))
+        if reference.is_alike:
+            is_whole = reduce(pc.and_, [rows.column(position).is_valid() for position in reference.child_positions])
+            if is_whole.true_count:
+                changed.added_rows.append((reference, rows.filter(is_whole)))
+            rows = rows.filter(pc.invert(is_whole)) if reference.foreign_key.is_full else rows[:0]
+        await note_added(reference, rows, changed.added)
+
+
+async def note_added(reference: Reference, rows: pa.RecordBatch, added: dict[tuple[Reference, bytes], Row]) -> None:
+    """Note the keys that Arrow rows of the child refer to.  Raises ForeignKeyViolationError for MATCH FULL."""
+    child = rows_of(reference.child)
+    for part in slices(range(rows.num_rows), len(child.layout.columns)):
+        for row in datum_rows(child.layout.columns, rows[part.start : part.stop], {*reference.child_positions, *child.key_positions}):
+            if (key := reference.key_of_new(row)) is not None:
+                added.setdefault((reference, key), row)
+        await pause(part)
 
 
 def _found(table_id: int, table: TableDescriptor, tables: TableLookup) -> TableDescriptor:

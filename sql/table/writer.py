@@ -162,7 +162,8 @@ class IndexEntries:
         """Evaluate an expression for each row.  The engine might round or spell a value differently, which would lose its entry."""
         values: list[Datum] = []
         for part in slices(range(rows.num_rows), len(self._operands) + 1):
-            values += [function(row, ()) for row in datum_rows(self._table_rows, rows.slice(part.start, len(part)), self._operands)]
+            operands = datum_rows(self._table_rows.layout.columns, rows.slice(part.start, len(part)), self._operands)
+            values += [function(row, ()) for row in operands]
             await pause(part)
         return values
 

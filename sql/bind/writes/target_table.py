@@ -8,15 +8,16 @@ Invariants:
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import TESTED
+from dsdb.sql.bind.bound import column as column_node
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import Scope
-from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test
+from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test, with_value
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
@@ -179,6 +180,13 @@ def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: boo
     return Relation(alias=table.name, columns=columns, qualifier=qualifier)
 
 
+class Rule(NamedTuple):
+    """A stored expression over the columns of a table, bound and compiled."""
+
+    bound: exp.Expr
+    compiled: RowFunction
+
+
 class RowRules:
     """The generated columns, NOT NULL and CHECK constraints of a table, and the constraints of its columns' domains, compiled.
 
@@ -186,32 +194,34 @@ class RowRules:
     """
 
     def __init__(self, target: Target, binder: TableBinder, assigned: Collection[int] | None = None) -> None:
-        self._domains = tuple(
-            binder.compile(test, {TESTED: position})
-            for position, column in enumerate(target.table.columns)
-            if column.type.has_domain and not column.hidden and (assigned is None or position in assigned or column.generated is not None)
+        table, names = target.table, list(target.columns)
+
+        def stored(text: str, use: Use, column: ColumnDescriptor | None = None) -> Rule:
+            bound = binder.bind_stored(text, use, table, target.stored_scope, column)
+            return Rule(bound, binder.compile(bound, target.columns))
+
+        domains = [
+            Rule(with_value(test, column_node(names[at], column.type.base, nullable=True, ordinal=at)), binder.compile(test, {TESTED: at}))
+            for at, column in enumerate(table.columns)
+            if column.type.has_domain and not column.hidden and (assigned is None or at in assigned or column.generated is not None)
             if (test := bind_test(column.type, binder)) is not None
-        )
-        self._table = target.table
-        self._shown = _readable(target.table, binder)
-        becoming = {check.not_null for check in target.table.checks}
-        self._required = tuple(
-            position for position, column in enumerate(target.table.columns) if not column.nullable or column.column_id in becoming
-        )
-        self._checks = tuple(
-            (
-                check.name,
-                binder.compile(binder.bind_stored(check.expression, Use.CHECK, target.table, target.stored_scope), target.columns),
-            )
-            for check in target.table.checks
-            if check.not_null is None
-        )
-        self.has_conditions = bool(self._checks or self._domains)
-        self.generated = tuple(
-            (position, bind_generated(column, target, binder))
-            for position, column in enumerate(target.table.columns)
-            if column.generated is not None
-        )
+        ]
+        self._domains = tuple([rule.compiled for rule in domains])
+        self._table = table
+        self._shown = _readable(table, binder)
+        becoming = {check.not_null for check in table.checks}
+        self.required = tuple(at for at, column in enumerate(table.columns) if not column.nullable or column.column_id in becoming)
+        """Positions of the columns that are NOT NULL."""
+        checks = [(check.name, stored(check.expression, Use.CHECK)) for check in table.checks if check.not_null is None]
+        self._checks = tuple([(name, rule.compiled) for name, rule in checks])
+        self.conditions = (*domains, *[rule for _, rule in checks])
+        """The tests of domains, which raise their errors, and the CHECK constraints."""
+        self.has_conditions = bool(self.conditions)
+        generators = {
+            at: stored(each.generated, Use.GENERATED, each) for at, each in enumerate(table.columns) if each.generated is not None
+        }
+        self.generators = tuple(generators.values())
+        self.generated = tuple([(at, rule.compiled) for at, rule in generators.items()])
         """Positions of the generated columns, and their compiled expressions."""
 
     def with_generated(self, positions: Iterable[int]) -> frozenset[int]:
@@ -230,7 +240,7 @@ class RowRules:
 
     def check_rows(self, rows: Sequence[Row], parameters: Sequence[Datum]) -> None:
         """Do for many rows what `check` does."""
-        required, has_conditions = self._required, self.has_conditions
+        required, has_conditions = self.required, self.has_conditions
         for row in rows:
             if has_conditions:
                 self.check(row, parameters)
@@ -249,7 +259,7 @@ class RowRules:
         """Check a row.  Raises NotNullViolationError, CheckViolationError."""
         for test in self._domains:
             test(row, parameters)
-        for position in self._required:
+        for position in self.required:
             if row[position] is None:
                 column = self._table.columns[position]
                 error: SqlError = NotNullViolationError(

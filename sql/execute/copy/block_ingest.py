@@ -141,7 +141,7 @@ class BlockIngest:
         self._may_spill = self._runs is not None
         await self._write_gathered()
         await self._write_runs()
-        await self._write_left_out()
+        await self.wait_for_blocks()
 
     async def _write_gathered(self) -> None:
         gathered, actions, rows, size = self._gathered, self._actions, self._gathered_rows, self._gathered_bytes
@@ -195,12 +195,12 @@ class BlockIngest:
         writer = self._block_writer
         is_possible = writer is not None and (writer.can_change or (not self._deletes and ordered.are_all(RowAction.INSERT)))
         if not is_possible or _are_few(len(ordered.keys), size):
-            await self._write_left_out()
+            await self.wait_for_blocks()
             await self._singles(ordered)
             return
         if self._deletes and (ordered.actions == RowAction.INSERT).any():
             # A block in flight may delete a key that these rows take.
-            await self._write_left_out()
+            await self.wait_for_blocks()
         await self.write_ordered(ordered, size)
 
     async def write_ordered(self, ordered: Ordered, size: int) -> None:
@@ -215,7 +215,7 @@ class BlockIngest:
             # The block must have begun before the next call of `begin`.
             await self._nursery.start(self._write_block, writer, ordered.part(number * rows // blocks, (number + 1) * rows // blocks))
         if self._left_out:
-            await self._write_left_out()
+            await self.wait_for_blocks()
 
     async def _write_block(self, writer: BlockWriter, part: Ordered, *, task_status: trio.TaskStatus[None]) -> None:
         task_status.started()
@@ -231,7 +231,7 @@ class BlockIngest:
         if self._failure is not None:
             raise self._failure
 
-    async def _write_left_out(self) -> None:
+    async def wait_for_blocks(self) -> None:
         """Wait for all blocks, so that duplicates of their rows are found, and write the rows that they have left out."""
         for _ in range(BLOCKS_IN_FLIGHT_MAX):
             await self._block_slots.acquire()

@@ -10,7 +10,7 @@ Invariants:
 Not here: completing and checking the rows (`whole_rows`, `new_columns`).
 """
 
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
@@ -37,6 +37,20 @@ SLICE_ROWS = 2_048
 def may_write_columns(writer: TableWriter, execution: Execution, statement: WritingStatement) -> bool:
     """Tell whether `open_changes` may be used: not under a `Snapshot` beside released nodes, where nothing can be flushed."""
     return execution.txn is statement.txn or statement.txn.block_writer(writer.rows.layout) is not None
+
+
+def batches_of(rows: pa.Table) -> Iterator[pa.RecordBatch]:
+    """Yield the rows of a table in batches of the size that is worth computing and sorting together."""
+    gathered: list[pa.RecordBatch] = []
+    count = size = 0
+    for batch in rows.to_batches(max_chunksize=bulk_limits.GATHER_ROWS):
+        if count and (count + batch.num_rows > bulk_limits.GATHER_ROWS or size >= bulk_limits.GATHER_BYTES):
+            yield gathered[0] if len(gathered) == 1 else pa.concat_batches(gathered)
+            gathered, count, size = [], 0, 0
+        gathered.append(batch)
+        count, size = count + batch.num_rows, size + batch.nbytes
+    if count:
+        yield gathered[0] if len(gathered) == 1 else pa.concat_batches(gathered)
 
 
 @asynccontextmanager
@@ -97,6 +111,11 @@ class TableChanges:
             await trio.lowlevel.checkpoint()
         if self._references is not None:
             await self._references.note_columns(olds, news, self._positions, self._statement.changed_keys)
+
+    async def wait_for_blocks(self) -> None:
+        """Wait until no block is in flight, so that the transaction may read.  Raises the same errors as `write`."""
+        for index in self._indexes:
+            await index.ingest.wait_for_blocks()
 
     async def finish(self) -> int:
         """Store the remaining changes, so that only the commit is missing.

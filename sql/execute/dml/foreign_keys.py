@@ -6,7 +6,8 @@
                  ─▶ added keys, in the end: check that the parents have them
 
 The actions write in the statement's transaction, as statements on the children would.  As in PostgreSQL, foreign keys to one table take
-their turns in the order of their creation, so NO ACTION may refuse what a later CASCADE would have solved.
+their turns in the order of their creation, so NO ACTION may refuse what a later CASCADE would have solved.  A write of Arrow columns
+notes its keys as columns, and many removed ones are joined with the child (`many_references`).
 
 Invariants:
 - The checks read the rows as the statement leaves them, so rows may refer to each other in any order.
@@ -30,21 +31,22 @@ from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyAction, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.catalog.row_layouts import layout_column
+from dsdb.sql.execute.dml.many_references import RemovedJoin, is_worth_a_join, single_keys
 from dsdb.sql.execute.dml.row_writes import RowWrites
 from dsdb.sql.execute.dml.source_rows import SEARCHES_MAX
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.locks.lock_rows import table_lock
 from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
-from dsdb.sql.execute.triggers.firing import compile_triggers
+from dsdb.sql.execute.triggers.firing import TableTriggers, compile_triggers
 from dsdb.sql.execute.triggers.queue import Constraint, StatementQueue
 from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import DeadlineExceededError, LeafStage, LockStrength, StatementRetryError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.slices import pause, slices
-from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, TableLookup
+from dsdb.sql.table.references import EXACT_KINDS, ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, note_added
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
-from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, key_after
@@ -58,9 +60,6 @@ PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 KEYS_READ_MAX = 4_096
 """Keys that are read together."""
 
-_EXACT_KINDS = frozenset({Kind.INT, Kind.TEXT, Kind.BYTES, Kind.UUID, Kind.DATE, Kind.TIMESTAMP})
-"""Kinds whose equal values have one form, so that Arrow can compare them."""
-
 
 async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, execution: Execution) -> None:
     """Run the actions that a statement's changes ask for, and check its foreign keys, or add them to the deferred ones.
@@ -71,11 +70,21 @@ async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, exe
     changed = queue.keys
     if changed.has_unknown_children:
         await _check_catalog(execution)
+    added_rows: list[tuple[Reference, pa.RecordBatch]] = []
     while changed:
         new, lost, changed.added, changed.removed = changed.added, changed.removed, {}, {}
+        new_rows, lost_rows, changed.added_rows, changed.removed_rows = changed.added_rows, changed.removed_rows, [], {}
+        for reference, rows in new_rows:
+            if execution.session.defers(reference.foreign_key):
+                await note_added(reference, rows, new)
+            else:
+                added_rows.append((reference, rows))
         for (reference, key), row in new.items():
             (deferred.added if execution.session.defers(reference.foreign_key) else added)[reference, key] = row
         for reference, removed in lost.items():
+            if many := lost_rows.get(reference):
+                is_joined = not removed and is_worth_a_join(reference, many, execution)
+                removed |= await single_keys(reference, await _after_join(reference, many, execution) if is_joined else many)
             for action, keys in _by_action(reference, removed).items():
                 if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
                     await _Action(reference, action, execution).run(keys)
@@ -87,7 +96,30 @@ async def enforce_foreign_keys(queue: StatementQueue, deferred: ChangedKeys, exe
                         deferred.removed.setdefault(reference, {}).update(keys)
                     else:
                         await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
+    for reference, rows in added_rows:
+        await note_added(reference, await _without_parents(reference, rows, execution), added)
     await _check_present(added, execution)
+
+
+async def _after_join(reference: Reference, removed: Sequence[RemovedRows], execution: Execution) -> Sequence[RemovedRows]:
+    """Handle as many removed keys as a join can, and return the others."""
+    join, txn = RemovedJoin(reference, removed, execution), execution.txn
+    if join.action is ForeignKeyAction.NO_ACTION and execution.session.defers(reference.foreign_key):
+        return removed
+    if join.action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
+        return () if await _Action(reference, join.action, execution).run_joined(join) else removed
+    if not execution.is_weak:
+        return await join.referenced()
+    mark = txn.savepoint()
+    try:
+        with txn.checked():
+            if not await join.referenced():
+                return ()
+        # The holders of their locks may change the referring rows, so the commit must not check this search.
+        txn.rollback_to(mark)
+        return removed
+    finally:
+        txn.release(mark)
 
 
 async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits: Callable[[Constraint], bool]) -> None:
@@ -176,17 +208,28 @@ async def check_parents(
         present.update([key for key in wanted if len(key) <= PARENT_KEY_BYTES_MAX])
 
 
-async def _check_present(added: Mapping[tuple[Reference, bytes], Row], execution: Execution) -> None:
-    """Check that each key has a row in its parent, unless the row that refers to it has changed since."""
-    keys = list(dict.fromkeys([key for _, key in added]))
-    missing: set[bytes] = set()
+async def _exist(keys: Sequence[bytes], execution: Execution) -> list[bool]:
+    """Tell which referenced keys exist, and keep others from removing them."""
+    found: list[bool] = []
     for begin in range(0, len(keys), KEYS_READ_MAX):
         some = keys[begin : begin + KEYS_READ_MAX]
         if execution.is_weak:
-            found = [value is not None for value in await execution.get_unique(some, LockStrength.KEY_SHARE)]
+            found += [value is not None for value in await execution.get_unique(some, LockStrength.KEY_SHARE)]
         else:
-            found = await execution.txn.exist(some)
-        missing.update([key for key, exists in zip(some, found) if not exists])
+            found += await execution.txn.exist(some)
+    return found
+
+
+async def _without_parents(reference: Reference, rows: pa.RecordBatch, execution: Execution) -> pa.RecordBatch:
+    """Return the rows of the child whose keys do not exist."""
+    keys = reference.parent_rows.keys_of([rows.column(position) for position in reference.child_positions])
+    return rows.filter(pc.invert(pa.array(await _exist(keys, execution), pa.bool_())))
+
+
+async def _check_present(added: Mapping[tuple[Reference, bytes], Row], execution: Execution) -> None:
+    """Check that each key has a row in its parent, unless the row that refers to it has changed since."""
+    keys = list(dict.fromkeys([key for _, key in added]))
+    missing = {key for key, exists in zip(keys, await _exist(keys, execution)) if not exists}
     for (reference, key), row in added.items():
         if key in missing and await _is_referring(reference, key, row, execution):
             raise missing_parent(reference, row)
@@ -236,7 +279,7 @@ class _Action:
         self._action = action
         self._execution = execution
         self._binder = binder
-        target = Target(reference.child, binder.database.name)
+        self._target = target = Target(reference.child, binder.database.name)
         self._writer = bind_writer(target, binder)
         self._rules = RowRules(target, binder, reference.child_positions)
         pairs = zip(reference.child_positions, reference.parent_positions)
@@ -249,23 +292,41 @@ class _Action:
     async def run(self, keys: Mapping[bytes, RemovedKey]) -> None:
         """Change the rows that refer to removed keys."""
         reference, execution = self._reference, self._execution
-        is_cascade, positions = self._action is ForeignKeyAction.CASCADE, reference.child_positions
+        is_cascade = self._action is ForeignKeyAction.CASCADE
         commands = {DELETE if is_cascade and removed.new is None else UPDATE for removed in keys.values()}
-        bound = bind_triggers(reference.child, self._binder, commands, positions)
-        is_owner = self._binder.access.role.role_id == reference.child.owner_id
-        triggers = compile_triggers(bound if bound is None or is_owner else as_owner(bound))
-        if triggers is not None:
+        if (triggers := self._triggers(commands)) is not None:
             await triggers.begin(execution)
         strength = execution.write_strength(deletes=DELETE in commands)
         rows = await _referencing(reference, _values(reference, keys), execution, strength=strength)
-        execution.session.locks.of_transaction[table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
-        writes = RowWrites(self._writer, triggers, execution, execution, self._rules.with_generated(positions))
+        writes = self._writes(triggers)
         for part in slices(rows, len(reference.child.columns)):
             for row in part:
                 parent = self._parent_of(row, keys).new
                 await writes.change(row, None if is_cascade and parent is None else self._changed(row, parent), self._rules.completed)
             await pause(part)
         await writes.finish()
+
+    async def run_joined(self, join: RemovedJoin) -> bool:
+        """Do the same as `run` on Arrow columns.  Return False, and do nothing, if the rows need locks, triggers or casts."""
+        triggers = self._triggers({DELETE if self._action is ForeignKeyAction.CASCADE and join.is_deleted else UPDATE})
+        if self._execution.is_weak or not join.can_act or (triggers is not None and triggers.needs_rows):
+            return False
+        if triggers is not None:
+            await triggers.begin(self._execution)
+        writes = self._writes(triggers)
+        writes.count = await join.act(self._target, self._writer, self._rules)
+        await writes.finish()
+        return True
+
+    def _triggers(self, commands: set[str]) -> TableTriggers | None:
+        child = self._reference.child
+        bound = bind_triggers(child, self._binder, commands, self._reference.child_positions)
+        return compile_triggers(bound if bound is None or self._binder.access.role.role_id == child.owner_id else as_owner(bound))
+
+    def _writes(self, triggers: TableTriggers | None) -> RowWrites:
+        reference, execution = self._reference, self._execution
+        execution.session.locks.of_transaction[table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
+        return RowWrites(self._writer, triggers, execution, execution, self._rules.with_generated(reference.child_positions))
 
     def _parent_of(self, row: Row, keys: Mapping[bytes, RemovedKey]) -> RemovedKey:
         key = self._reference.key_in_child(row)
@@ -392,7 +453,7 @@ async def _scan_table(reference: Reference, keys: Mapping[bytes, Sequence[Datum]
 
 def _arrow_values(column: ColumnDescriptor, values: Sequence[Datum]) -> pa.Array | None:
     """Return values as Arrow compares them with a column; None if it cannot tell whether they are equal."""
-    if column.type.kind not in _EXACT_KINDS or column.type.definition.is_padded:
+    if column.type.kind not in EXACT_KINDS or column.type.definition.is_padded:
         return None
     try:
         return datums_to_arrow(layout_column(column.column_id, column.type), values)

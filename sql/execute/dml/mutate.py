@@ -3,8 +3,8 @@
     source ─▶ choose each row's action ─▶ assign ▸ BEFORE triggers ▸ check ─▶ write rows and indexes │ ON CONFLICT ─▶ give them to RETURNING
     (`source_rows`)                       (`new_rows`, `row_writes`)          (`TableWriter`)         (`on_conflict`)
 
-Foreign keys and AFTER triggers wait in the statement's queue until its end (`statement_end`).  Many rows of a query are inserted as Arrow
-columns, by the same way as COPY, if the write has no step that this way lacks (`Write.bulk_binder`, and no trigger that needs rows).
+Foreign keys and AFTER triggers wait in the statement's queue until its end (`statement_end`).  Many rows are written as Arrow columns if
+the write has no step that this way lacks: inserted as by COPY (`Write.bulk_binder`), or updated or deleted (`many_changes`).
 
 Invariants:
 - A write reads all rows of its source before it writes the first, unless it `is_streamed`.  It writes all whatever its consumer wants.
@@ -15,6 +15,7 @@ Invariants:
 
 from collections.abc import Sequence
 from contextlib import aclosing
+from functools import cache, partial
 
 import pyarrow as pa
 
@@ -23,6 +24,8 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.copy.ingest import write_many
 from dsdb.sql.execute.dml import bulk_limits
+from dsdb.sql.execute.dml.bulk_changes import may_write_columns
+from dsdb.sql.execute.dml.many_changes import ManyChanges
 from dsdb.sql.execute.dml.new_rows import CompiledAction
 from dsdb.sql.execute.dml.on_conflict import OnConflict
 from dsdb.sql.execute.dml.row_writes import RowWrites
@@ -31,7 +34,8 @@ from dsdb.sql.execute.dml.statement_writes import StatementWrites, writes_of
 from dsdb.sql.execute.dml.whole_rows import WholeRows
 from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, give
-from dsdb.sql.execute.query.engine_runs import row_parts
+from dsdb.sql.execute.query.engine_runs import row_parts, table_of
+from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.triggers.firing import compile_triggers
 from dsdb.sql.memory_budget import HeldRows
 from dsdb.sql.plan.operators import Mutate
@@ -82,9 +86,9 @@ class _Mutation:
         self._stream = compile_(mutate.source) if mutate.is_streamed else None
         self._width = len(write.names)
         self._has_siblings = mutate.has_siblings
-        is_alone = write.is_statement and not mutate.has_siblings and not mutate.calls_volatile
-        self._is_bulk = write.bulk_binder is not None and is_alone and (triggers is None or not triggers.needs_rows)
-        """Whether many rows may be inserted as Arrow columns, unless a `Snapshot` hides the newest rows."""
+        self._is_bulk = not (mutate.shares_table or mutate.calls_volatile or write.table.is_view or (triggers and triggers.needs_rows))
+        """Whether many rows may be written as Arrow columns."""
+        self._many_changes = cache(partial(ManyChanges, mutate, self._source.columns, self._positions, compile_))
 
     async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
         """Perform the write, and give the written rows if it has RETURNING."""
@@ -120,10 +124,15 @@ class _Mutation:
         if self._stream is not None:
             await self._stream(run, take, ALL)
             return
-        found = await self._source.read(run)
-        if not isinstance(found, pa.Table):
+        write, execution, found = self._write, run.execution, await self._source.read(run)
+        is_bulk = len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX and self._is_bulk and not changes.rows.is_disturbed
+        if is_bulk and write.command in (UPDATE, DELETE) and may_write_columns(write.writer, execution, changes.statement):
+            if not isinstance(found, pa.Table):
+                found = await table_of(Result("", columns=self._source.columns, rows=found), execution)
+            changes.rows.count = await self._many_changes().write(found, run, changes.returned.take)
+        elif not isinstance(found, pa.Table):
             await self._compute(found, changes, run)
-        elif len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX and self._is_bulk and run.execution.txn is changes.statement.txn:
+        elif is_bulk and write.bulk_binder is not None and write.is_statement and execution.txn is changes.statement.txn:
             changes.rows.count = await self._insert_many(found, run)
         else:
             parts, found = row_parts(found, self._source.columns), ()

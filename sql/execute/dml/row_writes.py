@@ -66,7 +66,7 @@ class RowWrites:
             return old if new is None else new
         if self._is_watched:
             await self.store()
-        if old is not None and self._is_disturbed:
+        if old is not None and self.is_disturbed:
             await self._check_unchanged([old], "updated")
         try:
             row = await triggers.before(command, old, new, self._execution, self._store_for_trigger)
@@ -114,17 +114,17 @@ class RowWrites:
         writer, statement = self._writer, self._statement
         if deleted := self._deleted:
             self._deleted = []
-            if self._is_disturbed:
+            if self.is_disturbed:
                 await self._check_unchanged(deleted, "deleted")
             await writer.delete(deleted, statement)
         if updated := self._updated:
             self._updated = []
-            if self._is_disturbed:
+            if self.is_disturbed:
                 await self._check_unchanged([old for old, _ in updated], "updated")
             await writer.update(updated, self._positions, statement)
         if inserted := self._inserted:
             self._inserted = []
-            seen, known = set[bytes]() if self._reads_first else self._added_keys, () if self._is_disturbed else known
+            seen, known = set[bytes]() if self._reads_first else self._added_keys, () if self.is_disturbed else known
             await writer.insert(inserted, statement, seen, reads_first=self._reads_first, known=known)
 
     async def change(self, old: Row, new: Row | None, complete: Callable[[Row, Sequence[Datum]], Row]) -> Row | None:
@@ -145,7 +145,7 @@ class RowWrites:
             await self._triggers.end(self._execution)
 
     @property
-    def _is_disturbed(self) -> bool:
+    def is_disturbed(self) -> bool:
         """Whether nested statements have changed rows of the table."""
         return self._writer.table.table_id in self._execution.written_by_nested and not self._writer.table.is_view
 

@@ -17,6 +17,7 @@ from sqlglot import exp
 from dsdb.sql.bind.bound import call_of, column, mark, type_of
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, from_items, is_effect, reads_session
+from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.effects import NEXT_VALUE
@@ -108,6 +109,8 @@ class Planning:
         """Those that the plan rests on, by table id."""
         self.write_count = 0
         """The number of writes."""
+        self.written_tables: list[int] = []
+        """The id of each write's table."""
         self.items_planned = 0
         """Counts the plans for items of FROM, of which most are discarded."""
         self.only_numbers = True
@@ -134,6 +137,7 @@ class Planning:
             self.lazy_recursions.add(node.alias)
         elif isinstance(node, exp.Merge):
             self.write_count += 1
+            self.written_tables.append(write_of(node).table.table_id)
         elif isinstance(node, exp.Values):
             self.types.update(zip(node.alias_column_names, map(type_of, node.expressions[0].expressions)))
         elif reads_session(node) or (call_of(node) is not None and is_effect(node) and node.name != NEXT_VALUE):

@@ -1,0 +1,107 @@
+"""Computes the rows that an action writes as Arrow columns, and checks them: the steps of `new_rows`, in the same order.
+
+Invariants:
+- A row that violates a constraint raises the same error as on its own.
+"""
+
+from collections.abc import Sequence
+from functools import reduce
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from sqlglot import exp
+
+from dsdb.sql.bind.writes.bound_write import Action, Check, Write
+from dsdb.sql.bind.writes.target_table import RowRules, Target
+from dsdb.sql.catalog.policies import INSERT
+from dsdb.sql.execute.dml.column_values import ColumnValues
+from dsdb.sql.execute.dml.whole_rows import ColumnConverter
+from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.run import Run
+from dsdb.sql.execute.sequences.functions import take_values
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.table.column_changes import datum_rows, table_batch
+from dsdb.sql.types.sql_type import BIGINT
+
+
+class ColumnRules:
+    """`RowRules` for batches with all columns of a table."""
+
+    def __init__(self, rules: RowRules, target: Target) -> None:
+        self._rules, self._rows = rules, target.rows
+        columns = [ResultColumn(name, column.type) for name, column in zip(target.columns, target.table.columns)]
+        self._generated, self._conditions = (
+            ColumnValues([each.bound for each in some], columns, [each.compiled for each in some])
+            for some in (rules.generators, rules.conditions)
+        )
+
+    async def with_generated_values(self, rows: pa.RecordBatch, run: Run) -> pa.RecordBatch:
+        """Compute the generated columns.  Raises the errors of the expressions."""
+        values = dict(zip([position for position, _ in self._rules.generated], await self._generated.of(rows, run)))
+        return table_batch(self._rows, [values.get(position, column) for position, column in enumerate(rows.columns)])
+
+    async def check(self, rows: pa.RecordBatch, run: Run) -> None:
+        """Check NOT NULL, CHECK and domains.  Raises NotNullViolationError, CheckViolationError, and the errors of the expressions."""
+        failures = [rows.column(position).is_null() for position in self._rules.required if rows.column(position).null_count]
+        failures += [pc.invert(truths.fill_null(True)) for truths in await self._conditions.of(rows, run) if truths.false_count]
+        if failures:
+            failed = rows.filter(reduce(pc.or_, failures))
+            for at in range(failed.num_rows):
+                [row] = datum_rows(self._rows.layout.columns, failed.slice(at, 1))
+                self._rules.check(row, run.values)
+
+
+class ColumnAction:
+    """An action over batches with some columns, which begin with the old row unless the action inserts.  scalars: of the write, planned."""
+
+    def __init__(
+        self, action: Action, write: Write, scalars: Sequence[exp.Expr], columns: Sequence[ResultColumn], compile_: Compile
+    ) -> None:
+        def checks(some: Sequence[Check], given: Sequence[ResultColumn]) -> list[tuple[ColumnValues, Check]]:
+            return [(ColumnValues([scalars[check.scalar]], given, compile_), check) for check in some]
+
+        self.action = action
+        self._rows = write.target.rows
+        self._rules = ColumnRules(write.rules, write.target)
+        self._values = ColumnValues([scalars[number] for number in action.values], columns, compile_)
+        own = [ResultColumn(name, column.type) for name, column in zip(write.names, write.table.columns)]
+        self._old_checks = checks(action.old_checks, columns)
+        self._new_checks, self._view_checks = checks(action.new_checks, own), checks(action.view_checks, own)
+
+    async def made(self, batch: pa.RecordBatch, run: Run) -> pa.RecordBatch:
+        """Return the complete and checked new row for each row of a batch.  Raises SqlErrors."""
+        await self.check_old(batch, run)
+        rows = await self.proposed(batch, run)
+        await self.check_new(rows, run)
+        await self.check_view(rows, run)
+        return rows
+
+    async def check_old(self, batch: pa.RecordBatch, run: Run) -> None:
+        """Check that the policies allow the action on some rows.  Raises InsufficientPrivilegeError."""
+        await _check(self._old_checks, batch, run)
+
+    async def proposed(self, batch: pa.RecordBatch, run: Run) -> pa.RecordBatch:
+        """Return rows of the table with the assigned and generated values.  Raises SqlErrors."""
+        columns = self._rows.table.columns
+        arrays = {} if self.action.command == INSERT else dict(enumerate(batch.columns[: len(columns)]))
+        arrays |= zip(self.action.positions, await self._values.of(batch, run))
+        for position, sequence, _ in self.action.numbered if batch.num_rows else ():
+            numbers = pa.array(await take_values(sequence, batch.num_rows, run.execution), pa.int64())
+            arrays[position] = ColumnConverter(BIGINT, columns[position]).convert(numbers, 1)
+        return await self._rules.with_generated_values(table_batch(self._rows, [arrays[at] for at in range(len(columns))]), run)
+
+    async def check_new(self, rows: pa.RecordBatch, run: Run) -> None:
+        """Check proposed rows against the policies and constraints.  Raises SqlErrors."""
+        await _check(self._new_checks, rows, run)
+        await self._rules.check(rows, run)
+
+    async def check_view(self, rows: pa.RecordBatch, run: Run) -> None:
+        """Check new rows against the CHECK OPTION of the views that they are written through.  Raises SqlError 44000."""
+        await _check(self._view_checks, rows, run)
+
+
+async def _check(checks: Sequence[tuple[ColumnValues, Check]], rows: pa.RecordBatch, run: Run) -> None:
+    for values, check in checks:
+        [truths] = await values.of(rows, run)
+        if truths.true_count < len(truths):
+            raise check.error()
