@@ -85,7 +85,6 @@ from dsdb.sql.execute.python.pool import WorkerPool
 from dsdb.sql.execute.services import Services
 from dsdb.sql.ports import PortError
 from dsdb.storage import formats
-from dsdb.store.identity import keep_older_versions_out
 from dsdb.store.store import Store
 from dsdb.store.store_config import ROWS_CACHE_BYTES, StoreConfig
 from dsdb.tls.credentials import NodeCredentials
@@ -174,7 +173,7 @@ class NodeParts:
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
         self._timestamps.source = self.oracle
         self.txn_counters = TxnCounters()
-        self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers)
+        self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers, self.directory.has_outdated)
         self.lock_heartbeats = LockHeartbeats(self.router, self.oracle, self.tasks)
         self.deadlocks = DeadlockDetector(
             self.store.waits,
@@ -197,6 +196,7 @@ class NodeParts:
             limits=self._config.transactions,
             worker=worker,
             has_older_nodes=self.directory.has_outdated,
+            can_change_blocks=self.store.cluster_format.can_change_blocks,
             announce=self._announce,
         )
         self.sequences = NodeSequences(
@@ -296,7 +296,7 @@ class NodeParts:
             fresh_timestamp=self.transactions.fresh_timestamp,
             notify=self._ask_to_renew,
             outdated_nodes=lambda format: outdated_nodes(self.directory, self.router, format),
-            on_catalog=lambda catalog: keep_older_versions_out(self._opened.engine, catalog.format),
+            on_catalog=lambda catalog: self.store.cluster_format.adopt(catalog.format),
         )
         self.store.folding.layouts = CatalogLayouts(self.leases, self._clock)
         self.statistics = NodeStatistics(

@@ -24,6 +24,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.store.concurrency.waiter import Deadlines, LogWaits
+from dsdb.store.identity import ClusterFormat
 from dsdb.store.leases.closed_timestamps import ClosedTimestampReceiver, LateCommits
 from dsdb.store.leases.disk_health import DiskHealth
 from dsdb.store.leases.liveness import Liveness
@@ -49,6 +50,7 @@ class StoreContext:
         tasks: BackgroundTasks,
     ) -> None:
         self.engine = engine
+        self.cluster_format = ClusterFormat(engine)
         self.tasks = tasks
         self.pacer = tasks.pacer
         self.store_id = store_id

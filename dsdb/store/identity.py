@@ -13,6 +13,8 @@ from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
 from dsdb.storage.errors import StoreFormatError
 
 _IDENTITY_KEY = b"\x01identity"
+CHANGES_SINCE = 3
+"""The first format whose nodes know rule 48."""
 
 
 class StoreIdentity(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,12 +58,24 @@ def write_identity(engine: Engine, batch: WriteBatch, identity: StoreIdentity) -
     batch.put(Family.META, _IDENTITY_KEY, _encode(identity))
 
 
-def keep_older_versions_out(engine: Engine, cluster_format: int) -> None:
-    """Raise the store's format to the cluster's, synced to disk.  Then older versions refuse to open it."""
-    identity = read_identity(engine)
-    format = min(cluster_format, formats.STORE)
-    if identity is not None and identity.format < format:
-        batch = engine.new_batch()
-        batch.put(Family.META, _IDENTITY_KEY, _encode(msgspec.structs.replace(identity, format=format)))
-        engine.write(batch)
-        engine.sync()
+class ClusterFormat:
+    """The format that all nodes of the cluster must know, as far as this store has learned of it."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        identity = read_identity(engine)
+        self.known = 0 if identity is None else identity.format
+
+    def adopt(self, cluster_format: int) -> None:
+        """Raise the store's format to the cluster's, synced to disk.  Then older versions refuse to open it."""
+        engine, format = self._engine, min(cluster_format, formats.STORE)
+        if self.known < format and (identity := read_identity(engine)) is not None:
+            batch = engine.new_batch()
+            batch.put(Family.META, _IDENTITY_KEY, _encode(msgspec.structs.replace(identity, format=format)))
+            engine.write(batch)
+            engine.sync()
+            self.known = format
+
+    def can_change_blocks(self) -> bool:
+        """Tell whether block intents may lie among other rows, and lose rows (rule 48): no released node can join or return."""
+        return self.known >= CHANGES_SINCE

@@ -140,6 +140,7 @@ class Store(LoopEvents):
         self._receiver = SnapshotReceiver(self._context, self._replicas, self._loop, self._on_installed)
         self.snapshot_rates = (self._sender.throttle, self._receiver.throttle)
         self._changes = MembershipChanges(self._context, self._sender)
+        self.cluster_format = self._context.cluster_format
         self.recovering = QuorumRecovery(identity.node_id, self._context, self._replicas, self._loop)
         self._repairing = ReplicaRepair(self._context, self._replicas, self._loop, self._changes)
         self.consistency = ConsistencyChecker(self._context, self._replicas, self._leaseholders, self._loop, self._repairing)

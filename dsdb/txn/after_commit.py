@@ -90,10 +90,17 @@ class TxnCleaner:
     """Cleans up after the transactions of one node."""
 
     def __init__(
-        self, router: Router, oracle: OracleClient, counters: TxnCounters, tasks: BackgroundTasks | None = None, peers: Peers | None = None
+        self,
+        router: Router,
+        oracle: OracleClient,
+        counters: TxnCounters,
+        tasks: BackgroundTasks | None = None,
+        peers: Peers | None = None,
+        has_older_nodes: Callable[[], bool] = lambda: False,
     ) -> None:
         """peers: for asking other gateways to hurry."""
         self._peers = peers
+        self._has_older_nodes = has_older_nodes
         self._tasks = tasks or BackgroundTasks()
         self.pacer = self._tasks.pacer
         self._router = router
@@ -253,8 +260,16 @@ class TxnCleaner:
         self._counters.finishes_failed += len(failures)
         for job, _ in left:
             if job.spans:
-                await resolve_spans(self._router, self._oracle, job.meta.attempt, job.spans, job.commit_ts)
+                await self._resolve_spans(job)
         return [job for job, _ in left]
+
+    async def _resolve_spans(self, job: CleanupJob) -> None:
+        resolve_all = partial(resolve_spans, self._router, self._oracle, job.meta.attempt, job.spans, job.commit_ts)
+        has_older_nodes = self._has_older_nodes()
+        if await resolve_all() and has_older_nodes:
+            # A released node that runs out of time between block intents forgets the single intents of earlier spans.  Now no block
+            # intent is left.
+            await resolve_all()
 
     # ---- Removal ----
 
@@ -338,13 +353,13 @@ async def resolve(sender: Sender, items: Sequence[ResolveItem]) -> None:
 
 async def resolve_spans(
     router: Router, oracle: OracleClient, attempt: AttemptId, spans: Sequence[Span], commit_ts: Timestamp | None
-) -> None:
+) -> bool:
     """Resolve an attempt's intents in spans (disjoint, ascending), for transactions with too many keys to remember (rule 21).
 
-    There is no time limit as long as ranges answer.  Raises KvError.
+    Returns whether a range left work for another request.  There is no time limit as long as ranges answer.  Raises KvError.
     """
     rest = list(spans)
-    tries = 0
+    tries, was_cut = 0, False
     while rest:
         try:
             replies = await Sender(router, oracle).send_by_range(
@@ -363,3 +378,5 @@ async def resolve_spans(
             assert isinstance(reply, SpansReply)
             rest += reply.rest
         rest.sort()
+        was_cut = was_cut or bool(rest)
+    return was_cut

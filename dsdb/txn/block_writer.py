@@ -7,7 +7,7 @@ Invariants:
 - The record lists a span before a block is laid there (`FlushedWrites.register_span`).
 - Rows count as laid only after an acknowledgement.  If it is unknown whether they were, the transaction can only be rolled back.
 - A block lies in one range.
-- A key with a buffered write is left out, because the flush of that write would replace the row.
+- A key with a buffered write is left out, because the range would take the flush of that write for a late copy.
 
 Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.copy.block_ingest`).
 """
@@ -95,6 +95,8 @@ class BlockWriter:
         SqlError.
         """
         place, missed = self._begun(), list[tuple[int, int]]()
+        if await self._prepare(place, keys):
+            return [(0, len(keys))]
 
         async def send(begin: int, end: int, stored: bytes, chunks: tuple[bytes, ...]) -> None:
             first, last = keys[begin], keys[end - 1]
@@ -110,11 +112,8 @@ class BlockWriter:
         """Lay changes, as one block for each range.  Returns the positions of the rows that were left out.  Raises PortError, SqlError."""
         assert self.can_change, "released nodes do not know such blocks"
         place, laid = self._begun(), actions.copy()
-        try:
-            if buffered := await place.prepare(keys):
-                laid[[bisect_left(keys, key) for key in buffered]] = RowAction.NOTHING
-        except KvError as error:
-            raise self._port_error(error) from error
+        if buffered := await self._prepare(place, keys):
+            laid[[bisect_left(keys, key) for key in buffered]] = RowAction.NOTHING
 
         async def send(begin: int, end: int, stored: bytes, chunks: tuple[bytes, ...]) -> None:
             first, last, flushed = keys[begin], keys[end - 1], place.flushed
@@ -137,6 +136,12 @@ class BlockWriter:
     def _begun(self) -> BlockPlace:
         assert self._place is not None, "`begin` comes first"
         return self._place
+
+    async def _prepare(self, place: BlockPlace, keys: Sequence[bytes]) -> Collection[bytes]:
+        try:
+            return await place.prepare(keys)
+        except KvError as error:
+            raise self._port_error(error) from error
 
     async def _lay(self, place: BlockPlace, keys: Sequence[bytes], columns: Sequence[pa.Array], send: _Send) -> None:
         is_known = False

@@ -50,6 +50,7 @@ class TransactionFactory:
         limits: TxnLimits | None = None,
         worker: Offload | None = None,
         has_older_nodes: Callable[[], bool] = lambda: False,
+        can_change_blocks: Callable[[], bool] = lambda: True,
         announce: Callable[[Announcement], None] = lambda _: None,
     ) -> None:
         """worker: a thread for long computations; without one they run on the event loop.  announce: tells all nodes of notifications."""
@@ -65,6 +66,7 @@ class TransactionFactory:
             limits=limits or TxnLimits(),
             worker=worker,
             has_older_nodes=has_older_nodes,
+            can_change_blocks=can_change_blocks,
             notifier=self.notifier,
             new_attempt=attempts.make,
         )

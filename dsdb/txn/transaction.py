@@ -160,13 +160,13 @@ class KvTransaction(TxnReads, eq=False):
     def block_writer(self, layout: RowLayout) -> BlockWriter | None:
         """Return a writer that lays many rows at once, as columnar blocks.
 
-        None while a reader is open beside released nodes: its scans could not pass them.
+        None while a reader is open, as long as released nodes may return: its scans could not pass the blocks there.
         """
-        has_older_nodes = self._services.has_older_nodes()
-        if has_older_nodes and self._buffer.marks:
+        can_change = self._services.can_change_blocks()
+        if not can_change and self._buffer.marks:
             return None
         pace = self._services.cleaner.pacer.pace(self.attempt)
-        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, pace, can_change=not has_older_nodes)
+        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, pace, can_change=can_change)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:

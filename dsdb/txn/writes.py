@@ -2,7 +2,7 @@
 
 Invariants:
 - Flushed writes that were rolled back are overwritten before the next read, flush or commit (rule 29).
-- Beside released nodes, the transaction's own blocks are unpacked before it reads or changes their rows (rule 33).
+- As long as released nodes may return, the transaction's own blocks are unpacked before it reads or changes their rows (rule 33).
 
 Not here: all that needs a timestamp: reads, the flush and the commit (`transaction`).
 """
@@ -46,6 +46,8 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     limits: TxnLimits
     worker: Offload | None
     has_older_nodes: Callable[[], bool]
+    can_change_blocks: Callable[[], bool]
+    """Whether rule 48 applies.  Not as long as released nodes may return."""
     notifier: NotificationSender
     new_attempt: Callable[[], AttemptId]
 
@@ -202,7 +204,7 @@ class TxnWrites(msgspec.Struct, eq=False):
                 # The writes before this savepoint are lost, so the transaction must not continue.
                 self._flushed.is_lost = True
             try:
-                if self._flushed.block_sequence > to and self._services.has_older_nodes():
+                if self._flushed.block_sequence > to and not self._services.can_change_blocks():
                     await self._flushed.unpack(self._flushed.block_spans)
                 await self._flushed.roll_back(to, self._undo_sequence)
             except KvError as error:
@@ -210,13 +212,13 @@ class TxnWrites(msgspec.Struct, eq=False):
             self._undo_to = None
 
     async def _unpack_at(self, keys: Iterable[bytes]) -> None:
-        if self._flushed is not None and self._flushed.block_spans and self._services.has_older_nodes():
+        if self._flushed is not None and self._flushed.block_spans and not self._services.can_change_blocks():
             spans = self._flushed.block_spans
             await self._unpack([point_span(key) for key in keys if any(span.contains(key) for span in spans)])
 
     async def _unpack(self, spans: Sequence[Span]) -> None:
         """Replace blocks of this transaction by single rows, if nodes need that to read or change them.  Raises PortError, SqlError."""
-        if self._flushed is not None and self._flushed.block_spans and self._services.has_older_nodes():
+        if self._flushed is not None and self._flushed.block_spans and not self._services.can_change_blocks():
             try:
                 async with self._flushed.read_lock:
                     await self._flushed.unpack(spans)

@@ -20,7 +20,18 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.env.pending import Pending
-from dsdb.kv.errors import BelowThreshold, Conflict, DeadlinePassed, Gone, InvalidRequest, KeyExists, KvError, LockNotAvailable, Refused
+from dsdb.kv.errors import (
+    BelowThreshold,
+    Conflict,
+    DeadlinePassed,
+    Gone,
+    InvalidRequest,
+    KeyExists,
+    KvError,
+    LockNotAvailable,
+    Refused,
+    Unavailable,
+)
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.requests import (
     BumpReply,
@@ -35,6 +46,7 @@ from dsdb.kv.requests import (
     Write,
 )
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.provisional import IntentRows
 from dsdb.storage.columnar.rows import FoldedRows, Rows
 from dsdb.storage.columnar.scans.with_intents import WithIntents
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
@@ -149,9 +161,23 @@ def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
     return ReadReply(ts, first_values(values) if size > REPLY_BYTES_MAX and request.may_cut else tuple(values))
 
 
+def intents_seen_by(replica: Replica, view: View, span: Span) -> list[IntentRows]:
+    """Return the block intents of a span whose rows a view sees.  Raises KvError."""
+    seen = replica.machine.provisional.seen_by(view, span)
+    if seen:
+        require_written(replica)
+    return seen
+
+
+def require_written(replica: Replica) -> None:
+    """Raise KvError while the engine refuses a batch, because block intents in memory may then name chunks that it lacks."""
+    if not replica.is_written:
+        raise KvError(Unavailable(f"range {replica.range_id} waits until its disk takes writes"))
+
+
 def rows_seen_by(replica: Replica, view: View, span: Span) -> Rows:
     """Return a reader of a span's rows that includes the block intents which a view sees.  Do not use it across an await."""
-    if not replica.machine.provisional or not (seen := replica.machine.provisional.seen_by(view, span)):
+    if not replica.machine.provisional or not (seen := intents_seen_by(replica, view, span)):
         return replica.rows
     return FoldedRows(Blocks(WithIntents(replica.context.blocks, seen), replica.context.column_cache))
 
@@ -464,6 +490,15 @@ def record_refresh(replica: Replica, request: RefreshRequest, spans: Sequence[Sp
         raise KvError(BelowThreshold(threshold))
     for span in spans:
         replica.cache.note_span(span, request.high, request.attempt)
+
+
+def check_block_intents(replica: Replica, spans: Sequence[Span], view: View) -> None:
+    """Check that no block intent stops a search for changes in an engine snapshot.  Raises IntentsFoundError.
+
+    Call it before the first pause: no latch keeps a block intent from being resolved, and its rows would be missing from the snapshot.
+    """
+    for span in spans if replica.machine.provisional else ():
+        replica.machine.provisional.check_refresh(span, view.ts, view.own, replica.passable)
 
 
 def _next_floor(replica: Replica, ts: Timestamp) -> Timestamp:

@@ -89,7 +89,8 @@ def _newest(
     latches, attempt = replica.latches, request.attempt
     rows = evaluate.rows_seen_by(replica, View(ts, attempt), Span(keys[0], key_after(keys[-1])))
     newest = MIN_TIMESTAMP
-    met = replica.machine.provisional.foreign_at(keys, attempt, passes_changes=request.mode is LockMode.KEY_SHARE)
+    provisional, is_sharing = replica.machine.provisional, request.mode is LockMode.KEY_SHARE
+    met = provisional.foreign_at(keys, attempt, passes_changes=is_sharing)
     values: dict[bytes, bytes | None] = {}
     for key in keys:
         # Wait also for a write above `ts`: after it, this read would have to be repeated.
@@ -104,11 +105,14 @@ def _newest(
             continue
         if intent.attempt_id != attempt:
             is_change = values.get(key) is not None and (intent.value is not None or intent.is_rolled_back)
-            if not (is_change and request.mode is LockMode.KEY_SHARE):
+            if not (is_change and is_sharing):
                 met.append((key, intent))
         elif not intent.is_rolled_back:
             # The gateway's buffer no longer has the flushed writes of a large transaction.
             values[key] = intent.value
+    if is_sharing and provisional and not met:
+        # A row of a block intent that is put where none exists creates one.
+        met = provisional.foreign_at([key for key in keys if values.get(key) is None], attempt)
     if met:
         raise IntentsMet(met, ts, is_write=True)
     return newest, values

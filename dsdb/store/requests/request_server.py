@@ -259,7 +259,7 @@ class RequestServer:
         return self._open_scan(replica, span, view)
 
     def _open_scan(self, replica: Replica, span: Span, view: View) -> SnapshotScan:
-        scan = self._context.open_scan(span, view, replica.machine.provisional.seen_by(view, span), has_blocks=replica.has_blocks)
+        scan = self._context.open_scan(span, view, evaluate.intents_seen_by(replica, view, span), has_blocks=replica.has_blocks)
         scan.on_unreadable = partial(self._context.on_unreadable, replica.range_id)
         scan.on_tables = partial(self.column_refresh.note, replica.range_id, span)
         return scan
@@ -295,8 +295,7 @@ class RequestServer:
             view = View(request.high, request.attempt, dict(replica.passable), dict(replica.committed))
             met: list[tuple[bytes, Intent]] = []
             try:
-                for span in rest:
-                    replica.machine.provisional.check_refresh(span, request.high, request.attempt, replica.passable)
+                evaluate.check_block_intents(replica, rest, view)
                 with self._context.snapshot() as snapshot:
                     rows = replica.rows_of(snapshot)
                     while rest:
@@ -460,8 +459,8 @@ class RequestServer:
         view = View(high, request.attempt, dict(replica.passable), dict(replica.committed))
         met: list[tuple[bytes, Intent]] = []
         try:
+            evaluate.check_block_intents(replica, request.reads, view)
             for number, span in enumerate(request.reads, 1):
-                replica.machine.provisional.check_refresh(span, high, request.attempt, replica.passable)
                 for step, found in enumerate(rows.changes(span, request.read_ts, view)):
                     if found is not None:
                         return lookup

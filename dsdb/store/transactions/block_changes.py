@@ -8,6 +8,7 @@ key, or keep the earlier write.
 
 Invariants:
 - A row replaces only a row of an earlier block intent of its attempt, and only if no savepoint or reader's mark lies between them.
+- No command of rule 48 is proposed while a released node could still get it.
 - A block intent is laid even if all its rows are left out, so that a late copy of the request finds it.
 """
 
@@ -19,7 +20,7 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 
-from dsdb.kv.errors import BelowThreshold, Conflict, InvalidRequest, KvError
+from dsdb.kv.errors import BelowThreshold, Conflict, InvalidRequest, KvError, Unavailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import LayChangesReply, LayChangesRequest, PrewriteReply, RollBackRequest
 from dsdb.storage import mvcc
@@ -31,9 +32,10 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent
+from dsdb.store.identity import CHANGES_SINCE
 from dsdb.store.replica.commands import BlockRows, LayBlockCommand, LayChangesCommand, RollBackBlockCommand
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.evaluate import IntentsMet
+from dsdb.store.requests.evaluate import IntentsMet, require_written
 from dsdb.store.transactions import block_intents
 from dsdb.store.transactions.provisional_blocks import ProvisionalBlock
 
@@ -67,6 +69,7 @@ def lay(
     block = request.block
     replica.require_writable()
     replica.require_keys(block.first_key, block.last_key)
+    _require_format(replica)
     standing = replica.machine.provisional.find(block.last_key, block.meta.attempt, block.sequence)
     if standing is not None:
         # The request was sent twice.
@@ -75,6 +78,7 @@ def lay(
     if is_new and isinstance(exclusive := block_intents.lay(replica, block), LayBlockCommand):
         return exclusive
     term, found = replica.lease_term, _Lookup(replica, request, keys, running)
+    found.meet_foreign_blocks()
     for begin in range(0, len(keys), LOOKED_UP_KEYS):
         found.add(begin, begin + LOOKED_UP_KEYS)
         yield
@@ -83,6 +87,12 @@ def lay(
             # Another leaseholder may have written the keys in between.
             raise KvError(replica.lease_error())
     return found.command()
+
+
+def _require_format(replica: Replica) -> None:
+    """Raise KvError unless this store knows that released nodes cannot return.  Beside them, only late copies of requests come here."""
+    if not replica.context.cluster_format.can_change_blocks():
+        raise KvError(Unavailable(f"store {replica.context.store_id} has not learned of cluster version {CHANGES_SINCE} yet"))
 
 
 class _Lookup:
@@ -95,6 +105,19 @@ class _Lookup:
         self._newest = np.zeros(len(keys), np.uint64)
         self._is_there = np.zeros(len(keys), np.bool_)
         self._met: list[tuple[bytes, Intent]] = []
+
+    def meet_foreign_blocks(self) -> None:
+        """Check the block intents of other attempts.  Raises IntentsMet.
+
+        This comes first, because the latch does not keep them from being resolved: their versions would appear behind the lookup.
+        """
+        provisional = self._replica.machine.provisional
+        for other, begin, end in provisional.around(self._keys):
+            if other.meta.attempt != self._attempt:
+                places = np.arange(end - begin) if other.is_exclusive else provisional.rows_of(other).find(self._keys[begin:end])[0]
+                self._meet(other.first_key, other.intent(), places + begin)
+        if self._met:
+            raise IntentsMet(self._met, self._request.block.ts, is_write=True)
 
     def add(self, begin: int, end: int) -> None:
         """Look up the versions and single intents of some keys.  The latch keeps them unchanged.  Raises IntentsMet."""
@@ -118,11 +141,9 @@ class _Lookup:
             self._met.append((key, intent))
 
     def command(self) -> LayChangesCommand:
-        """Check block intents, locks and the timestamp cache, which may have changed during the lookup.  Raises IntentsMet, KvError."""
+        """Check own block intents, locks and the timestamp cache, which may have changed during the lookup.  Raises KvError."""
         replica, block, actions = self._replica, self._request.block, self._actions
-        own = self._meet_blocks()
-        if self._met:
-            raise IntentsMet(self._met, block.ts, is_write=True)
+        own = self._meet_own_blocks()
         actions[self._is_there & (actions == RowAction.INSERT)] = RowAction.NOTHING
         if replica.locks.has_others_in(self._attempt, block_intents.span_of(block)):
             values = [None if action == RowAction.DELETE else b"" for action in actions.tolist()]
@@ -134,23 +155,20 @@ class _Lookup:
         ts = max([laid.ts, *[earlier.ts for earlier, _, _ in own]])
         return LayChangesCommand(laid.generation, laid.lease_term, msgspec.structs.replace(laid, ts=ts), actions.tobytes(), replaced)
 
-    def _meet_blocks(self) -> list[tuple[ProvisionalBlock, Places, Places]]:
-        """Check other block intents.  Return the attempt's own ones around the keys, with the places and rows that may be replaced."""
+    def _meet_own_blocks(self) -> list[tuple[ProvisionalBlock, Places, Places]]:
+        """Return the attempt's block intents around the keys, with the places and rows that may be replaced."""
         provisional, request = self._replica.machine.provisional, self._request
         own: list[tuple[ProvisionalBlock, Places, Places]] = []
         for other, begin, end in provisional.around(self._keys):
-            is_own = other.meta.attempt == self._attempt
-            if other.is_exclusive and not is_own:
-                self._meet(other.first_key, other.intent(), np.arange(begin, end))
+            if other.meta.attempt != self._attempt:
                 continue
             places, rows = (intent := provisional.rows_of(other)).find(self._keys[begin:end])
             places += begin
-            if is_own and request.mark < other.sequence < request.block.sequence:
+            if request.mark < other.sequence < request.block.sequence:
                 self._is_there[places] = intent.actions_of(rows) != RowAction.DELETE
             else:
-                self._meet(other.first_key, other.intent(), places)
-            if is_own:
-                own.append((other, places, rows))
+                self._actions[places] = RowAction.NOTHING
+            own.append((other, places, rows))
         return own
 
     def _bound(self, is_live: npt.NDArray[np.bool_]) -> Timestamp:
@@ -184,18 +202,21 @@ class OwnRow(NamedTuple):
 
 
 def own_rows(replica: Replica, attempt: AttemptId, keys: Sequence[bytes]) -> dict[bytes, OwnRow]:
-    """Return the rows that an attempt's block intents have for some keys (ascending)."""
+    """Return the rows that an attempt's block intents have for some keys (ascending).  Raises KvError."""
     provisional, found = replica.machine.provisional, dict[bytes, OwnRow]()
     for block, begin, end in provisional.around(keys):
         if block.meta.attempt == attempt:
+            require_written(replica)
             places, rows = (intent := provisional.rows_of(block)).find(keys[begin:end])
             for place, row, single in zip(places.tolist(), rows.tolist(), intent.singles(replica.context.blocks, rows)):
                 found[keys[begin + place]] = OwnRow(block, row, single)
     return found
 
 
-def replaced_rows(rows: Sequence[OwnRow]) -> tuple[BlockRows, ...]:
-    """Group rows that single intents replace by their block intents."""
+def replaced_rows(replica: Replica, rows: Sequence[OwnRow]) -> tuple[BlockRows, ...]:
+    """Group rows that single intents replace by their block intents.  Raises KvError."""
+    if rows:
+        _require_format(replica)
     groups: dict[bytes, list[OwnRow]] = {}
     for own in rows:
         groups.setdefault(own.block.name, []).append(own)
@@ -210,4 +231,5 @@ def roll_back(replica: Replica, request: RollBackRequest, asked: ProvisionalBloc
     block = provisional.find(asked.last_key, asked.meta.attempt, asked.sequence)
     if block is None or not len(rows := provisional.rows_of(block).live_rows()):
         return PrewriteReply(MIN_TIMESTAMP)
+    _require_format(replica)
     return RollBackBlockCommand(replica.descriptor.generation, replica.lease_term, request.meta.attempt, _rows(block, rows))

@@ -153,7 +153,7 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
         closed=replica.newly_closed(),
         sequence=sequence,
         older=tuple(older),
-        replaced=replaced_rows([in_blocks[key] for key in missing if key in in_blocks]) if in_blocks else (),
+        replaced=replaced_rows(replica, [in_blocks[key] for key in missing if key in in_blocks]) if in_blocks else (),
     )
 
 
