@@ -9,8 +9,9 @@
 import trio
 
 from dsdb.txn.transaction import KvTransaction
+from tests.sim.protocol_changes import ChangeClients
 from tests.sim.protocol_clients import GARBAGE_S
-from tests.sim.protocol_ingest import AREA_KEYS, AREAS, PATIENCE_S, GivenUp, IngestClients
+from tests.sim.protocol_ingest import AREA_KEYS, AREAS, PATIENCE_S, GivenUp
 
 OVERTAKEN_S = 1.0
 """How long an ingest waits for the other transaction to commit."""
@@ -20,12 +21,12 @@ TRIES_MAX = 400
 """Attempts to lay all rows as blocks."""
 
 
-class AimedIngests(IngestClients):
-    """Clients that only run these scripts."""
+class AimedIngests(ChangeClients):
+    """Clients that only run some of these scripts, or of their usual acts."""
 
     def aim(self, acts: tuple[str, ...]) -> None:
         """Select the scripts to run."""
-        self._acts = {"overtake": self._overtake, "reuse": self._reuse}
+        self._acts |= {"overtake": self._overtake, "reuse": self._reuse}
         self._choice = acts
 
     # ---- Overtake ----

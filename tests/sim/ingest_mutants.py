@@ -30,6 +30,7 @@ from dsdb.txn.block_writer import BlockWriter
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from tests.sim.node_mutants import _snapshots_without
+from tests.sim.protocol_ingest import KINDS
 from tests.sim.protocol_mutants import Mutant
 
 # ---- Requests that meet block intents ----
@@ -231,7 +232,7 @@ def snapshots_leave_block_intents(patch: pytest.MonkeyPatch) -> None:
 
 
 def _mutant(plant: Any, *faults: str, seconds: float = 60.0, acts: tuple[str, ...] = ()) -> Mutant:
-    return Mutant(plant, faults, ("registers",), seconds=seconds, ingests=acts or True)
+    return Mutant(plant, faults, ("registers",), seconds=seconds, ingests=acts or KINDS)
 
 
 MUTANTS = (
@@ -253,8 +254,8 @@ MUTANTS = (
     _mutant(chunks_of_aborted_blocks_stay, "crash"),
     _mutant(folded_blocks_go_around_new_ones, "crash", "transfer"),
     _mutant(what_a_replica_has_left_stays_under_blocks, "delays", seconds=120.0, acts=("reuse",)),
-    _mutant(unpacked_rows_are_lost, "crash"),
-    _mutant(unpacked_blocks_stay, "crash"),
+    _mutant(unpacked_rows_are_lost, "released", "crash"),
+    _mutant(unpacked_blocks_stay, "released", "crash"),
     _mutant(splits_forget_block_intents, "splits", "gateway"),
     _mutant(splits_part_block_intents, "delays", "gateway"),
     _mutant(snapshots_lack_block_intents, "snapshots", "members", seconds=40.0),

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from tests.sim import (
     advisory_mutants,
+    change_mutants,
     dead_span_mutants,
     elastic_mutants,
     fold_mutants,
@@ -67,6 +68,7 @@ def planted(first: int = 1) -> Iterator[Planted]:
         *elastic_mutants.MUTANTS,
         *fold_mutants.MUTANTS,
         *ingest_mutants.MUTANTS,
+        *change_mutants.MUTANTS,
         *level_mutants.MUTANTS,
         *lock_mutants.MUTANTS,
         *merge_mutants.MUTANTS,

@@ -22,7 +22,7 @@ import trio
 from dsdb.coordinator import splitter
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE
-from dsdb.kv.intent_requests import LayBlockRequest, PrewriteRequest
+from dsdb.kv.intent_requests import LayBlockRequest, LayChangesRequest, PrewriteRequest
 from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports import PortError, RangeUnavailableError
@@ -209,6 +209,7 @@ class Aims:
         chosen: list[tuple[bytes, bytes]] = []
 
         def is_kept_back(request: Any) -> bool:
+            request = request.block if isinstance(request, LayChangesRequest) else request
             if not isinstance(request, LayBlockRequest):
                 return False
             block = request.meta.attempt, request.first_key
@@ -231,6 +232,7 @@ class Aims:
         seen: set[tuple[bytes, bytes]] = set()
 
         def is_first_copy(request: Any) -> bool:
+            request = request.block if isinstance(request, LayChangesRequest) else request
             if not isinstance(request, LayBlockRequest) or (request.meta.attempt, request.first_key) in seen:
                 return False
             seen.add((request.meta.attempt, request.first_key))

@@ -17,8 +17,8 @@
 | transfer, storm, oracle | a lease moves; leases move many times while messages are slow; the lease of the system range moves |
 | split, splits | a range is split; ranges are split while messages and syncs are slow |
 
-`protocol_aims` has faults that strike at one step of a transaction.  `protocol_members` has faults of Raft snapshots, membership and
-damaged replicas.  These need a fourth host, and only runs with `--elastic` draw them.
+`protocol_aims` and `change_faults` have faults that strike at one step of a transaction.  `protocol_members` has faults of Raft snapshots,
+membership and damaged replicas.  These need a fourth host, and only runs with `--elastic` draw them.
 """
 
 import random
@@ -35,6 +35,7 @@ from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports import PortError
 from dsdb.storage.keys import SYSTEM_END
+from tests.sim.change_faults import AIMED_AT_CHANGES, RELEASED, UPGRADE
 from tests.sim.level_clients import LEVEL_KINDS
 from tests.sim.lock_clients import CALM
 from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, Aims
@@ -65,6 +66,8 @@ LEVEL_SEEDS = (3, 5)
 """Of every eight seeds, these also have clients at weaker isolation levels."""
 LOCKER_SEED = 2
 """Of every eight seeds, this one also has clients that wait for each other's locks."""
+VERSION_SEEDS = {4: (RELEASED,), 7: (UPGRADE,) * 4}
+"""Of every eight seeds with ingests, these begin at the version of the released nodes."""
 QUEUE_SEED = 9
 """Of every sixteen seeds, this one also has clients that scan over deleted rows."""
 
@@ -136,8 +139,9 @@ def draw(
     # Draw these last, so that they do not change the earlier draws.
     own_aimed = AIMED_AT_PARALLEL_COMMITS if staged_keys is None and flush_keys is None else AIMED_AT_FLUSHES
     own_elastic = tuple(chance.sample(ELASTIC, chance.randint(1, len(ELASTIC)))) * 3 if elastic else ()
+    own_blocks = (*AIMED_AT_BLOCKS, *AIMED_AT_CHANGES, *VERSION_SEEDS.get(seed % 8, ()))
     return Mix(
-        faults=faults or own_faults + own_aimed + own_elastic + (AIMED_AT_BLOCKS if ingests else ()),
+        faults=faults or own_faults + own_aimed + own_elastic + (own_blocks if ingests else ()),
         clients=clients or own_clients,
         delay_ms=delay_ms,
         staged_keys=staged_keys,
@@ -188,6 +192,7 @@ class Faults:
             "splits": self._split_often,
         }
         self._strike |= Aims(simulation, self._crash).faults
+        self._strike |= simulation.change_faults.faults(self._crash, self._storm)
         merges = Merges(simulation)
         self._strike |= {MERGE: merges.strike, LATE_MERGE: merges.strike_late}
         self.members: Members | None = None

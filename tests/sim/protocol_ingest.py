@@ -86,6 +86,11 @@ def number_of(key: bytes) -> int:
     return (area * RANGES + letter) * ROWS + row
 
 
+def number_in(row: bytes | None) -> int | None:
+    """Return the value of a row in histories."""
+    return None if row is None else msgspec.msgpack.decode(stored(row), type=int)
+
+
 def span_of(letter: int, area: int) -> Span:
     """Return the span of an area in one range."""
     return Span(key_of(letter, area, 0), key_of(letter, area, ROWS))
@@ -106,8 +111,8 @@ class IngestClients(Clients):
         super().__init__(heap, hosts, chance, events, ("ingests",))
         self._others = others
         self._facts = facts
-        self._attempts: dict[int, list[bytes]] = {}
-        """Number of a transaction in the history → its attempts."""
+        self._attempts: dict[int, list[KvTransaction]] = {}
+        """Number of a transaction in the history → its attempts.  One whose commit meets a lock changes its id."""
         self._past: set[int] = set()
         """Numbers of transactions that read the past."""
         self._newest = 0
@@ -411,7 +416,7 @@ class IngestClients(Clients):
 
     @staticmethod
     def _note_read(record: Pending, key: bytes, value: bytes | None) -> None:
-        record.ops.append(Read(number_of(key), None if value is None else msgspec.msgpack.decode(stored(value), type=int)))
+        record.ops.append(Read(number_of(key), number_in(value)))
 
     async def _run(
         self,
@@ -431,7 +436,7 @@ class IngestClients(Clients):
         for attempt in range(min(attempts, ATTEMPTS_MAX)):
             record.restart()
             txn = node.transactions.begin(read_ts=read_ts, start_ts=start_ts)
-            tried.append(txn.attempt)
+            tried.append(txn)
             try:
                 await act(txn)
                 answer = await txn.commit()
@@ -472,13 +477,16 @@ class IngestClients(Clients):
 
     def check(self, about: str, keep: Path | None) -> None:
         """Check the history with the real outcome of each transaction.  Raises Violation."""
-        history = self.records["ingests"].history(f"ingests of {about}")
-        history = History([self._known(txn) for txn in history.txns], history.about)
+        history = self._history(about)
         refuse(versions.check(history, self._past), history, keep)
+
+    def _history(self, about: str) -> History:
+        history = self.records["ingests"].history(f"ingests of {about}")
+        return History([self._known(txn) for txn in history.txns], history.about)
 
     def _known(self, txn: Txn) -> Txn:
         """Return a transaction with its real commit timestamp.  Raises Violation if its client got another outcome."""
-        *earlier, last = [self._facts.committed.get(attempt) for attempt in self._attempts.get(txn.number, [b""])] or [None]
+        *earlier, last = [self._facts.committed.get(each.attempt) for each in self._attempts.get(txn.number, ())] or [None]
         if any(ts is not None for ts in earlier):
             raise Violation(f"{txn} was run again, though an attempt was committed: {earlier}")
         if txn.outcome is Outcome.FAIL and last is not None:

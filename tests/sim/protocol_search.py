@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from tests.sim import node_search, protocol_faults, protocol_sim
+from tests.sim.change_events import RARE_CHANGES
 from tests.sim.ingest_events import RARE_INGESTS, RARE_INGESTS_ELASTIC
 from tests.sim.protocol_watch import RARE, RARE_ELASTIC
 
@@ -25,6 +26,7 @@ class Run(node_search.Run, frozen=True):
         expected = (*RARE, *RARE_ELASTIC) if self.elastic else RARE
         if self.ingests:
             expected += (*RARE_INGESTS, *RARE_INGESTS_ELASTIC) if self.elastic else RARE_INGESTS
+            expected += RARE_CHANGES
         return expected
 
     def simulate(self, events: Counter[str], keep: Path | None = None) -> str:

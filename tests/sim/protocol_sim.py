@@ -37,12 +37,16 @@ from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports import PortError
 from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.store.identity import CHANGES_SINCE
 from dsdb.txn import one_range_commit
 from tests.checkers.history import Violation
+from tests.sim.change_events import ChangeEvents
+from tests.sim.change_faults import ChangeFaults
 from tests.sim.ingest_aims import AimedIngests
 from tests.sim.ingest_events import IngestEvents
 from tests.sim.lock_clients import CALM
 from tests.sim.protocol_aims import AIMED, HOT, split_soon, splitting
+from tests.sim.protocol_changes import ChangeClients
 from tests.sim.protocol_clients import BOUNDARIES, GARBAGE_S, OTHER_KEYS, ROW, SPLIT_KEYS
 from tests.sim.protocol_coordinated import NEWCOMER_S, VISITS, coordinate, wait_closed
 from tests.sim.protocol_faults import Faults, Mix, draw
@@ -118,9 +122,12 @@ class Simulation:
         self.watch = Watch(self.heap, hooks, self.hosts, events)
         self.ingest_chance = random.Random(f"ingests {seed}")
         self.ingests: IngestClients | None = None
+        self.change_faults = ChangeFaults(self)
         if mix.ingests:
+            self.change_faults.install()
             facts = IngestEvents(hooks, events)
-            kind = AimedIngests if isinstance(mix.ingests, tuple) else IngestClients
+            ChangeEvents(hooks, events, facts.committed, lambda: self.change_faults.format >= CHANGES_SINCE)
+            kind = AimedIngests if isinstance(mix.ingests, tuple) else ChangeClients
             self.ingests = kind(self.heap, self.hosts, self.ingest_chance, events, self.clients, facts)
             if isinstance(mix.ingests, tuple):
                 self.ingests.aim(mix.ingests)
@@ -200,6 +207,7 @@ class Simulation:
     async def start(self, host: Host) -> None:
         host.starts += 1
         node = SimNode(host, self.network, self.config, random.Random(self.chance.getrandbits(64)))
+        self.change_faults.started(node)
         if HOT in self.mix.faults:
             node.split_by_itself(splitting(self, node))
         with trio.fail_after(60):
@@ -343,7 +351,7 @@ def simulate(
     keep: file for the history of a failed run.
     events: receives the counts of events, also when the run fails.
     elastic: add faults of `protocol_members`.
-    ingests: add clients of `protocol_ingest`, or those of `ingest_aims` with the given acts.
+    ingests: add clients of `protocol_ingest` and `protocol_changes`, or those of `ingest_aims` with the given acts.
     """
     mix = draw(seed, faults, clients, elastic=elastic, ingests=ingests)
     counts = Counter[str]() if events is None else events

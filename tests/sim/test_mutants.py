@@ -6,6 +6,7 @@ import pytest
 
 from tests.sim import (
     advisory_mutants,
+    change_mutants,
     dead_span_mutants,
     elastic_mutants,
     fold_mutants,
@@ -28,6 +29,7 @@ PLANTED = (
     *elastic_mutants.MUTANTS,
     *fold_mutants.MUTANTS,
     *ingest_mutants.MUTANTS,
+    *change_mutants.MUTANTS,
     *level_mutants.MUTANTS,
     *lock_mutants.MUTANTS,
     *merge_mutants.MUTANTS,
