@@ -26,6 +26,7 @@ from dsdb.store.raft_loop import parts
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.requests import intent_request_server, request_server
 from dsdb.store.transactions import block_changes, conflicts, intents
+from tests.sim.rare_events import Hooks
 
 if TYPE_CHECKING:
     from tests.sim.protocol_node import Host, SimNode
@@ -38,6 +39,15 @@ WAIT_S = 2.0
 """How long a fault waits for a merge."""
 PAUSES_S = ((0.0,), (0.0, 0.0, 0.002, 0.02), (0.002, 0.02, 0.1))
 """Each seed draws its pauses between steps from one of these."""
+
+
+def lower_limits(hooks: Hooks, chance: random.Random) -> None:
+    """Let a lookup or a merge of a few rows take several steps, and rewrite blocks or pass them by."""
+    limits = merge_changes.BlockLimits(chance.choice((1, 1, 2, 3)), chance.choice((2, 3, 8)))
+    hooks.wrap(parts, "BlockLimits", lambda _: lambda *given: limits)
+    hooks.wrap(merge_changes, "DENSE_PART", lambda usual: chance.choice((2, usual)))
+    hooks.wrap(merge_changes, "VERSIONS_AT_ONCE", lambda _: chance.choice((1, 3)))
+    hooks.wrap(block_changes, "LOOKED_UP_KEYS", lambda _: chance.choice((1, 3)))
 
 
 class PausingTrio:
@@ -68,11 +78,7 @@ class ChangeFaults:
     def install(self) -> None:
         """Lower the limits, and slow lookups and merges down."""
         hooks, chance = self._simulation.hooks, self._chance
-        limits = merge_changes.BlockLimits(chance.choice((1, 1, 2, 3)), chance.choice((2, 3, 8)))
-        hooks.wrap(parts, "BlockLimits", lambda _: lambda *given: limits)
-        hooks.wrap(merge_changes, "DENSE_PART", lambda usual: chance.choice((2, usual)))
-        hooks.wrap(merge_changes, "VERSIONS_AT_ONCE", lambda _: chance.choice((1, 3)))
-        hooks.wrap(block_changes, "LOOKED_UP_KEYS", lambda _: chance.choice((1, 3)))
+        lower_limits(hooks, chance)
         hooks.wrap(request_server, "READS_AT_ONCE", lambda _: 1)
         hooks.wrap(intent_request_server, "SPANS_S", lambda usual: chance.choice((0.005, usual)))
         slice_keys = chance.choice((2, intents.SLICE_KEYS))

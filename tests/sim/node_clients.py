@@ -3,7 +3,7 @@
 Statements run on the nodes' executors, as sessions would run them.  Clients of lists (`tests.checkers`) use key-value transactions, which
 can write in one range what they have read in others.  `sql_clients` has transactions of several statements, `ddl_clients` those that
 create and drop tables, and `schema_clients` changes tables in use.  `recovery_clients` and `column_clients` aim at moments that random
-clients hardly hit.
+clients hardly hit.  `bulk_clients` change many rows at once.
 
 A client of a host that dies sees its connection break: what it asked for is then unknown.
 """
@@ -28,6 +28,7 @@ from dsdb.sql.ports import AmbiguousCommitError, PortError, RangeUnavailableErro
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.types.sql_type import INT
 from tests.checkers.history import Append, ReadList, Recorder, Violation
+from tests.sim.bulk_clients import BULK, BulkClients
 from tests.sim.column_clients import COLUMNS, ColumnClients
 from tests.sim.ddl_clients import DdlClients
 from tests.sim.notify_clients import NOTIFY, NotifyClients
@@ -121,6 +122,7 @@ class Clients:
         self._next_id = 1
         self.sql = SqlClients(chance, self._on_some_host, seed)
         self.tickets = TicketClients(chance, self._on_some_host)
+        self.bulk = BulkClients(chance, self._on_some_host)
         self.ddl = DdlClients(chance, self._on_some_host)
         self.schema = SchemaClients(chance, model.events, self._on_some_host, has_accounts="transfers" in kinds)
         self.past = PastClients(chance, model, self._on_some_host, has_accounts="transfers" in kinds)
@@ -236,6 +238,7 @@ class Clients:
         others = {
             "ddl": self.ddl.act,
             TICKETS: self.tickets.act,
+            BULK: self.bulk.act,
             PAST: self.past.act,
             SCHEMA: partial(self.schema.act, client),
             COLUMNS: partial(self.columns.act, client),

@@ -33,6 +33,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.intent_requests import (
     BeginTxnRequest,
     EndTxnRequest,
+    LayChangesRequest,
     PrewriteRequest,
     PushRequest,
     QueryIntentsRequest,
@@ -43,7 +44,6 @@ from dsdb.kv.intent_requests import (
     StageRequest,
 )
 from dsdb.kv.requests import CommitRequest, RefuseRequest, TransferLeaseRequest
-from dsdb.ranges import KV_CALL
 from dsdb.rpc import Peers, ReplyLost
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError
@@ -51,6 +51,7 @@ from dsdb.storage.errors import StorageError
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.parallel_commit import ParallelCommit
+from tests.sim.bulk_clients import BULK, split_bins
 from tests.sim.column_clients import COLUMNS
 from tests.sim.node_clients import KINDS, PAST, execute
 from tests.sim.node_members import change_members
@@ -105,6 +106,7 @@ SLOW_DISKS = "slow disks"
 AIMED = 0.25
 """Share of the seeds that have SLOW_DISKS in addition, and of those that have each kind of aimed clients."""
 _COPIED = (
+    LayChangesRequest,
     BeginTxnRequest,
     RollBackRequest,
     ResolveSpansRequest,
@@ -167,7 +169,7 @@ def draw(
     own_schema = (SCHEMA,) if chance.random() < 0.4 else ()
     own_merges = (MERGES, MERGES) if random.Random(f"merges {seed}").random() < 0.33 else ()
     own_disks = (SLOW_DISKS,) if random.Random(f"slow disks {seed}").random() < AIMED else ()
-    own_aimed = [kind for kind in (RECOVERED, COLUMNS, NOTIFY, NUMBERS, TICKETS) if random.Random(f"{kind} {seed}").random() < AIMED]
+    own_aimed = [kind for kind in (RECOVERED, COLUMNS, NOTIFY, NUMBERS, TICKETS, BULK) if random.Random(f"{kind} {seed}").random() < AIMED]
     return Mix(
         faults=faults or own_faults + own_members + own_merges + own_disks + ((SCHEMA_CHANGE,) if own_schema else ()),
         clients=clients or (*(kind for kind in KINDS if kind in own_clients), *own_past, *own_schema, *own_aimed),
@@ -373,7 +375,7 @@ class Faults:
 
     def _with_late_copies(self, original: Any) -> Any:
         async def call(peers: Any, node_id: Any, method: Any, request: Any, **options: Any) -> Any:
-            target = self._host_of(node_id) if method is KV_CALL and isinstance(request, _COPIED) else None
+            target = self._host_of(node_id) if isinstance(request, _COPIED) else None
             if target is None:
                 return await original(peers, node_id, method, request, **options)
             node, died = target.node, target.died
@@ -429,7 +431,7 @@ class Faults:
         assert host.node is not None
         if self._splits >= SPLITS_MAX:
             return
-        split_at = {**SPLIT_AT, SCHEMA: split_schema_table, NOTIFY: split_tallies}
+        split_at = {**SPLIT_AT, SCHEMA: split_schema_table, NOTIFY: split_tallies, BULK: split_bins}
         kinds = [kind for kind in self._mix.clients if kind in split_at]
         if not kinds or self._chance.random() < 0.2:
             at, self._next_split = self._next_split, self._next_split + self._chance.randint(1, 100)

@@ -36,6 +36,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import StorageError
 from tests.checkers import listappend, timestamps
 from tests.checkers.history import Violation, refuse
+from tests.sim.bulk_clients import BULK, BULK_TABLES, write_few_rows_as_blocks
 from tests.sim.column_clients import COLUMN_TABLES, COLUMNS
 from tests.sim.ddl_clients import DDL_TABLES
 from tests.sim.network import SimClock, SimNetwork
@@ -54,7 +55,7 @@ from tests.sim.sql_clients import SPLITS, TABLES
 
 T = TypeVar("T")
 
-SET_UP = (TABLES, DDL_TABLES, SCHEMA_TABLES, COLUMN_TABLES, NOTIFY_TABLES, NUMBER_TABLES, TICKET_TABLES)
+SET_UP = (TABLES, DDL_TABLES, SCHEMA_TABLES, COLUMN_TABLES, NOTIFY_TABLES, NUMBER_TABLES, TICKET_TABLES, BULK_TABLES)
 """Statements for each kind of client."""
 HOSTS = 3
 BACK_S = 4.0
@@ -125,7 +126,7 @@ class Simulation:
         self.hosts: list[Host] = []
         self.ranges = 2 + COUNTERS + sum(SPLITS[kind] for kind in mix.clients if kind in SPLITS) + SCHEMA_SPLITS * (SCHEMA in mix.clients)
         """Number of ranges after the set-up: the system range, one for all tables, and one more for each split."""
-        self.ranges += TICKETS in mix.clients
+        self.ranges += (TICKETS in mix.clients) + (BULK in mix.clients)
         self.merges = EagerMerges(hooks, seed) if MERGES in mix.faults else None
         self.schema: SchemaClients | None = None
         """The clients that change tables, once clients run."""
@@ -296,6 +297,8 @@ class Simulation:
             await clients.notify.check(node)
         if TICKETS in self.mix.clients:
             await clients.tickets.check(node)
+        if BULK in self.mix.clients:
+            await clients.bulk.check(node)
         if RECOVERED in self.mix.clients:
             await clients.recoveries.check(node)
         if self.merges is not None:
@@ -339,6 +342,8 @@ def simulate(
         hooks.delay_versions(random.Random(f"versions {seed}"))
     if NOTIFY in mix.clients:
         remove_rows_soon(hooks)
+    if BULK in mix.clients:
+        write_few_rows_as_blocks(hooks, model.events, random.Random(f"bulk {seed}"))
     folds = random.Random(f"folds {seed}").random() < FOLDS
     hooks.install(mix.staged_keys, mix.closed_lag_s, mix.flush_keys, splits_soon=mix.splits_soon, folds=folds)
     try:

@@ -83,13 +83,15 @@ class ChangeClients(IngestClients):
         self._followed: list[Followed] = []
 
     async def _change(self, client: int, scripts: Sequence[Sequence[str]] = ()) -> None:
-        chance, area = self._chance, self._area()
+        chance = self._chance
+        # Most aimed clients use an area of their own, so that they do not spend their time waiting.
+        area = client + 1 if scripts and scripts is not SCRIPTS["contend"] and chance.random() < 0.7 else self._area()
         record = self.records["ingests"].begin(client)
         level = chance.choice((Isolation.SERIALIZABLE, *Isolation))
         steps = [chance.choice(STEPS) for _ in range(chance.choice((0, 0, 1, 2, 4, 6)))]
         steps.insert(chance.randint(0, len(steps)), "update")
         steps = list(chance.choice(scripts)) if scripts else steps
-        rest_s = chance.choice((0.0, 0.0, 0.0, 0.01, 0.05, 0.3, 2.0))
+        rest_s = chance.choice((0.0, 0.0, 0.0, 0.01, 0.05, *(() if scripts else (0.3, 2.0))))
 
         async def act(txn: KvTransaction) -> None:
             txn.isolation = level
