@@ -13,7 +13,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Collection, Iterator, Sequence
-from functools import reduce
+from functools import partial, reduce
 from operator import itemgetter
 from typing import TypeAlias
 
@@ -30,7 +30,7 @@ from dsdb.sql.table.key_buckets import KeyBuckets
 from dsdb.sql.types.record_format import shape_of
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import KeyColumn, key_codec
-from dsdb.storage.encoding.row_codec import codec_for, decode_datum, row_decoder
+from dsdb.storage.encoding.row_codec import codec_for, decode_batches, decode_datum, row_decoder
 from dsdb.storage.errors import TimeRangeError, ValueRangeError
 from dsdb.storage.keys import Span, index_prefix, prefix_span
 
@@ -72,11 +72,12 @@ class TableRows:
         self._codec = codec_for(self.layout)
         self._initials = tuple((column.column_id, column.initial) for column in table.columns if column.initial is not None)
         self.decode: Callable[[bytes], Row] = self._codec.decode
+        layouts, initials = {layout.layout_id: layout for layout in (self.layout, *table.layouts)}, {}
         if table.layouts:
-            layouts = {layout.layout_id: layout for layout in (self.layout, *table.layouts)}
             by_id = {column.column_id: column for column in self.layout.columns}
             initials = {column_id: decode_datum(by_id[column_id], stored) for column_id, stored in self._initials}
             self.decode = row_decoder(layouts, self.layout.columns, initials)
+        self.decode_batch = partial(decode_batches, layouts=layouts, target=self.layout.columns, defaults=initials)
         self._key_values = picker(self.key_positions)
         self._suffix_positions = tuple(positions[part.column_id] for part in table.primary.null_suffix)
         self._suffix_codec = key_codec(_key_columns(table, table.primary.null_suffix))

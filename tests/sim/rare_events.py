@@ -23,8 +23,9 @@ from dsdb.node import parts, served_methods
 from dsdb.sql.bind.writes import actions
 from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState
-from dsdb.sql.execute.ddl import index_fill, table_work
+from dsdb.sql.execute.ddl import index_fill, part_writes
 from dsdb.sql.execute.ddl.online_change import OnlineChange
+from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.storage import mvcc
 from dsdb.store.load import key_sample, range_load
@@ -409,8 +410,8 @@ class Hooks:
 
         # Small tables are loaded too, and their rows are read in several parts.
         self.wrap(index_fill, "LOADED_ROWS_MIN", lambda _: LOADED_ROWS_MIN)
-        self.wrap(table_work, "PART_ROWS_MIN", lambda _: PART_ROWS_MIN)
-        self.wrap(table_work, "PART_ROWS_MAX", lambda _: 2 * PART_ROWS_MIN)
+        self.wrap(part_writes, "PART_ROWS_MIN", lambda _: PART_ROWS_MIN)
+        self.wrap(bulk_limits, "PART_BLOCK_ROWS_MIN", lambda _: PART_ROWS_MIN + 1)
         self.wrap(draft, "can_outlive", can_outlive)
         self.wrap(OnlineChange, "run", run)
         self.wrap(actions, "bind_writer", bind_writer)

@@ -12,9 +12,10 @@ Invariants:
 - The index was equal to its table at one moment, and all statements maintain it.  So it is equal from then on.
 """
 
-from collections.abc import AsyncGenerator, Collection, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from contextlib import aclosing
 from functools import partial
+from typing import TypeVar
 
 import numpy as np
 import numpy.typing as npt
@@ -23,25 +24,33 @@ import pyarrow as pa
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_index
 from dsdb.sql.errors import DataCorruptedError
+from dsdb.sql.execute.copy.ordered_rows import Ordered
 from dsdb.sql.execute.ddl.alter.rewrite import error_of_old_row
 from dsdb.sql.execute.ddl.index_fill import read_entries
+from dsdb.sql.execute.ddl.part_writes import PartSize, write_part
 from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.services import Services
 from dsdb.sql.plan.stages import streamed
 from dsdb.sql.ports import LeafStage, SideTable, Transaction
+from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.sql.table.violations import unique_violation
 from dsdb.sql.table.writer import IndexEntries
+from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.encoding.row_arrow import arrow_type
 
 BUCKETS = 262_144
 LISTED_BUCKETS_MAX = 65_536
 LISTED_ROWS_MAX = 500_000
 """Parts that are compared entry by entry in one round, and about the most entries in them."""
-CORRECTED_ROWS_MAX = 100
-"""Entries that one transaction corrects: some milliseconds of work."""
+CORRECTED_ROWS_MAX = 4_096
+CORRECTED_BYTES_MAX = 2 << 20
+"""Entries that one transaction corrects at most."""
 REPEATS_MAX = 3
 """Rounds that may find the same differences as the one before."""
+
+T = TypeVar("T")
+U = TypeVar("U")
 
 
 async def correct_index(target: Target, index_id: int, binder: StatementBinder, services: Services, parts: WorkParts) -> None:
@@ -54,8 +63,10 @@ async def correct_index(target: Target, index_id: int, binder: StatementBinder, 
         repeats = repeats + 1 if found == last else 0
         if repeats > REPEATS_MAX:
             raise DataCorruptedError(f'could not create index "{index.name}", because it differs from its table')
-        for begin in range(0, len(found), CORRECTED_ROWS_MAX):
-            await parts.run(partial(correction.correct, found[begin : begin + CORRECTED_ROWS_MAX]))
+        size, begin = PartSize(max(1, min(CORRECTED_ROWS_MAX, CORRECTED_BYTES_MAX // max(map(len, found))))), 0
+        while begin < len(found):
+            begin = await parts.run(partial(correction.correct_part, found, begin, size, parts))
+            size.note_commit()
         last = found
 
 
@@ -73,8 +84,8 @@ class _Correction:
 
     # ---- Finding differences ----
 
-    async def differences(self) -> list[Row]:
-        """Return entries that are only in the index or only in the table at the present; none if both are equal."""
+    async def differences(self) -> list[bytes]:
+        """Return the values of entries that are only in the index or only in the table at the present; none if both are equal."""
         txn = self._services.begin(read_ts=await self._services.begin().read_timestamp())
         counts, hashes = await self._sums(txn, is_stored=False)
         stored_counts, stored_hashes = await self._sums(txn, is_stored=True)
@@ -85,7 +96,7 @@ class _Correction:
             some, differing = differing[:listed], differing[listed:]
             found = await self._values(txn, some.tolist(), is_stored=False) ^ await self._values(txn, some.tolist(), is_stored=True)
             if found:
-                return [self._entries.rows.decode(value) for value in sorted(found)]
+                return sorted(found)
             # Nodes of different releases may have different hash functions.
         return []
 
@@ -136,33 +147,42 @@ class _Correction:
 
     # ---- Correcting ----
 
-    async def correct(self, some: Sequence[Row], txn: Transaction) -> None:
-        """Correct the keys of some entries, and those of the rows that they belong to.  Raises UniqueViolationError."""
+    async def correct_part(self, found: Sequence[bytes], begin: int, size: PartSize, parts: WorkParts, txn: Transaction) -> int:
+        """Correct the next differences, and return the place after them.  Raises UniqueViolationError."""
+        rows = self._entries.rows
+        some = await _each(rows.decode, found[begin : begin + size.begin_attempt(txn, rows)])
+        if changes := await self._changes(some, txn):
+            keys, values, actions = zip(*changes)
+            await write_part(txn, rows, Ordered(list(keys), rows.decode_batch(values).columns, np.array(actions, np.uint8), True), parts)
+        return begin + len(some)
+
+    async def _changes(self, some: Sequence[Row], txn: Transaction) -> list[tuple[bytes, bytes, RowAction]]:
+        """Return the writes, by key, that correct the keys of some entries, and those of the rows that they belong to."""
         entries, rows = self._entries, self._entries.rows
-        present = await self._present({entries.row_key(entry) for entry in some}, txn)
-        keys = sorted({rows.key(entry) for entry in (*some, *present.values())})
-        stored = dict(zip(keys, await txn.get(keys)))
-        owners = {entries.row_key(rows.decode(value)) for value in stored.values() if value is not None}
+        present = await self._present(set(await _each(entries.row_key, some)), txn)
+        keys = sorted(set(await _each(rows.key, [*some, *present.values()])))
+        stored = {key: value for key, value in zip(keys, await txn.get(keys)) if value is not None}
+        owners = set(await _each(lambda value: entries.row_key(rows.decode(value)), list(stored.values())))
         present |= await self._present(owners - present.keys(), txn)
         wanted: dict[bytes, bytes] = {}
-        for entry in present.values():
-            key = rows.key(entry)
+        for entry, key, value in await _each(lambda entry: (entry, rows.key(entry), rows.value(entry)), list(present.values())):
             if key in wanted:
                 raise error_of_old_row(unique_violation(rows, [entry[position] for position in rows.key_positions]))
-            wanted[key] = rows.value(entry)
-        for key, value in stored.items():
-            new = wanted.get(key)
-            if new is None and value is not None:
-                txn.delete(key)
-            elif new is not None and new != value:
-                txn.put(key, new)
+            wanted[key] = value
+        changed = [key for key in keys if wanted.get(key) != stored.get(key)]
+        return [(key, wanted[key], RowAction.PUT) if key in wanted else (key, stored[key], RowAction.DELETE) for key in changed]
 
     async def _present(self, row_keys: Collection[bytes], txn: Transaction) -> dict[bytes, Row]:
         """Return the entries that some rows should have, by the keys of the rows."""
-        keys = sorted(row_keys)
-        found: dict[bytes, Row] = {}
-        for key, value in zip(keys, await txn.get(keys)):
-            entry = None if value is None else self._entries.row(self._target.rows.decode(value))
-            if entry is not None:
-                found[key] = entry
-        return found
+        keys, decode = sorted(row_keys), self._target.rows.decode
+        made = await _each(lambda value: None if value is None else self._entries.row(decode(value)), await txn.get(keys))
+        return {key: entry for key, entry in zip(keys, made) if entry is not None}
+
+
+async def _each(function: Callable[[T], U], items: Sequence[T]) -> list[U]:
+    """Call a function with each item, and let other tasks run in between."""
+    found: list[U] = []
+    for part in slices(items, 1):
+        found += map(function, part)
+        await pause(part)
+    return found

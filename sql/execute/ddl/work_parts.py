@@ -40,6 +40,9 @@ class WorkParts(Protocol):
     async def run(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with a transaction that commits after it.  It may be called several times.  Raises what it raises, PortError."""
 
+    def reader(self) -> Transaction:
+        """Return a transaction for reads that need no commit."""
+
     async def next_values(self, sequence: SequenceDescriptor, count: int) -> list[int]:
         """Take the next values of a sequence."""
 
@@ -57,6 +60,10 @@ class BlockParts:
         self.values = execution.parameters
         self.next_values = execution.next_values
         self.note = execution.note_job_rows
+
+    def reader(self) -> Transaction:
+        """Return the transaction."""
+        return self._execution.txn
 
     async def run(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with the transaction."""
@@ -85,6 +92,10 @@ class OnlineParts:
         self._is_due = is_due
         self._pace = services.pacer.pace()
         self.note = note
+
+    def reader(self) -> Transaction:
+        """Return a new transaction."""
+        return self._services.begin()
 
     async def run(self, part: Callable[[Transaction], Awaitable[T]]) -> T:
         """Call a function with a new transaction, and commit.  Raises ChangeGoneError."""

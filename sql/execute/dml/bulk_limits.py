@@ -16,5 +16,7 @@ BLOCK_BYTES_MAX = 8 << 20
 BLOCK_ROWS_MIN = 2_048
 BLOCK_BYTES_MIN = 1 << 20
 """Fewer rows are not worth a block, unless they have so many bytes."""
+PART_BLOCK_ROWS_MIN = 512
+"""The same for a part of a schema change's work, which stays small beside writers."""
 SPAN_BYTES = 32 << 20
 """Unsorted rows that are read from their file and sorted together."""

@@ -12,6 +12,7 @@ Invariants:
 - Below SERIALIZABLE the start of the span is locked first, so that the second waits for the first, and then sees its entry.
 """
 
+import math
 from collections.abc import Sequence
 
 import trio
@@ -52,7 +53,7 @@ async def check_unique_keys(keys: ChangedKeys, execution: Execution) -> list[Eve
     for index, spans in keys.unique.items():
         if spans is None:
             with execution.txn.checked():
-                found = await _all_duplicates(index, execution.txn)
+                found = await all_duplicates(index, execution.txn)
         else:
             found = await _duplicates(index, list(spans), execution)
         if found and not execution.session.defers(index.table.primary):
@@ -79,11 +80,11 @@ async def duplicates_in(index: TableRows, spans: Sequence[Span], txn: Transactio
     return [index.decode(entries[0][1]) for entries in scanned if len(entries) > 1]
 
 
-async def _all_duplicates(index: TableRows, txn: Transaction) -> list[Row]:
-    """Return an entry for each value that has several in an index."""
+async def all_duplicates(index: TableRows, txn: Transaction, *, limit: float = math.inf) -> list[Row]:
+    """Return an entry for each value that has several in an index.  limit: stop soon after so many."""
     found: dict[Span, Row] = {}
     rest, last = index.span, None
-    while scanned := await txn.scan(rest, limit=ENTRIES_READ_MAX):
+    while len(found) < limit and (scanned := await txn.scan(rest, limit=ENTRIES_READ_MAX)):
         for _, value in scanned:
             span = index.span_of_equals(entry := index.decode(value))
             if span is not None and span == last:

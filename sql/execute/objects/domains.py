@@ -164,4 +164,4 @@ async def _validate(
                 )
                 raise concerning(error, table, column=table.columns[at].name)
 
-    await TableWork(table, binder, execution.services, BlockParts(execution)).check_rows(check_row)
+    await TableWork(table, binder, execution.services, BlockParts(execution)).check_rows(check_row, positions)
