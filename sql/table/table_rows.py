@@ -151,6 +151,12 @@ class TableRows:
         except ValueRangeError as error:
             raise self._out_of_range(error) from error
 
+    def starts_of_equals(self, entries: Sequence[pa.Array]) -> list[bytes]:
+        """Return bytes that are equal for those entries of an index that have the same values in its columns, NULL included."""
+        positions = self.key_positions[: self.table.primary.hashed]
+        given = [pc.utf8_rtrim(entries[place], " ") if at in self._char_positions else entries[place] for at, place in enumerate(positions)]
+        return key_codec(self.key_codec.columns[: len(positions)]).encode_batch(given)
+
     def starts(self, values: Sequence[Datum]) -> tuple[bytes, ...]:
         """Return what comes before the columns in all keys that begin with some values: the prefix, or that and a bucket."""
         return (self.prefix,) if self.buckets is None else self.buckets.starts(values)

@@ -1,6 +1,8 @@
 """Fills a new column in the rows that were stored before it.
 
-    the next rows ─▶ those without a value ─▶ with their values ─▶ one block        each part in a transaction of its own
+    a range ─▶ the spans of its blocks that lack values ─▶ parts of these ─▶ rows without a value ─▶ with their values, as a block
+
+Each part has a transaction of its own.  It is a whole block unless statements conflict with it, so that each replica rewrites the block once.
 
 Invariants:
 - A part commits only if no other transaction has written its span since it was read.  So it overwrites no newer write.
@@ -9,6 +11,7 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from contextlib import aclosing
 from functools import partial
 
 import pyarrow as pa
@@ -16,11 +19,13 @@ import pyarrow as pa
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_generated, compile_default
 from dsdb.sql.execute.copy.ordered_rows import in_order
+from dsdb.sql.execute.ddl import part_writes
 from dsdb.sql.execute.ddl.part_writes import PartSize, in_thread, write_part
-from dsdb.sql.execute.ddl.stored_rows import positions_in, sliced_rows
+from dsdb.sql.execute.ddl.stored_rows import positions_in, ranges_of, read_span, sliced_rows
 from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.dml.whole_rows import assignment
+from dsdb.sql.execute.services import Services
 from dsdb.sql.ports import Transaction
 from dsdb.sql.slices import pause
 from dsdb.sql.table.table_rows import out_of_range
@@ -31,60 +36,66 @@ from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, key_after
 
-PART_BYTES = 4 << 20
-"""Size of a part."""
-PAGE_ROWS_MAX = 4_096
-"""Rows that are read and decoded at once: some milliseconds of work."""
-
 
 class ColumnFill:
     """Fills one column."""
 
-    def __init__(self, target: Target, column_id: int, binder: StatementBinder, parts: WorkParts) -> None:
+    def __init__(self, target: Target, column_id: int, binder: StatementBinder, services: Services, parts: WorkParts) -> None:
         self._rows = target.rows
+        self._services = services
         self._parts = parts
         self._position, column = next((at, column) for at, column in enumerate(target.table.columns) if column.column_id == column_id)
         self._column = column
         self._value = compile_default(target, column, binder) if column.generated is None else bind_generated(column, target, binder)
         self._sources = positions_in(target.table, [] if column.generated is None else [column.generated])
         self._sequence = None if column.identity is None else binder.sequence(column.identity.sequence_id)
-        self._size = PartSize(bulk_limits.BLOCK_ROWS_MAX)
-        self._page_rows = self._size.rows
-        """Rows of the next read, estimated from the size of the last ones."""
-        self._rest = target.rows.span
+        self._every = range(len(target.table.columns))
+        self._size = PartSize(bulk_limits.BLOCK_ROWS_MAX, bulk_limits.BLOCK_ROWS_MAX)
+        self._gives_null = False
+        """Whether the column's expression has been NULL for a row."""
 
     async def run(self) -> None:
         """Fill all rows.  Raises the errors of the column's expression, PortError."""
-        while not self._rest.is_empty:
-            count, self._rest = await self._parts.run(self._fill_part)
-            self._parts.note(count)
-            self._size.note_commit()
+        await self._fill_ranges()
+        # An UPDATE computes a generated column, but no default.  So it may have moved a row without a value to a key that was passed.
+        while self._column.generated is None and not self._gives_null and await self._lacks_values():
+            await self._fill_ranges()
 
-    async def _fill_part(self, txn: Transaction) -> tuple[int, Span]:
-        """Fill the next rows.  Return their number, and the span after them."""
-        batch, rest = await self._read(txn, self._size.begin_attempt(txn, self._rows))
-        # Newer rows have a value, and so do those that an earlier try has filled.
-        empty = batch.filter(batch.column(self._position).is_null())
-        values = await self._values(empty)
-        filled = empty.set_column(self._position, empty.field(self._position), values).filter(values.is_valid())
-        if filled.num_rows:
-            ordered = await in_thread(txn, self._rows, partial(in_order, self._rows, [filled], [RowAction.PUT]))
+    async def _lacks_values(self) -> bool:
+        async with aclosing(read_span(self._rows, [self._position], self._rows.span, self._services, self._parts.reader())) as batches:
+            return any([batch.column(self._position).null_count async for batch in batches])
+
+    async def _fill_ranges(self) -> None:
+        async with aclosing(ranges_of(self._rows, self._services, self._parts)) as ranges:
+            async for span, txn in ranges:
+                async with aclosing(read_span(self._rows, self._every, span, self._services, txn, ordered=True)) as batches:
+                    blocks = [self._bounds(batch) async for batch in batches if batch.column(self._position).null_count]
+                for bounds in blocks:
+                    while len(bounds) > 1:
+                        count, bounds = await self._parts.run(partial(self._fill_part, bounds))
+                        self._parts.note(count)
+                        self._size.note_commit()
+
+    def _bounds(self, batch: pa.RecordBatch) -> list[bytes]:
+        """Return the keys at which the smallest parts of some adjacent rows begin, and the end of the last part."""
+        *starts, last = self._rows.keys(batch.take([*range(0, batch.num_rows, part_writes.PART_ROWS_MIN), batch.num_rows - 1]).columns)
+        return [*starts, key_after(last)]
+
+    async def _fill_part(self, bounds: list[bytes], txn: Transaction) -> tuple[int, list[bytes]]:
+        """Fill the rows from the first bound to a later one.  Return their number, and the bounds from there on."""
+        rest = bounds[min(max(1, self._size.begin_attempt(txn, self._rows) // part_writes.PART_ROWS_MIN), len(bounds) - 1) :]
+        async with aclosing(read_span(self._rows, self._every, Span(bounds[0], rest[0]), self._services, txn, ordered=True)) as batches:
+            # Newer rows have a value, and so do those that an earlier try has filled.
+            found = [batch.filter(batch.column(self._position).is_null()) async for batch in batches]
+        filled: list[pa.RecordBatch] = []
+        for empty in found:
+            values = await self._values(empty)
+            self._gives_null |= values.null_count > 0
+            filled.append(empty.set_column(self._position, empty.field(self._position), values).filter(values.is_valid()))
+        if any(map(len, filled)):
+            ordered = await in_thread(txn, self._rows, partial(in_order, self._rows, filled, [RowAction.PUT] * len(filled)))
             await write_part(txn, self._rows, ordered, self._parts)
-        return batch.num_rows, rest
-
-    async def _read(self, txn: Transaction, limit: int) -> tuple[pa.RecordBatch, Span]:
-        """Return the next rows, and the span after them."""
-        batches, size, rest = list[pa.RecordBatch](), 0, self._rest
-        while not rest.is_empty and limit > 0 and size < PART_BYTES:
-            asked = min(self._page_rows, limit)
-            page = await txn.scan(rest, limit=asked)
-            values = [value for _, value in page]
-            batches.append(self._rows.decode_batch(values))
-            page_bytes = sum(map(len, values))
-            limit, size = limit - len(page), size + page_bytes
-            rest = Span(key_after(page[-1][0]) if len(page) == asked else rest.end, rest.end)
-            self._page_rows = max(1, min(4 * self._page_rows, PAGE_ROWS_MAX, PART_BYTES // 2 * len(page) // max(page_bytes, 1)))
-        return pa.concat_batches(batches), rest
+        return sum(map(len, found)), rest
 
     async def _values(self, rows: pa.RecordBatch) -> pa.Array:
         values: list[Datum] = []

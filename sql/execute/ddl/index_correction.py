@@ -37,17 +37,20 @@ from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.sql.table.violations import unique_violation
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.storage.columnar.blocks.provisional import RowAction
+from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import arrow_type
 
 BUCKETS = 262_144
 LISTED_BUCKETS_MAX = 65_536
 LISTED_ROWS_MAX = 500_000
 """Parts that are compared entry by entry in one round, and about the most entries in them."""
-CORRECTED_ROWS_MAX = 4_096
+CORRECTED_ROWS, CORRECTED_ROWS_MAX = 128, 4_096
 CORRECTED_BYTES_MAX = 2 << 20
-"""Entries that one transaction corrects at most."""
+"""Entries that the first transaction corrects, and that later ones correct at most."""
 REPEATS_MAX = 3
 """Rounds that may find the same differences as the one before."""
+_HASHED = {Kind.INT: "CAST({} AS BIGINT)", **dict.fromkeys((Kind.DATE, Kind.TIME, Kind.TIMESTAMP, Kind.UUID), "{}")}
+"""Other values are hashed as texts, because the engine's hash of them depends on their width, or ignores their spelling."""
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -63,7 +66,7 @@ async def correct_index(target: Target, index_id: int, binder: StatementBinder, 
         repeats = repeats + 1 if found == last else 0
         if repeats > REPEATS_MAX:
             raise DataCorruptedError(f'could not create index "{index.name}", because it differs from its table')
-        size, begin = PartSize(max(1, min(CORRECTED_ROWS_MAX, CORRECTED_BYTES_MAX // max(map(len, found))))), 0
+        size, begin = PartSize(CORRECTED_ROWS, max(1, min(CORRECTED_ROWS_MAX, CORRECTED_BYTES_MAX // max(map(len, found))))), 0
         while begin < len(found):
             begin = await parts.run(partial(correction.correct_part, found, begin, size, parts))
             size.note_commit()
@@ -78,9 +81,8 @@ class _Correction:
         columns = entries.rows.layout.columns
         self._names = [f"c{at}" for at in range(len(columns))]
         self._schema = pa.schema([pa.field(name, arrow_type(column)) for name, column in zip(self._names, columns)])
-        # Texts, because the engine hashes equal numbers of different widths differently.
-        texts = ", ".join([f"CAST({name} AS VARCHAR)" for name in self._names])
-        self._hashed = f"SELECT *, hash({texts}) AS h FROM input"
+        hashed = [_HASHED.get(column.kind, "CAST({} AS VARCHAR)").format(name) for name, column in zip(self._names, columns)]
+        self._hashed = f"SELECT *, hash({', '.join(hashed)}) AS h FROM input"
 
     # ---- Finding differences ----
 

@@ -25,17 +25,16 @@ T = TypeVar("T")
 class PartSize:
     """The number of rows in a part.  It grows while parts commit, and shrinks when they conflict with statements."""
 
-    def __init__(self, rows_max: int) -> None:
-        self.rows = min(PART_ROWS_MIN, rows_max)
+    def __init__(self, rows: int, rows_max: int) -> None:
+        self.rows = min(rows, rows_max)
         self._rows_max = rows_max
         self._is_tried = False
         """Whether an attempt has begun since the last commit."""
-        self._growth = 4.0
 
     def begin_attempt(self, txn: Transaction, rows: TableRows) -> int:
         """Return the size for an attempt at a part."""
         if self._is_tried:
-            self.rows, self._growth = max(min(PART_ROWS_MIN, self.rows), self.rows // 2), 1.25
+            self.rows = max(min(PART_ROWS_MIN, self.rows), self.rows // 2)
         self._is_tried = True
         writer = txn.block_writer(rows.layout)
         if writer is None or not writer.can_change:
@@ -44,7 +43,7 @@ class PartSize:
 
     def note_commit(self) -> None:
         """Let the next part be larger."""
-        self.rows, self._is_tried = min(int(self.rows * self._growth), self._rows_max), False
+        self.rows, self._is_tried = min(self.rows + self.rows // 4, self._rows_max), False
 
 
 async def in_thread(txn: Transaction, rows: TableRows, work: Callable[[], T]) -> T:
@@ -54,7 +53,7 @@ async def in_thread(txn: Transaction, rows: TableRows, work: Callable[[], T]) ->
 
 
 async def write_part(txn: Transaction, rows: TableRows, ordered: Ordered, parts: WorkParts) -> None:
-    """Put or delete at most as many rows as a block takes.  Raises PortError, SqlErrors about values."""
+    """Put or delete about as many rows as a block takes.  Raises PortError, SqlErrors about values."""
     keys = ordered.keys
     writer = txn.block_writer(rows.layout) if len(keys) >= bulk_limits.PART_BLOCK_ROWS_MIN else None
     if writer is not None and writer.can_change:

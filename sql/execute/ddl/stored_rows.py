@@ -38,13 +38,14 @@ async def ranges_of(rows: TableRows, services: Services, parts: WorkParts) -> As
 
 
 async def read_span(
-    rows: TableRows, positions: Collection[int], span: Span, services: Services, txn: Transaction
+    rows: TableRows, positions: Collection[int], span: Span, services: Services, txn: Transaction, *, ordered: bool = False
 ) -> AsyncGenerator[pa.RecordBatch, None]:
     """Yield the rows of a span with all columns of the table.  Columns at other positions than the given ones may be NULL."""
     read = sorted(set(positions)) or [0]
     scan = rows.scan(read, [f"c{at}" for at in read], spans=(span,))
     columns = {f"c{at}": arrow_type(column) for at, column in enumerate(rows.layout.columns)}
-    async with aclosing(services.runner.run(LeafStage(scan=scan), txn)) as batches:  # type: ignore[type-var]  # an async generator, always
+    stage = LeafStage(scan=scan, ordered=ordered)
+    async with aclosing(services.runner.run(stage, txn)) as batches:  # type: ignore[type-var]  # an async generator, always
         async for batch in batches:
             found = dict(zip(scan.names, batch.columns))
             yield pa.record_batch({name: found[name] if name in found else pa.nulls(len(batch), type_) for name, type_ in columns.items()})

@@ -59,7 +59,7 @@ class TableWork:
                     # It must be complete before it is enforced.  Other indexes are corrected by their validation, which follows at once.
                     await self._correct_index(int(work.object))
             case WorkKind.FILL_COLUMN:
-                await ColumnFill(target, int(work.object), self._binder, parts).run()
+                await ColumnFill(target, int(work.object), self._binder, self._services, parts).run()
             case WorkKind.VALIDATE_INDEX:
                 if not parts.is_block:
                     await self._correct_index(int(work.object))

@@ -14,6 +14,8 @@ Invariants:
 
 import math
 from collections.abc import Sequence
+from itertools import compress
+from operator import eq
 
 import trio
 
@@ -28,7 +30,7 @@ from dsdb.storage.keys import Span, key_after
 
 SPANS_READ_MAX = 256
 """Spans that are read together."""
-ENTRIES_READ_MAX = 512
+ENTRIES_READ_MAX = 2_048
 """Entries that are read together by a check of the whole index."""
 
 
@@ -83,13 +85,14 @@ async def duplicates_in(index: TableRows, spans: Sequence[Span], txn: Transactio
 async def all_duplicates(index: TableRows, txn: Transaction, *, limit: float = math.inf) -> list[Row]:
     """Return an entry for each value that has several in an index.  limit: stop soon after so many."""
     found: dict[Span, Row] = {}
-    rest, last = index.span, None
+    rest, last = index.span, b""
     while len(found) < limit and (scanned := await txn.scan(rest, limit=ENTRIES_READ_MAX)):
-        for _, value in scanned:
-            span = index.span_of_equals(entry := index.decode(value))
-            if span is not None and span == last:
+        values = [value for _, value in scanned]
+        starts = index.starts_of_equals(index.decode_batch(values).columns)
+        for value in compress(values, map(eq, starts, [last, *starts])):
+            if (span := index.span_of_equals(entry := index.decode(value))) is not None:
                 found.setdefault(span, entry)
-            last = span
+        last = starts[-1]
         rest = Span(key_after(scanned[-1][0]), rest.end)
         await trio.lowlevel.checkpoint()
     return list(found.values())

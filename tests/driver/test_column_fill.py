@@ -1,0 +1,99 @@
+"""Schema changes that work on all rows by blocks, while another connection writes between their reads and their writes."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import pytest
+import trio
+
+import dsdb
+from dsdb.driver.connection import Connection
+from dsdb.driver.errors import IntegrityError
+from dsdb.sql.execute.ddl import column_fill, index_fill
+from dsdb.sql.execute.dml import bulk_limits
+from dsdb.txn.block_writer import BlockWriter
+
+ROWS = 2_100
+
+
+@pytest.fixture(scope="module")
+def node() -> Iterator[Connection]:
+    with dsdb.connect(autocommit=True) as connection:
+        yield connection
+
+
+@pytest.fixture
+def connection(node: Connection) -> Connection:
+    node.execute("DROP TABLE IF EXISTS t; CREATE TABLE t (id INT PRIMARY KEY, a INT)")
+    node.execute(f"INSERT INTO t SELECT i, i FROM generate_series(1, {ROWS}) s(i)")
+    return node
+
+
+def write_before(patch: pytest.MonkeyPatch, owner: object, name: str, other: Connection, statements: Sequence[str]) -> None:
+    """Run a statement before each of the first calls of a function."""
+    original, left = getattr(owner, name), list(statements)
+
+    async def wrapped(*arguments: Any, **options: Any) -> Any:
+        if left:
+            await trio.to_thread.run_sync(other.execute, left.pop(0))
+        return await original(*arguments, **options)
+
+    patch.setattr(owner, name, wrapped)
+
+
+def count_block_rows(patch: pytest.MonkeyPatch) -> list[int]:
+    change, counts = BlockWriter.change, list[int]()
+
+    async def counted(writer: BlockWriter, keys: Sequence[bytes], *arguments: Any) -> Any:
+        counts.append(len(keys))
+        return await change(writer, keys, *arguments)
+
+    patch.setattr(BlockWriter, "change", counted)
+    return counts
+
+
+def test_a_fill_overwrites_no_newer_write(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    counts = count_block_rows(monkeypatch)
+    writes = ["UPDATE t SET a = -7 WHERE id = 7", "DELETE FROM t WHERE id = 8", "BEGIN; UPDATE t SET a = -9 WHERE id = 9", "COMMIT"]
+    with connection.clone() as other:
+        write_before(monkeypatch, column_fill, "write_part", other, writes)
+        connection.execute("ALTER TABLE t ADD b INT GENERATED ALWAYS AS (2 * a) STORED")
+    assert connection.execute("SELECT * FROM t WHERE id BETWEEN 7 AND 9 ORDER BY id").fetchall() == [(7, -7, -14), (9, -9, -18)]
+    assert connection.execute("SELECT count(*) FROM t WHERE b = 2 * a").fetchall() == [(ROWS - 1,)]
+    assert len(counts) > len(writes)
+
+
+def test_a_row_that_moves_behind_a_fill_gets_its_value(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    with connection.clone() as other:
+        write_before(monkeypatch, column_fill, "write_part", other, ["UPDATE t SET id = -id WHERE id = 2000"])
+        connection.execute("ALTER TABLE t ADD number SERIAL")
+    assert connection.execute("SELECT count(DISTINCT number), min(id) FROM t").fetchall() == [(ROWS, -2000)]
+
+
+def test_an_index_is_sorted_by_runs_and_corrected_by_blocks(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    connection.execute(f"INSERT INTO t SELECT i, -i FROM generate_series({ROWS + 1}, {2 * ROWS}) s(i)")
+    with connection.clone() as other:
+        write_before(monkeypatch, index_fill, "_write_span", other, ["UPDATE t SET a = a + 10000 WHERE id % 20 = 0"])
+        monkeypatch.setattr(bulk_limits, "SPAN_BYTES", 1)
+        monkeypatch.setattr(bulk_limits, "PART_BLOCK_ROWS_MIN", 2)
+        counts = count_block_rows(monkeypatch)
+        connection.execute("CREATE UNIQUE INDEX ON t (a)")
+    assert sum(counts) == 2 * ROWS + 2 * (2 * ROWS // 20)
+    assert connection.execute("SHOW CONSISTENCY FROM INDEXES").fetchall() == []
+
+
+@pytest.mark.parametrize(
+    ("value", "action", "sqlstate"),
+    [
+        ("NULL", "ALTER a SET NOT NULL", "23502"),
+        ("0", "ADD CHECK (a > 0)", "23514"),
+        ("0", "ADD FOREIGN KEY (a) REFERENCES t", "23503"),
+        ("2048", "ADD UNIQUE (a) DEFERRABLE", "23505"),
+    ],
+)
+def test_validation_finds_one_wrong_row_among_many(connection: Connection, value: str, action: str, sqlstate: str) -> None:
+    connection.execute(f"UPDATE t SET a = {value} WHERE id = 2049")
+    with pytest.raises(IntegrityError) as caught:
+        connection.execute(f"ALTER TABLE t {action}")
+    assert caught.value.sqlstate == sqlstate
+    connection.execute(f"BEGIN; DELETE FROM t WHERE id = 2049; ALTER TABLE t {action}; COMMIT")
