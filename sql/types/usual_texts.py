@@ -48,11 +48,13 @@ def parse_usual(texts: pa.Array, type_: SqlType, zone: TimeZone | None) -> pa.Ar
         return None  # a number is too large, or a day does not exist
 
 
-def _matching(texts: pa.Array, pattern: str) -> pa.Array:
-    return _only(texts, pc.match_substring_regex(texts, f"^(?:{pattern})$"))
+def matching(texts: pa.Array, pattern: str) -> pa.Array:
+    """Return texts with NULL for those that do not match as a whole."""
+    return only(texts, pc.match_substring_regex(texts, f"^(?:{pattern})$"))
 
 
-def _only(values: pa.Array, is_kept: pa.Array) -> pa.Array:
+def only(values: pa.Array, is_kept: pa.Array) -> pa.Array:
+    """Return values with NULL for those that are not kept."""
     return values if not is_kept.false_count else pc.if_else(is_kept, values, pa.scalar(None, values.type))
 
 
@@ -68,26 +70,26 @@ def _booleans(texts: pa.Array, _: SqlType) -> pa.Array:
 
 
 def _integers(texts: pa.Array, type_: SqlType) -> pa.Array:
-    usual = _matching(texts, r"-?\d{1,19}") if pc.ascii_is_decimal(texts).false_count else texts
+    usual = matching(texts, r"-?\d{1,19}") if pc.ascii_is_decimal(texts).false_count else texts
     return usual.cast(f"int{8 * type_.definition.width}")
 
 
 def _doubles(texts: pa.Array, _: SqlType) -> pa.Array:
-    return _matching(texts, _FLOAT).cast(pa.float64())
+    return matching(texts, _FLOAT).cast(pa.float64())
 
 
 def _reals(texts: pa.Array, type_: SqlType) -> pa.Array:
     doubles = _doubles(texts, type_)
-    reals = _only(doubles, pc.less(pc.abs(doubles), REAL_MAX)).cast(pa.float32(), safe=False)
-    return _only(reals, pc.equal(pc.equal(reals, 0), pc.equal(doubles, 0)))
+    reals = only(doubles, pc.less(pc.abs(doubles), REAL_MAX)).cast(pa.float32(), safe=False)
+    return only(reals, pc.equal(pc.equal(reals, 0), pc.equal(doubles, 0)))
 
 
 def _decimals(texts: pa.Array, type_: SqlType) -> pa.Array:
     if type_.precision is None:
-        return _matching(texts, _STORED_DECIMAL)
+        return matching(texts, _STORED_DECIMAL)
     scale = type_.scale or 0
     whole = rf"\d{{1,{type_.precision - scale}}}" if type_.precision > scale else "0"
-    return _matching(texts, f"-?{whole}{_fraction(scale)}").cast(pa.decimal128(type_.precision, scale))
+    return matching(texts, f"-?{whole}{_fraction(scale)}").cast(pa.decimal128(type_.precision, scale))
 
 
 # ---- Dates and times ----
@@ -99,20 +101,20 @@ def _clock(type_: SqlType) -> str:
 
 
 def _dates(texts: pa.Array, _: SqlType) -> pa.Array:
-    return _matching(texts, _DATE).cast(pa.date32())
+    return matching(texts, _DATE).cast(pa.date32())
 
 
 def _times(texts: pa.Array, type_: SqlType) -> pa.Array:
-    on_first_day = pc.binary_join_element_wise("1970-01-01", _matching(texts, _clock(type_)), " ")
+    on_first_day = pc.binary_join_element_wise("1970-01-01", matching(texts, _clock(type_)), " ")
     return on_first_day.cast(pa.timestamp("us")).view(pa.time64("us"))
 
 
 def _timestamps(texts: pa.Array, type_: SqlType) -> pa.Array:
-    return _matching(texts, f"{_DATE}[ T]{_clock(type_)}").cast(pa.timestamp("us"))
+    return matching(texts, f"{_DATE}[ T]{_clock(type_)}").cast(pa.timestamp("us"))
 
 
 def _moments(texts: pa.Array, type_: SqlType, zone: TimeZone | None) -> pa.Array:
-    found = _matching(texts, f"{_DATE}[ T]{_clock(type_)}{_OFFSET}").cast(pa.timestamp("us", "UTC"))
+    found = matching(texts, f"{_DATE}[ T]{_clock(type_)}{_OFFSET}").cast(pa.timestamp("us", "UTC"))
     if zone is None or found.null_count == texts.null_count:
         return found
     local = _timestamps(texts, type_).view(pa.int64())
@@ -134,24 +136,24 @@ def _offsets(local: pa.Array, zone: TimeZone) -> pa.Array:
 
 
 def _uuids(texts: pa.Array, _: SqlType) -> pa.Array:
-    usual = _matching(texts, "[[:xdigit:]]{8}(?:-?[[:xdigit:]]{4}){3}-?[[:xdigit:]]{12}")
+    usual = matching(texts, "[[:xdigit:]]{8}(?:-?[[:xdigit:]]{4}){3}-?[[:xdigit:]]{12}")
     return _from_hex(pc.replace_substring(usual, "-", "")).cast(pa.binary(16))
 
 
 def _bytes(texts: pa.Array, _: SqlType) -> pa.Array:
-    return _from_hex(pc.utf8_slice_codeunits(_matching(texts, r"\\x(?:[[:xdigit:]]{2})*"), 2))
+    return _from_hex(pc.utf8_slice_codeunits(matching(texts, r"\\x(?:[[:xdigit:]]{2})*"), 2))
 
 
 def _from_hex(digits: pa.Array) -> pa.Array:
     bounds, data = parts_of(digits.fill_null("").cast(pa.large_binary()))
     offsets, values = ((bounds - bounds[0]) // 2).astype(np.int32), bytes.fromhex(data[bounds[0] : bounds[-1]].tobytes().decode())
-    return _only(pa.Array.from_buffers(pa.binary(), len(digits), [None, pa.py_buffer(offsets), pa.py_buffer(values)]), digits.is_valid())
+    return only(pa.Array.from_buffers(pa.binary(), len(digits), [None, pa.py_buffer(offsets), pa.py_buffer(values)]), digits.is_valid())
 
 
 def _padded(texts: pa.Array, type_: SqlType) -> pa.Array:
     if type_.length is None:
         return texts
-    return pc.utf8_rpad(_only(texts, pc.less_equal(pc.utf8_length(texts), type_.length)), type_.length)
+    return pc.utf8_rpad(only(texts, pc.less_equal(pc.utf8_length(texts), type_.length)), type_.length)
 
 
 _PARSERS: dict[TypeName, _Parser] = {

@@ -10,9 +10,10 @@ import pytest
 
 from dsdb.protocol.postgres import binary_rows, copy_rows
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
+from dsdb.protocol.postgres.copy_batches import copy_messages
 from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter
 from dsdb.protocol.postgres.frames import HEAD_BYTES
-from dsdb.protocol.postgres.messages import copy_row, joined_rows
+from dsdb.protocol.postgres.messages import copy_data, copy_row, joined_rows
 from dsdb.protocol.postgres.values import encoder
 from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS, in_formats
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
@@ -21,7 +22,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.dml import whole_rows
 from dsdb.sql.execute.dml.whole_rows import ColumnConverter
 from dsdb.sql.parse.copy_command import CopyFormat, parse_format
-from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.time_zone import UTC
@@ -176,6 +177,20 @@ def test_binary_rows_are_read_as_columns_as_one_by_one(seed: int, monkeypatch: p
         data = damaged(data, (b"\0", b"\xff", b"\x7f", b"\x01", b"", struct.pack(">h", len(types))), chance)
         cut = chance.randrange(len(data))
         assert outcome(read, types, data, cut, 0) == outcome(read, types, data, cut, NEVER), (types, data, cut)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_columns_are_printed_as_single_rows_are(seed: int) -> None:
+    chance = random.Random(seed)
+    forms = [parse_format(options, is_from=False) for options in (*FORMATS, "(FORMAT csv, FORCE_QUOTE (a))", "(DELIMITER '-')")]
+    for _ in range(2_000 if seed else 60):
+        types = chance.choices(list(EXAMPLES), k=chance.randint(1, 3))
+        rows = list(zip(*[some_values(type_, chance, 5) for type_ in types]))
+        writer, formats = RowWriter(chance.choice(forms), "abc"[: len(types)]), (chance.choice(("UTC", "UTC", "Asia/Kolkata")), "hex")
+        encoders = [encoder(type_, formats, is_binary=False) for type_ in types]
+        texts = [[None if value is None else encode(value).decode() for encode, value in zip(encoders, row)] for row in rows[1:]]
+        batch = batch_of_rows(rows, [ResultColumn("c", type_) for type_ in types]).slice(1)
+        assert copy_messages(batch, types, formats, writer) == b"".join([copy_data(writer.line(row)) for row in texts])
 
 
 def test_only_adjacent_messages_with_rows_are_joined() -> None:

@@ -119,12 +119,12 @@ class _TextGrammar:
 
     def values(self, fields: pa.Array) -> pa.Array:
         """Return the values of a column that Arrow has read.  Raises ArrowInvalid for an unusual escape."""
-        if not _has_backslash(fields):
+        if not _has_sign(fields, "\\"):
             return fields
         # No field has a NUL, so it can stand for an escaped backslash meanwhile.
         for escape, value in (("\\", "\0"), *_ESCAPED.items()):
-            fields = pc.replace_substring(fields, f"\\{escape}", value) if _has_backslash(fields) else fields
-        if _has_backslash(fields):
+            fields = pc.replace_substring(fields, f"\\{escape}", value) if _has_sign(fields, "\\") else fields
+        if _has_sign(fields, "\\"):
             raise pa.ArrowInvalid("an unusual escape")
         return pc.replace_substring(fields, "\0", "\\")
 
@@ -150,9 +150,9 @@ def _has_plain_lines(data: bytes) -> bool:
     return not data.startswith((b"\n", b"\r")) and not (is_end[1:] & is_end[:-1]).any()
 
 
-def _has_backslash(texts: pa.Array) -> bool:
+def _has_sign(texts: pa.Array, sign: str) -> bool:
     bounds, data = parts_of(texts.cast(pa.large_binary()))
-    return ord("\\") in data[bounds[0] : bounds[-1]]
+    return sign.encode() in data[bounds[0] : bounds[-1]].tobytes()
 
 
 def _unescape(match: re.Match[bytes]) -> bytes:
@@ -341,6 +341,29 @@ class RowWriter:
     def line(self, row: Sequence[str | None]) -> bytes:
         """Return the line of a row."""
         return self._line(row, self._forced)
+
+    def lines(self, columns: Sequence[pa.Array]) -> pa.Array:
+        """Return what `line` returns for each row of some columns of texts, but not encoded."""
+        form = self._form
+        fields = map(self._all_quoted, columns, self._forced) if form.is_csv else map(self._all_escaped, columns)
+        joined = pc.binary_join_element_wise(*[texts.fill_null(form.null) for texts in fields], form.delimiter)
+        return pc.binary_join_element_wise(joined, "\n", "")
+
+    def _all_escaped(self, texts: pa.Array) -> pa.Array:
+        for sign in dict.fromkeys(("\\", *self._names, self._form.delimiter)):
+            if _has_sign(texts, sign):
+                texts = pc.replace_substring(texts, sign, self._names.get(sign, f"\\{sign}"))
+        return texts
+
+    def _all_quoted(self, texts: pa.Array, is_forced: bool) -> pa.Array:
+        form, inner = self._form, texts
+        for sign in dict.fromkeys((form.escape, form.quote)):
+            inner = pc.replace_substring(inner, sign, form.escape + sign) if _has_sign(inner, sign) else inner
+        quoted = pc.binary_join_element_wise(form.quote, inner, form.quote, "")
+        if is_forced:
+            return quoted
+        reserved = pa.array([form.null, "\\."] if len(self._columns) == 1 else [form.null])
+        return pc.if_else(pc.or_(pc.match_substring_regex(texts, self._special.pattern), pc.is_in(texts, reserved)), quoted, texts)
 
     def _line(self, row: Sequence[str | None], forced: Sequence[bool]) -> bytes:
         form = self._form

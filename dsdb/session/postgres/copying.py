@@ -11,6 +11,7 @@ from typing import Protocol
 import pyarrow as pa
 
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
+from dsdb.protocol.postgres.copy_batches import copy_messages
 from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import COPY_DONE, ClientMessage, CopyData, CopyFail, copy_data, copy_response, copy_row
@@ -25,11 +26,14 @@ from dsdb.sql.parse.copy_command import CopyCommand, CopyFormat
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.types.sql_type import UNKNOWN
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.sql.worker_thread import run_in_thread
 
 SMALL_BYTES = 64 << 10
 """Rows up to this size are parsed without a thread."""
+PART_ROWS = 2_048
+PART_BYTES = 128 << 10
+"""Rows, or bytes of their columns, that are printed at once: some milliseconds of work."""
 
 
 class CopyConnection(Protocol):
@@ -98,6 +102,8 @@ class CopyServer:
             encode, count = copy_row if is_binary else partial(_text_row, writer), 0
             if command.format.has_header:
                 connection.queue(copy_data(writer.header()))
+            if result.batches is not None and rows.columns and not is_binary and command.format.encoding == "utf-8":
+                return await self._send_batches(result.batches, [column.type for column in rows.columns], writer)
             while part := await rows.next_part(self._limits.output_bytes):
                 lines = [encode(rows.values(row)) for row in part]
                 if is_binary and not count:
@@ -110,6 +116,18 @@ class CopyServer:
             await rows.close()
         if is_binary:
             connection.queue(copy_data(TRAILER if count else HEADER + TRAILER))
+        connection.queue(COPY_DONE)
+        return f"COPY {count}"
+
+    async def _send_batches(self, batches: AsyncIterator[pa.RecordBatch], types: Sequence[SqlType], writer: RowWriter) -> str:
+        """Send the rows of a large result and their end, and return the tag."""
+        connection, count = self._connection, 0
+        async for batch in batches:
+            rows = min(PART_ROWS, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
+            for begin in range(0, batch.num_rows, rows):
+                connection.queue_rows(copy_messages(batch.slice(begin, rows), types, connection.session.state.settings.formats, writer))
+                await connection.send()
+            count += batch.num_rows
         connection.queue(COPY_DONE)
         return f"COPY {count}"
 

@@ -2,7 +2,7 @@
 
     a range ─▶ the spans of its blocks that lack values ─▶ parts of these ─▶ rows without a value ─▶ with their values, as a block
 
-Each part has a transaction of its own.  It is a whole block unless statements conflict with it, so that each replica rewrites the block once.
+Each part has a transaction of its own.  It is a whole block unless statements conflict with it, so that replicas rewrite each block once.
 
 Invariants:
 - A part commits only if no other transaction has written its span since it was read.  So it overwrites no newer write.
@@ -10,6 +10,7 @@ Invariants:
 - No index has the column yet (`catalog.transition`), so only the rows are written.
 """
 
+from bisect import bisect_right
 from collections.abc import Sequence
 from contextlib import aclosing
 from functools import partial
@@ -36,6 +37,10 @@ from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, key_after
 
+STEP_ROWS_MAX = 4_096
+STEP_BYTES = 1 << 20
+"""Rows whose values are computed before their size is looked at, and about their size."""
+
 
 class ColumnFill:
     """Fills one column."""
@@ -51,6 +56,7 @@ class ColumnFill:
         self._sequence = None if column.identity is None else binder.sequence(column.identity.sequence_id)
         self._every = range(len(target.table.columns))
         self._size = PartSize(bulk_limits.BLOCK_ROWS_MAX, bulk_limits.BLOCK_ROWS_MAX)
+        self._step_rows = part_writes.PART_ROWS_MIN
         self._gives_null = False
         """Whether the column's expression has been NULL for a row."""
 
@@ -87,15 +93,25 @@ class ColumnFill:
         async with aclosing(read_span(self._rows, self._every, Span(bounds[0], rest[0]), self._services, txn, ordered=True)) as batches:
             # Newer rows have a value, and so do those that an earlier try has filled.
             found = [batch.filter(batch.column(self._position).is_null()) async for batch in batches]
-        filled: list[pa.RecordBatch] = []
-        for empty in found:
-            values = await self._values(empty)
-            self._gives_null |= values.null_count > 0
-            filled.append(empty.set_column(self._position, empty.field(self._position), values).filter(values.is_valid()))
+        filled, unfilled = await self._with_values(pa.concat_batches(found)) if found else ([], None)
         if any(map(len, filled)):
             ordered = await in_thread(txn, self._rows, partial(in_order, self._rows, filled, [RowAction.PUT] * len(filled)))
             await write_part(txn, self._rows, ordered, self._parts)
-        return sum(map(len, found)), rest
+        return sum(map(len, filled)), rest if unfilled is None else [unfilled, *bounds[bisect_right(bounds, unfilled) :]]
+
+    async def _with_values(self, empty: pa.RecordBatch) -> tuple[list[pa.RecordBatch], bytes | None]:
+        """Return as many rows as a block takes, with their values, and the key of the next row.  Leave out those whose value is NULL."""
+        filled, begin, size = list[pa.RecordBatch](), 0, 0
+        while begin < empty.num_rows:
+            if begin and (begin >= bulk_limits.BLOCK_ROWS_MAX or size >= bulk_limits.BLOCK_BYTES_MAX - STEP_BYTES):
+                return filled, self._rows.keys(empty.slice(begin, 1).columns)[0]
+            some = empty.slice(begin, min(self._step_rows, bulk_limits.BLOCK_ROWS_MAX - begin))
+            values = await self._values(some)
+            self._gives_null |= values.null_count > 0
+            filled.append(some.set_column(self._position, some.field(self._position), values).filter(values.is_valid()))
+            begin, size = begin + some.num_rows, size + filled[-1].nbytes
+            self._step_rows = max(1, min(4 * self._step_rows, STEP_ROWS_MAX, STEP_BYTES * some.num_rows // (filled[-1].nbytes + 1)))
+        return filled, None
 
     async def _values(self, rows: pa.RecordBatch) -> pa.Array:
         values: list[Datum] = []
