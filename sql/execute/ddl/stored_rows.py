@@ -66,4 +66,4 @@ async def read_rows(
 def sliced_rows(rows: TableRows, batch: pa.RecordBatch, positions: Collection[int]) -> Iterator[list[Row]]:
     """Yield the rows of a batch as datums, some at a time.  Columns at other positions than the given ones are NULL."""
     for begin in range(0, batch.num_rows, SLICE_ROWS):
-        yield list(datum_rows(rows, batch.slice(begin, SLICE_ROWS), positions))
+        yield list(datum_rows(rows.layout.columns, batch.slice(begin, SLICE_ROWS), positions))
