@@ -330,7 +330,7 @@ class Coordinator:
         underway = {range_id: str(move) for range_id, move in self._underway.items()}
         moves = MoveStatuses(underway, self._failures)
         return node_statuses(
-            collector.view, collector.silence_s, moves, collector.behind, collector.reliable_in_s, collector.newcomer_for_s
+            collector.view, collector.silence_s, moves, collector.behind, collector.reliable_in_s, collector.newcomer_for_s, collector.disk
         )
 
     async def underway(self) -> list[tuple[Move, int]]:

@@ -9,7 +9,7 @@ import msgspec
 from dsdb.coordinator.balance import fits
 from dsdb.coordinator.placement import REPLICAS, Locality, replication_factor
 from dsdb.coordinator.plan_context import PlanContext, Settings
-from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView, voters_of
+from dsdb.coordinator.view import ClusterView, DiskUse, NodeState, RangeView, StoreState, StoreView, voters_of
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.sql.catalog.placement_constraints import constraints_text
 from dsdb.sql.plurals import counted
@@ -42,6 +42,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """Replicas that still need data, or whose range has no leaseholder: another node must not stop now.  None if unknown."""
     refuses_writes: bool = False
     """Whether its disk is full or hangs."""
+    disk: DiskUse | None = None
+    """None for a store in memory, and for a node of an earlier version."""
 
 
 class MoveStatuses(msgspec.Struct, frozen=True):
@@ -58,6 +60,7 @@ def node_statuses(
     behind: Callable[[StoreId], int | None] = lambda _: None,
     reliable_in_s: Callable[[StoreId], float] = lambda _: 0.0,
     newcomer_for_s: Callable[[StoreId], float] = lambda _: 0.0,
+    disk: Callable[[StoreId], DiskUse | None] = lambda _: None,
 ) -> list[NodeStatus]:
     """Describe the nodes, by id."""
     found = []
@@ -85,6 +88,7 @@ def node_statuses(
                 waits_for=delay,
                 behind=behind(store_id),
                 refuses_writes=store.is_full,
+                disk=disk(store_id),
             )
         )
     return found

@@ -18,7 +18,7 @@ import msgspec
 import trio
 
 from dsdb.coordinator.placement import Locality
-from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView
+from dsdb.coordinator.view import ClusterView, DiskUse, NodeState, RangeView, StoreState, StoreView
 from dsdb.env import Clock
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
@@ -64,10 +64,12 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ReportReply(msgspec.Struct, frozen=True, array_like=True):
-    """The changes.  capacity_bytes: the size of the store plus the free space of its disk; 0 if unknown."""
+    """The changes.  capacity_bytes: the size of the replicas plus the free space of the disk; 0 if unknown."""
 
     report: StoreReport
     capacity_bytes: int
+    disk: DiskUse | None = None
+    """None for a store in memory, and from earlier versions."""
 
 
 REPORT: Method[ReportRequest, ReportReply] = Method(44, "report", MethodKind.CALL, ReportRequest, ReportReply)
@@ -108,6 +110,7 @@ class _Tracker:
         self.is_complete = False
         """The store has reported all its replicas, or did not answer."""
         self.capacity_bytes = 0
+        self.disk: DiskUse | None = None
         self.up_to_date: dict[StoreId, int] | None = None
         """`StoreReport.up_to_date` of the last report."""
 
@@ -164,6 +167,11 @@ class ReportCollector:
         """Return how long a store has not answered, 0 if it does."""
         tracker = self._trackers.get(store_id)
         return 0.0 if tracker is None or not tracker.is_silent else self._clock.now() - tracker.heard_at
+
+    def disk(self, store_id: StoreId) -> DiskUse | None:
+        """Return what a store last told of its disk."""
+        tracker = self._trackers.get(store_id)
+        return None if tracker is None else tracker.disk
 
     def reliable_in_s(self, store_id: StoreId) -> float:
         """Return in how long a store becomes reliable if it stays healthy, 0 if it is."""
@@ -226,6 +234,7 @@ class ReportCollector:
                 request = ReportRequest(tracker.life, tracker.up_to, PAGE_RANGES, node_state, strays, system_range)
                 reply = await self._ask(member.node_id, request, ANSWER_S)
                 tracker.capacity_bytes = _rounded(reply.capacity_bytes)
+                tracker.disk = reply.disk
                 self._apply_report(member.store_id, tracker, reply.report)
                 tracker.record_health(reply.report, self._clock.now())
                 if not reply.report.has_more:

@@ -50,6 +50,13 @@ class NodeState(enum.Enum):
     """It has no replicas any more."""
 
 
+class DiskUse(msgspec.Struct, frozen=True, array_like=True):
+    """The size of a store's files, and the free space of their disk."""
+
+    used_bytes: int
+    free_bytes: int
+
+
 class StoreView(msgspec.Struct, frozen=True, kw_only=True):
     """A store.
 

@@ -10,6 +10,8 @@ Invariants:
   timestamp gets an error, never an incomplete result.
 - Rows stay while a changefeed or a schedule of backups may still read them (`version_holds`).
 - Clearing is idempotent.  The next leader of the system range starts again with the garbage rows that are left.
+
+Not here: giving the disk back (`dsdb.store.maintenance.disk_reclaim`).
 """
 
 import logging
@@ -39,7 +41,7 @@ AGE_S = 600.0
 """How long the rows of a dropped table stay for statements that began before the drop."""
 IMPORT_AGE_S = 86_400.0
 """How long a resumable import waits for its client."""
-INTERVAL_S = 30.0
+INTERVAL_S = 20.0
 """Time between two checks for dropped tables."""
 
 EXPECTED = (KvError, PortError, SqlError)
@@ -81,7 +83,6 @@ class Cleanup:
         """When this node first saw that another one is dead, by its clock."""
         self._default_age_s = self._age_s = age_s
         self._interval_s = interval_s
-        self._seen: dict[bytes, tuple[float, Timestamp]] = {}  # garbage row → when this node first saw it, by its clock and the oracle's
 
     def use_age(self, age_s: float | None) -> None:
         """Set how long dropped rows stay, from the next check on.  None restores the default."""
@@ -95,7 +96,6 @@ class Cleanup:
             if self._is_leader() or not self._has_looked:
                 self._has_looked |= await self._tasks.attempt("dropped tables", "temporary tables", self._drop_temporary, expected=EXPECTED)
             if not self._is_leader():
-                self._seen.clear()
                 continue
             await self._tasks.attempt("dropped tables", "imports in parts", self._give_up_imports, expected=EXPECTED)
             await self._tasks.attempt("dropped tables", "list", self._step, expected=EXPECTED)
@@ -124,20 +124,20 @@ class Cleanup:
         await txn.commit()
 
     async def _step(self) -> None:
-        txn = self._transactions.begin()
-        rows = await txn.scan(prefix_span(system_key("garbage")))
-        now, now_ts = self._clock.now(), await txn.read_timestamp()
-        self._seen = {key: self._seen.get(key, (now, now_ts)) for key, _ in rows}
-        held = await self._oldest_hold() if rows else now_ts
+        txn, listed = self._transactions.begin(), prefix_span(system_key("garbage"))
+        rows = await txn.scan(listed)
+        if not rows:
+            return
+        old = Timestamp(max(await txn.read_timestamp() - from_milliseconds(int(self._age_s * 1000)), 1))
+        threshold = min(old, await self._oldest_hold())
+        # A read of the past tells which rows are old enough, also after a restart.  It is refused for some time after the age was raised.
+        aged = {key for key, _ in await self._transactions.begin(read_ts=threshold).scan(listed)}
         for key, value in rows:
-            seen, seen_ts = self._seen[key]
-            if now - seen >= self._age_s and seen_ts <= held:
-                await self._tasks.attempt("dropped tables", key.hex(), self._clear, key, _DECODE(value), held, expected=EXPECTED)
+            if key in aged:
+                await self._tasks.attempt("dropped tables", key.hex(), self._clear, key, _DECODE(value), threshold, expected=EXPECTED)
 
-    async def _clear(self, key: bytes, garbage: IndexGarbage, held: Timestamp) -> None:
+    async def _clear(self, key: bytes, garbage: IndexGarbage, threshold: Timestamp) -> None:
         span = prefix_span(index_prefix(garbage.database_id, garbage.table_id, garbage.index_id))
-        now = await self._transactions.begin().read_timestamp()
-        threshold = min(Timestamp(max(now - from_milliseconds(int(self._age_s * 1000)), 1)), held)
         for entry, piece in await self._router.split_spans([span]):
             range_id = entry.desc.range_id
             collected = await self._router.send(piece.start, lambda _, r=range_id: CollectGarbageRequest(r, threshold))  # type: ignore[misc]

@@ -1,16 +1,19 @@
 """Removes old versions of rows that no read at or above a threshold can see.
 
-    every INTERVAL_S, on each node: ranges led here with enough writes ─▶ CollectGarbage up to the threshold
+    every INTERVAL_S, on each node: ranges led here with enough writes below the threshold ─▶ CollectGarbage
     threshold = AGE_S ago, or the lowest timestamp at which an open transaction or a job (`version_holds`) reads, if that is older
 
 Invariants:
 - Versions are kept for at least AGE_S, so that statements, transactions and AS OF SYSTEM TIME can read them.
 - Versions that an open transaction may read are kept for up to PROTECTED_S, if its node answers.  Later its reads of them fail.
-- A range without writes costs nothing.
+- A range without writes costs nothing.  Under steady writes a range is collected once in AGE_S; a burst as soon as it is that old.
+- Writes from before a restart or a split count too (`dsdb.store.maintenance.old_versions`).
 """
 
 import logging
+import math
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import NoReturn, Protocol
 
 import trio
@@ -23,7 +26,8 @@ from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import CollectGarbageReply, CollectGarbageRequest, Reply, Request
 from dsdb.oracle import OracleClient
 from dsdb.sql.ports import PortError
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
+from dsdb.storage.timestamp import Timestamp, from_milliseconds
+from dsdb.store.maintenance.old_versions import OldVersions
 
 log = logging.getLogger("dsdb.jobs")
 
@@ -31,37 +35,53 @@ AGE_S = 600.0
 """Least time for which old versions are kept, by the oracle's timestamps."""
 PROTECTED_S = 3600.0
 """Longest time for which open transactions protect old versions.  A forgotten transaction must not keep garbage forever."""
-INTERVAL_S = 60.0
+INTERVAL_S = 15.0
 """Time between two checks for ranges with writes."""
 WRITES_MIN = 1_000
-"""Least writes since the last collection before a range is collected again, because collecting reads the whole range."""
+"""Least writes since the last collection before a range is collected again, because collecting reads the whole range.  Large rows
+count several times."""
+MARKS_MAX = 64
+"""Times at which the writes of a range are remembered.  Above this, every second one is forgotten."""
 EXPECTED = (KvError, PortError)
 """Errors that the next check retries."""
 
 
 class CollectableStore(Protocol):
-    """The methods of this node's store that the collector needs."""
+    """The parts of this node's store that the collector needs."""
 
-    def write_counts(self) -> dict[RangeId, int]:
-        """Return the number of writes that each range led here has applied."""
+    @property
+    def old_versions(self) -> OldVersions:
+        """Estimates of old versions."""
 
     async def serve(self, request: Request) -> Reply:
         """Serve a request.  Raises KvError."""
 
 
 class _Progress:
-    """How far a range has been collected."""
+    """The writes of a range whose garbage is not collected yet."""
 
-    __slots__ = ("collected", "marked", "marked_at", "threshold")
+    __slots__ = ("marks", "weight", "writes")
 
-    def __init__(self, writes: int, now: float) -> None:
-        self.collected = 0
-        """Writes whose garbage has been collected."""
-        self.marked = writes
-        """Writes until `marked_at`.  Their garbage is old enough for collection AGE_S later."""
-        self.marked_at = now
-        self.threshold = MIN_TIMESTAMP
-        """Of the last collection."""
+    def __init__(self, marks: list[tuple[float, int]]) -> None:
+        self.marks = marks
+        """A time by the clock, and the writes between the mark before it and that time.  Oldest first."""
+        self.writes = 0
+        """The range's counter at the last mark."""
+        self.weight: int | None = None
+        """How many times a write counts; None if that was not estimated since the last write."""
+
+    def mark(self, writes: int, now: float) -> None:
+        """Note the counter of the range.  It begins anew after a Raft snapshot."""
+        if writes != self.writes:
+            self.marks.append((now, writes - self.writes if writes > self.writes else writes))
+            self.writes, self.weight = writes, None
+        if len(self.marks) > MARKS_MAX:
+            pairs = [self.marks[at : at + 2] for at in range(0, len(self.marks), 2)]
+            self.marks = [(pair[-1][0], sum(count for _, count in pair)) for pair in pairs]
+
+    def writes_until(self, time: float) -> int:
+        """Count the writes up to a time."""
+        return sum(count for at, count in self.marks if at <= time)
 
 
 class VersionCollector:
@@ -106,30 +126,53 @@ class VersionCollector:
         task_status.started()
         while True:
             await trio.sleep(self._interval_s)
-            counts = self._store.write_counts()
-            now = self._clock.now()
-            self._progress = {range_id: self._progress.get(range_id) or _Progress(writes, now) for range_id, writes in counts.items()}
-            for range_id, progress in self._progress.items():
-                if now - progress.marked_at < self._age_s:
-                    continue
-                is_due = progress.marked - progress.collected >= self._writes_min
-                if is_due and not await self._tasks.attempt(
-                    "old versions", f"range {range_id}", self._collect, range_id, progress, expected=EXPECTED
-                ):
-                    continue
-                progress.marked, progress.marked_at = counts[range_id], now
+            await self._tasks.attempt("old versions", "list", self._step, expected=EXPECTED)
 
-    async def _collect(self, range_id: RangeId, progress: _Progress) -> None:
-        now = await self._oracle.fresh()
+    async def _step(self) -> None:
+        await self._mark()
+        aged_at = self._clock.now() - self._age_s
+        due = [range_id for range_id in self._progress if self._is_due(range_id, aged_at)]
+        if not due:
+            return
+        began, now = self._clock.now(), await self._oracle.fresh()
         ages_s = (self._age_s, max(self._age_s, self._protected_s))
         old, too_old = (Timestamp(max(now - from_milliseconds(int(age_s * 1000)), 1)) for age_s in ages_s)
         # A transaction that begins after this look-up reads at a newer timestamp, or its read below the threshold is refused.
         threshold = min(old, max(await self._oldest_read(), too_old), await self._oldest_hold())
-        if threshold > progress.threshold:
-            reply = await self._store.serve(CollectGarbageRequest(range_id, threshold))
-            assert isinstance(reply, CollectGarbageReply)
-            log.info("range %d: %d old versions were removed", range_id, reply.removed)
-            progress.threshold = threshold
-        # Versions that were held back are collected later, even if no more writes come.
-        if threshold == old:
-            progress.collected = progress.marked
+        # Versions that are held back are collected later, even if no more writes come.
+        aged_at = began - (now - threshold) / from_milliseconds(1000)
+        for range_id in due:
+            if self._is_due(range_id, aged_at):
+                collect = partial(self._collect, range_id, threshold, aged_at)
+                await self._tasks.attempt("old versions", f"range {range_id}", collect, expected=EXPECTED)
+
+    async def _mark(self) -> None:
+        """Note the writes of all ranges led here, and estimate the earlier ones of those that are new."""
+        counts, known = self._store.old_versions.write_counts(), self._progress
+        self._progress = {range_id: known[range_id] for range_id in counts if range_id in known}
+        for range_id, writes in counts.items():
+            if range_id not in known:
+                found = self._store.old_versions.find(range_id)
+                age_s = (await self._oracle.fresh() - found.newest) / from_milliseconds(1000) if found.versions else 0.0
+                later = self._clock.now()
+                marks = [(later - age_s, found.versions), (later, 0 if found.is_complete else self._writes_min)]
+                self._progress[range_id] = _Progress([mark for mark in marks if mark[1]])
+                await trio.lowlevel.checkpoint()
+            self._progress[range_id].mark(writes, self._clock.now())
+
+    def _is_due(self, range_id: RangeId, aged_at: float) -> bool:
+        """Tell whether a range has enough writes up to a time, and not more after it."""
+        progress = self._progress[range_id]
+        aged = progress.writes_until(aged_at)
+        if not aged or 2 * aged < progress.writes_until(math.inf):
+            return False
+        if aged < self._writes_min and progress.weight is None:
+            progress.weight = self._store.old_versions.row_kilobytes(range_id)
+        return aged * (progress.weight or 1) >= self._writes_min
+
+    async def _collect(self, range_id: RangeId, threshold: Timestamp, aged_at: float) -> None:
+        reply = await self._store.serve(CollectGarbageRequest(range_id, threshold))
+        assert isinstance(reply, CollectGarbageReply)
+        log.info("range %d: %d old versions were removed", range_id, reply.removed)
+        progress = self._progress[range_id]
+        progress.marks = [mark for mark in progress.marks if mark[0] > aged_at]

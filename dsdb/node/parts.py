@@ -66,7 +66,7 @@ from dsdb.node.python_workers import python_workers
 from dsdb.node.roles import NodeRoles
 from dsdb.node.sequences import NodeSequences
 from dsdb.node.statistics_service import NodeStatistics
-from dsdb.node.store_directory import capacity_bytes
+from dsdb.node.store_directory import measure_disk
 from dsdb.node.timestamps import DeferredTimestamps, SystemRange
 from dsdb.node.transport import RpcTransport
 from dsdb.node.trusted_code import trusted_code
@@ -510,7 +510,7 @@ class NodeParts:
         for descriptor in request.strays:
             self.store.compare_descriptor(descriptor)
         report = self.store.reports.report(request.life, request.since, request.count_max)
-        return ReportReply(report, capacity_bytes(self._config.store, self.store.reports.size_bytes))
+        return ReportReply(report, *measure_disk(self._config.store, self._opened.engine, self.store.reports.size_bytes))
 
     def _coordinating_node(self) -> NodeId | None:
         store_id = self.store.leaseholder_hint(SYSTEM_RANGE)

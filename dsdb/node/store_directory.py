@@ -18,6 +18,7 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import count
 from pathlib import Path
 
+from dsdb.coordinator.view import DiskUse
 from dsdb.env.open_files import store_files_max
 from dsdb.storage.encryption.encrypted_store import check_plain
 from dsdb.storage.engine import Engine
@@ -135,6 +136,9 @@ def sync_directory(directory: Path) -> None:
             os.close(handle)
 
 
-def capacity_bytes(directory: Path | None, size_bytes: int) -> int:
-    """Return how large a store of some size can become, with the free space of its disk.  0 for a store in memory."""
-    return 0 if directory is None else size_bytes + shutil.disk_usage(directory).free
+def measure_disk(directory: Path | None, engine: Engine, size_bytes: int) -> tuple[int, DiskUse | None]:
+    """Return how large replicas of some size can become with the free space, and the use of the disk.  0 and None for a store in memory."""
+    if directory is None:
+        return 0, None
+    free_bytes = shutil.disk_usage(directory).free
+    return size_bytes + free_bytes, DiskUse(engine.disk_bytes(), free_bytes)

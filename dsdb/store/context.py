@@ -17,6 +17,7 @@ from dsdb.storage.columnar.caches.dead_spans import DeadSpans
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
 from dsdb.storage.columnar.scans.with_intents import SnapshotWithIntents
 from dsdb.storage.engine.batch import RecordedBatch
+from dsdb.storage.engine.freed_spans import FreedSpans
 from dsdb.storage.engine.port import Engine, EngineSnapshot
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
@@ -62,6 +63,8 @@ class StoreContext:
         self.column_cache = ColumnCache(config.column_cache_bytes)
         self.dead_spans = DeadSpans(config.skipped_min)
         """Spans in which all rows are deleted, which reads skip (rule 46)."""
+        self.freed = FreedSpans()
+        """Deleted data that still takes disk (`disk_reclaim`)."""
         engine.observe_writes(self._noting)
         self.blocks = Blocks(engine, self.column_cache)
         """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
@@ -110,6 +113,8 @@ class StoreContext:
     def _noting(self, batch: RecordedBatch) -> AbstractContextManager[object]:
         """Tell the caches about a write."""
         self.dead_spans.note_write(batch)
+        if batch.freed:
+            self.freed.add(batch.freed)
         return self.column_cache.writes.noting(batch)
 
     def note_applied(self, range_id: RangeId) -> None:

@@ -49,7 +49,9 @@ from dsdb.store.leases.low_water import LowWaterFetcher
 from dsdb.store.load.range_load import LoadWatch
 from dsdb.store.load.replica_reports import ReplicaReporter, ReplicaStatus, status_of
 from dsdb.store.maintenance.consistency_check import ConsistencyChecker
+from dsdb.store.maintenance.disk_reclaim import DiskReclaim
 from dsdb.store.maintenance.folding import Folding
+from dsdb.store.maintenance.old_versions import OldVersions
 from dsdb.store.maintenance.quorum_recovery import QuorumRecovery
 from dsdb.store.maintenance.replica_repair import ReplicaRepair
 from dsdb.store.raft_loop.events import LoopEvents
@@ -62,10 +64,11 @@ from dsdb.store.replica.merge import RangeMerger
 from dsdb.store.replica.merging import is_frozen
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.split import RangeSplitter
-from dsdb.store.replica.state_machine import clear_keys
 from dsdb.store.replica.stored_state import (
     ReplicaKeys,
+    clear_keys,
     clear_replica,
+    note_cleared,
     own_replica_id,
     put_tombstone,
     range_ids,
@@ -145,6 +148,8 @@ class Store(LoopEvents):
         self._repairing = ReplicaRepair(self._context, self._replicas, self._loop, self._changes)
         self.consistency = ConsistencyChecker(self._context, self._replicas, self._leaseholders, self._loop, self._repairing)
         self.folding = Folding(self._context, self._replicas, self._loop, disk if worker is None else worker)
+        self._reclaim = DiskReclaim(self._context, self._replicas, self._loop)
+        self.old_versions = OldVersions(self._context, self._leaseholders)
         self.loads = LoadWatch(self._context, self._replicas)
         self.reports = ReplicaReporter(self._context, self._replicas, self._leaseholders, identity.created_ms)
         self._serving.handlers |= {SplitRequest: self._splitter.serve, ChangeReplicasRequest: self._changes.serve}
@@ -214,6 +219,7 @@ class Store(LoopEvents):
                 tasks.start_soon(nursery, "changes of replicas", self._changes.run)
                 tasks.start_soon(nursery, "load of ranges", self.loads.run)
                 tasks.start_soon(nursery, "folding", self.folding.run)
+                tasks.start_soon(nursery, "disk space", self._reclaim.run)
                 tasks.start_soon(nursery, "replica checks", self.consistency.run)
                 tasks.start_soon(nursery, "replica repairs", self._repairing.run)
                 tasks.start_soon(nursery, "rereading", self._serving.column_refresh.run)
@@ -302,10 +308,6 @@ class Store(LoopEvents):
     def waits(self) -> WaitGraph:
         """The waits at this node."""
         return self._context.waits
-
-    def write_counts(self) -> dict[RangeId, int]:
-        """Return the number of writes applied in each range led here, since this store opened or the range was created."""
-        return {range_id: replica.machine.writes for range_id, replica in sorted(self._leaseholders.items()) if replica.is_leader}
 
     def _halt(self, replica: Replica, error: Exception) -> None:
         """Stop a replica whose Raft core found a broken guarantee: two leaders in a term, or an acknowledged entry that was lost."""
@@ -408,6 +410,8 @@ class Store(LoopEvents):
         replica.recheck_lease()
         clear_keys(batch, replica.descriptor.span)
         clear_replica(batch, replica.range_id)
+        note_cleared(batch, replica.descriptor.span, replica.machine.applied.size_bytes)
+        replica.log.note_freed(batch, replica.log.last_index())
         put_tombstone(batch, replica.range_id, ReplicaId(replica.replica_id + 1))
 
         def end() -> None:
@@ -572,6 +576,7 @@ class Store(LoopEvents):
             "check_mismatches": float(self.consistency.mismatches),
             "check_alarms": float(self.consistency.alarms),
             **self.folding.statistics(),
+            **self._reclaim.statistics(),
             "spans_reread": float(self._serving.column_refresh.spans),
             **self._sender.statistics(self._receiver.throttle),
             "dead_spans": float(len(self._context.dead_spans)),

@@ -101,6 +101,8 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Applied entries kept for followers that are slightly behind.  The log is truncated when it has twice as many."""
     log_bytes_max: int = 8 << 20
     """A larger log is truncated to its unapplied entries; a follower that still needed the others gets a Raft snapshot."""
+    log_aged_bytes_min: int = 128 << 10
+    """Entries that were applied some time ago are deleted if they take this much, so that idle ranges keep no large logs."""
     snapshot_chunk_bytes: int = 64 << 10
     """Bytes in a chunk of a Raft snapshot: less than 1 ms of work on either side, during which requests may have to wait."""
     snapshot_part_bytes: int = 4 << 20

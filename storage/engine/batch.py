@@ -10,7 +10,7 @@ Invariants:
 import enum
 from typing import TypeAlias
 
-from dsdb.storage.engine.port import Family
+from dsdb.storage.engine.port import Family, Freed
 
 
 class Change(enum.Enum):
@@ -33,11 +33,13 @@ _PUT, _DELETE, _DELETE_RANGE = Change.PUT, Change.DELETE, Change.DELETE_RANGE
 class RecordedBatch:
     """Implements `port.WriteBatch`."""
 
-    __slots__ = ("changes", "is_written", "size_bytes")
+    __slots__ = ("changes", "freed", "is_written", "size_bytes")
 
     def __init__(self) -> None:
         self.changes: list[ChangeRecord] = []
         """In the order of the calls."""
+        self.freed: tuple[Freed, ...] = ()
+        """The calls of `note_freed`."""
         self.is_written = False
         """Set by the engine when the batch is visible."""
         self.size_bytes = 0
@@ -58,6 +60,11 @@ class RecordedBatch:
         if start < end:
             self.changes.append((_DELETE_RANGE, family, start, end))
             self.size_bytes += len(start) + len(end)
+
+    def note_freed(self, family: Family, start: bytes, end: bytes, size_bytes: int) -> None:
+        """Tell that the batch deletes or replaces about so many bytes in [start, end)."""
+        if start < end and size_bytes > 0:
+            self.freed += (Freed(family, start, end, size_bytes),)
 
     def __len__(self) -> int:
         return len(self.changes)

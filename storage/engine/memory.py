@@ -18,7 +18,7 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 
 from dsdb.storage.engine.batch import Change, RecordedBatch
-from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SCAN_CHUNK_ROWS, Family, KeysAndValues, WriteBatch, WriteObserver
+from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SCAN_CHUNK_ROWS, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
 from dsdb.storage.errors import StorageError
 
 _PUT, _DELETE = Change.PUT, Change.DELETE
@@ -257,6 +257,18 @@ class MemoryEngine(_MemoryReader):
     def compact(self, family: Family, start: bytes, end: bytes) -> None:
         """Do nothing: this engine keeps no deleted entries."""
         self._require()
+
+    def flush(self) -> None:
+        """Do nothing: this engine has no files."""
+        self._require()
+
+    def table_files(self, family: Family) -> list[TableFile]:
+        """Return no files."""
+        return []
+
+    def disk_bytes(self) -> int:
+        """Return 0."""
+        return 0
 
     def snapshot(self) -> MemorySnapshot:
         """Return a snapshot of the current state."""

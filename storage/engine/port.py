@@ -15,7 +15,7 @@ All functions raise only the errors of `dsdb.storage.errors`.
 import enum
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 
 class Family(enum.Enum):
@@ -50,6 +50,23 @@ SCAN_CHUNK_BYTES = 1 << 20
 """Approximate bytes of values in a chunk.  Chunks of large rows have fewer rows."""
 
 
+class Freed(NamedTuple):
+    """Deleted data in [start, end) of a family, which takes disk until a compaction.  Its size is an estimate."""
+
+    family: Family
+    start: bytes
+    end: bytes
+    size_bytes: int
+
+
+class TableFile(NamedTuple):
+    """A file with sorted keys of one family."""
+
+    first_key: bytes
+    last_key: bytes
+    size_bytes: int
+
+
 WriteObserver: TypeAlias = Callable[[Any], AbstractContextManager[object]]
 """Called with each batch before it becomes visible.  The engine enters the returned context manager, and leaves it after the write."""
 
@@ -65,6 +82,9 @@ class WriteBatch(Protocol):
 
     def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
         """Remove all keys of [start, end)."""
+
+    def note_freed(self, family: Family, start: bytes, end: bytes, size_bytes: int) -> None:
+        """Tell that the batch deletes or replaces about so many bytes in [start, end), so that their disk is reclaimed (`freed_spans`)."""
 
     @property
     def size_bytes(self) -> int:
@@ -132,6 +152,15 @@ class Engine(Reader, Protocol):
 
         Raises DiskFullError if nothing was changed, and DiskError if the store must stop.
         """
+
+    def flush(self) -> None:
+        """Write all memtables to table files, and delete the write-ahead logs.  Blocks, and raises as `compact` does."""
+
+    def table_files(self, family: Family) -> list[TableFile]:
+        """Return the table files of a family."""
+
+    def disk_bytes(self) -> int:
+        """Return how much disk the engine's files take; 0 for an engine in memory."""
 
     def snapshot(self) -> EngineSnapshot:
         """Return a snapshot of the current state."""

@@ -36,8 +36,9 @@ if sys.platform != "win32":
 from dsdb.storage.engine.batch import Change, RecordedBatch
 from dsdb.storage.engine.free_space import FreeSpaceCheck
 from dsdb.storage.engine.log_repair import SyncNote, repair_log
-from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Family, KeysAndValues, WriteBatch, WriteObserver
-from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES, OPEN_FILES_MAX, database_options, family_options
+from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
+from dsdb.storage.engine.rocksdb_files import STATISTICS, directory_bytes, table_files
+from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES, FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
 from dsdb.storage.engine.rocksdb_reads import (
     SAME_PREFIX,
     TOTAL_ORDER,
@@ -65,16 +66,6 @@ WRITE_BUFFER_BYTES_DEFAULT = 32 << 20
 _DELTA, _INDEX = Family.DELTA, Family.INDEX
 _PUT, _DELETE = Change.PUT, Change.DELETE
 _FAMILIES: Final = tuple(Family)
-
-_STATISTICS = {
-    "sst_bytes": "rocksdb.total-sst-files-size",
-    "memtable_bytes": "rocksdb.cur-size-all-mem-tables",
-    "estimated_keys": "rocksdb.estimate-num-keys",
-    "level0_files": "rocksdb.num-files-at-level0",
-    "pending_compaction_bytes": "rocksdb.estimate-pending-compaction-bytes",
-    "write_stopped_families": "rocksdb.is-write-stopped",
-}
-"""Name in `statistics` → RocksDB's property, summed over the families."""
 
 
 def classify(error: Exception) -> StorageError:
@@ -139,16 +130,6 @@ def newest_wal(directory: Path) -> Path:
     Tests use it to simulate a power loss: they note its size after each sync, kill the process, and cut the file to any size from there on.
     """
     return max(directory.glob("*.log"), key=lambda path: int(path.stem))
-
-
-def _full_compaction() -> rocksdict.CompactOptions:
-    options = rocksdict.CompactOptions()
-    # Otherwise RocksDB may move a file to the last level unchanged, with the tombstones in it.
-    options.set_bottommost_level_compaction(rocksdict.BottommostLevelCompaction.force_optimized())
-    return options
-
-
-_FULL_COMPACTION: Final = _full_compaction()
 
 
 class _State:
@@ -341,6 +322,7 @@ class RocksEngine:
     """A store on disk.  Implements `port.Engine`.  Create instances by `RocksEngine.open`."""
 
     def __init__(self, database: Rdict, directory: Path) -> None:
+        self._directory = directory
         self._synced = SyncNote(directory)
         self._full: str | None = None
         """The error of the last write, if a full disk refused it."""
@@ -544,9 +526,18 @@ class RocksEngine:
         self._open_database()
         self._current.drop_idle()
         try:
-            self._families[family].compact_range(start, end, _FULL_COMPACTION)
+            self._families[family].compact_range(start, end, FULL_COMPACTION)
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
+        self._current.drop_idle()
+
+    def table_files(self, family: Family) -> list[TableFile]:
+        """Return the table files of a family."""
+        return table_files(self._source(family))
+
+    def disk_bytes(self) -> int:
+        """Return the size of table files, write-ahead logs, and files that readers still keep."""
+        return directory_bytes(self._directory)
 
     def snapshot(self) -> RocksSnapshot:
         """Return a snapshot of the current state."""
@@ -559,13 +550,14 @@ class RocksEngine:
         return snapshot
 
     def statistics(self) -> dict[str, float]:
-        """Return figures for metrics: those of `_STATISTICS`, `cache_bytes` and `write_stalls`."""
+        """Return figures for metrics: those of `STATISTICS`, `disk_bytes`, `cache_bytes` and `write_stalls`."""
         self._open_database()
         figures = {
             name: float(sum(source.property_int_value(rocks_name) or 0 for source in self._families.values()))
-            for name, rocks_name in _STATISTICS.items()
+            for name, rocks_name in STATISTICS.items()
         }
         figures["cache_bytes"] = float(self._families[_DELTA].property_int_value("rocksdb.block-cache-usage") or 0)
+        figures["disk_bytes"] = float(self.disk_bytes())
         figures["write_stalls"] = float(self._stalls)
         return figures
 

@@ -5,6 +5,8 @@ Invariants:
 - The log has a bounded size.  When it reaches the limit, RocksDB flushes the families whose old entries keep it long.
 """
 
+from typing import Final
+
 import rocksdict
 from rocksdict import DBCompressionType, DBRecoveryMode
 
@@ -84,3 +86,13 @@ def family_options(family: Family, cache: rocksdict.Cache, write_buffer_bytes: i
         options.set_bottommost_compression_type(DBCompressionType.lz4())
     options.set_block_based_table_factory(table)
     return options
+
+
+def _full_compaction() -> rocksdict.CompactOptions:
+    options = rocksdict.CompactOptions()
+    # Otherwise RocksDB may move a file to the last level unchanged, with the tombstones in it.
+    options.set_bottommost_level_compaction(rocksdict.BottommostLevelCompaction.force_optimized())
+    return options
+
+
+FULL_COMPACTION: Final = _full_compaction()

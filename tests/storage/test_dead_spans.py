@@ -32,7 +32,7 @@ from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent, IntentsFoundError, View
-from dsdb.store.replica.state_machine import clear_keys
+from dsdb.store.replica.stored_state import clear_keys
 from dsdb.store.requests.snapshot_scan import SnapshotScan
 from tests.sim import dead_span_mutants
 

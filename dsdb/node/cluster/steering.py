@@ -136,8 +136,8 @@ class Steering:
                 silence_s=round(status.silence_s, 3),
                 replicas=status.replicas,
                 leases=status.leases,
-                used_bytes=status.bytes,
-                capacity_bytes=status.capacity_bytes or None,
+                used_bytes=status.bytes if status.disk is None else status.disk.used_bytes,
+                capacity_bytes=(status.capacity_bytes or None) if status.disk is None else status.disk.used_bytes + status.disk.free_bytes,
                 requests_per_s=abs(round(status.requests_per_s, 1)),  # rounding errors may leave the running sum slightly below zero
                 waits_for=status.waits_for or None,
             )

@@ -108,6 +108,8 @@ def is_worth_folding(region: FoldRegion, config: StoreConfig, *, at_rest: bool) 
     """Tell whether a region has enough versions in the delta to justify rewriting its block."""
     if not region.rows:
         return region.versions >= config.fold_versions_min
+    if at_rest and 2 * region.versions >= region.rows:
+        return True  # A block of large rows has few of them.
     part = region.rows // (REST_PART if at_rest else BUSY_PART)
     return region.versions >= min(max(part, config.fold_rest_versions), config.fold_versions_min)
 

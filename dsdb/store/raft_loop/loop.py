@@ -522,7 +522,8 @@ class RaftLoop:
         self._context.note_applied(replica.range_id)
         replica.raft.applied(index)
         self._context.log_waits.reached(replica.range_id, index)
-        self._truncate(replica)
+        if (up_to := truncation_index(replica, self._context.config)) is not None:
+            self.truncate(replica, up_to)
         if replica.raft.has_ready:
             self._dirty.add(replica.range_id)
 
@@ -561,13 +562,11 @@ class RaftLoop:
                 if replica.has_removed(member.replica_id):
                     self.outbox.tell_removed(member.store_id, replica.removal_notice(member.replica_id))
 
-    def _truncate(self, replica: Replica) -> None:
-        """Delete the applied part of a log that has grown long, with the next turn's batch."""
-        up_to = truncation_index(replica, self._context.config)
-        if up_to is not None:
-            replica.log.truncate(self._batch, up_to)
-            self._after_write.append(replica.raft.compacted)
-            self._dirty.add(replica.range_id)
+    def truncate(self, replica: Replica, up_to: int) -> None:
+        """Delete applied entries of a log, with the next turn's batch."""
+        replica.log.truncate(self._batch, up_to)
+        self._after_write.append(replica.raft.compacted)
+        self._dirty.add(replica.range_id)
 
     # ---- Ending ----
 

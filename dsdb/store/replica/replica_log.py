@@ -18,6 +18,8 @@ from dsdb.store.replica.stored_state import META, RAFT, LogStart, ReplicaKeys, e
 
 _entry_decoder = msgspec.msgpack.Decoder(Entry)
 _ENTRY_OVERHEAD_BYTES = 64
+_PART_BYTES = 32 << 10
+"""The size of the log is known in parts of at least this."""
 
 
 class ReplicaLog:
@@ -42,6 +44,12 @@ class ReplicaLog:
             self._cache_bytes = self._bytes_of(self._cache[0])
         self.bytes = 0
         """Bytes appended since the store started or the log was last truncated; decides when to truncate next."""
+        self._parts: list[tuple[int, int]] = []
+        """Last index and bytes of consecutive parts of the log.  Replaced entries may still count."""
+        self._parted_bytes = 0
+        """The part of `bytes` that `_parts` has."""
+        self._unmeasured = self._last
+        """Entries up to this one are from before the start, and not in `_parts` yet."""
 
     def _key(self, index: int) -> bytes:
         return self._prefix + index.to_bytes(8, "big")
@@ -110,6 +118,26 @@ class ReplicaLog:
             raise CorruptionError(f"log entries {low + len(found)} to {high - 1} are missing")
         return found
 
+    # ---- Size ----
+
+    def measure(self) -> bool:
+        """Count the entries from before the start, once.  Return whether there were any.  Raises CorruptionError."""
+        first, last = self.first_index(), min(self._unmeasured, self._last)
+        self._unmeasured = 0
+        if first <= last:
+            chunks = self._engine.scan(RAFT, self._key(first), self._key(last + 1))
+            self._parts.insert(0, (last, sum(sum(map(len, values)) for _, values in chunks)))
+        return first <= last
+
+    def bytes_up_to(self, index: int) -> int:
+        """Return about how many bytes the entries up to an index take."""
+        return sum(size for last, size in self._parts if last <= index)
+
+    def note_freed(self, batch: WriteBatch, index: int) -> None:
+        """Tell a batch that it deletes the entries up to an index."""
+        batch.note_freed(RAFT, self._key(0), self._key(index + 1), self.bytes_up_to(index))
+        self._parts = [part for part in self._parts if part[0] > index]
+
     # ---- Writes by the loop ----
 
     def append(self, batch: WriteBatch, entries: tuple[Entry, ...]) -> None:
@@ -133,6 +161,9 @@ class ReplicaLog:
             self.bytes += size
         cache += entries
         self._last = entries[-1].index
+        if self.bytes - self._parted_bytes >= _PART_BYTES:
+            self._parts.append((self._last, self.bytes - self._parted_bytes))
+            self._parted_bytes = self.bytes
 
     def _evict(self) -> None:
         if self._cache_bytes <= self._cache_bytes_max:
@@ -154,7 +185,8 @@ class ReplicaLog:
             drop = min(index + 1 - self._cache[0].index, len(self._cache))
             self._cache_bytes -= sum(self._bytes_of(entry) for entry in self._cache[:drop])
             del self._cache[:drop]
-        self.bytes = 0
+        self.note_freed(batch, index)
+        self.bytes = self._parted_bytes = 0
 
     def reset(self, batch: WriteBatch, index: int, term: int) -> None:
         """Start an empty log after a Raft snapshot, and delete the old one."""
@@ -163,5 +195,6 @@ class ReplicaLog:
         batch.put(META, self._keys.log_start, encode(self._start))
         self._cache.clear()
         self._cache_bytes = 0
+        self.note_freed(batch, max(self._last, index))
         self._last = index
-        self.bytes = 0
+        self.bytes = self._parted_bytes = self._unmeasured = 0

@@ -30,7 +30,6 @@ from dsdb.store.context import StoreContext
 from dsdb.store.load.range_size import count_bytes
 from dsdb.store.replica.commands import SplitCommand
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.state_machine import clear_keys
 from dsdb.store.replica.stored_state import (
     INITIAL_INDEX,
     INITIAL_TERM,
@@ -38,6 +37,7 @@ from dsdb.store.replica.stored_state import (
     MergePhase,
     ReplicaKeys,
     ReplicatedState,
+    clear_keys,
     put_new_replica,
     put_outcome,
     read_tombstone,

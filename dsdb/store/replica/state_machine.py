@@ -88,8 +88,10 @@ from dsdb.store.replica.stored_state import (
     Outcome,
     ReplicaKeys,
     ReplicatedState,
+    clear_keys,
     encode,
     forget_outcomes,
+    note_cleared,
     put_outcome,
     read_applied,
     read_outcomes,
@@ -255,7 +257,9 @@ class StateMachine:
                 self.intents.clear(command.span)
                 self.provisional.clear(batch, command.span)
                 is_all = command.span.covers(self.descriptor.span)
-                self._shrink(self.applied.size_bytes if is_all else command.size_bytes)
+                size_bytes = self.applied.size_bytes if is_all else command.size_bytes
+                note_cleared(batch, command.span, size_bytes)
+                self._shrink(size_bytes)
                 return ClearSpanReply()
             case CollectGarbageCommand():
                 return self._apply_collect_garbage(batch, command)
@@ -462,6 +466,8 @@ class StateMachine:
                 size -= _version_bytes(key, intent.value)
             if intent is not None and intent.is_rolled_back and commit_ts is not None:
                 self.voided.append((key, commit_ts))
+        if size:
+            batch.note_freed(Family.DELTA, min(keys), max(keys) + b"\xff", -size)
         return size
 
     def _put_record(self, batch: WriteBatch, attempt: AttemptId, record: TxnRecord) -> TxnRecord:
@@ -574,13 +580,6 @@ class StateMachine:
         self._put_state(batch, descriptor=descriptor, membership=membership, mark=self.state.mark if mark is None else mark)
         self.advance(batch, index, term)
         return ChangeReplicasReply(descriptor)
-
-
-def clear_keys(batch: WriteBatch, span: Span) -> None:
-    """Delete the contents of a span in every family of the keyspace."""
-    mvcc.clear(batch, span)
-    batch.delete_range(Family.BLOCK, span.start, span.end)
-    batch.delete_range(Family.INDEX, span.start, span.end)
 
 
 def _version_bytes(key: bytes, value: bytes | None) -> int:

@@ -12,6 +12,7 @@
                       │ 12 last key   → block intent (`provisional_blocks`)
           03 range id               tombstone: the lowest replica id of the range that this store still accepts
           04 range id │ number      chunks of a Raft snapshot that is being received
+          05                        spans of deleted data that still takes disk (`disk_reclaim`)
     RAFT  range id │ index          log entry
 
 Invariants:
@@ -28,9 +29,10 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.merge_requests import MergeAttempt
 from dsdb.raft.messages import HardState, Membership, ReplicaId
+from dsdb.storage import mvcc
 from dsdb.storage.engine.port import Family, Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import prefix_end
+from dsdb.storage.keys import Span, prefix_end
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.transactions.open_intents import UNKNOWN
 
@@ -43,6 +45,7 @@ T = TypeVar("T")
 _REPLICA = b"\x02"
 _TOMBSTONE = b"\x03"
 _STAGING = b"\x04"
+FREED_KEY = b"\x05"
 
 META = Family.META
 RAFT = Family.RAFT
@@ -290,6 +293,19 @@ def read_tombstone(reader: Reader, range_id: RangeId) -> ReplicaId:
 def put_tombstone(batch: WriteBatch, range_id: RangeId, least: ReplicaId) -> None:
     """Make this store refuse all replica ids below `least`."""
     batch.put(META, _TOMBSTONE + range_id.to_bytes(8, "big"), least.to_bytes(8, "big"))
+
+
+def clear_keys(batch: WriteBatch, span: Span) -> None:
+    """Delete the contents of a span in every family of the keyspace."""
+    mvcc.clear(batch, span)
+    batch.delete_range(Family.BLOCK, span.start, span.end)
+    batch.delete_range(Family.INDEX, span.start, span.end)
+
+
+def note_cleared(batch: WriteBatch, span: Span, size_bytes: int) -> None:
+    """Tell how much `clear_keys` frees.  The bytes count in each family, because their division is not known."""
+    for family in (Family.DELTA, Family.BLOCK):
+        batch.note_freed(family, span.start, span.end, size_bytes)
 
 
 def clear_replica(batch: WriteBatch, range_id: RangeId) -> None:

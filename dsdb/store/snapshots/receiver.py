@@ -39,14 +39,16 @@ from dsdb.store.context import StoreContext
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.merging import is_absorbed
 from dsdb.store.replica.replica import Replica
-from dsdb.store.replica.state_machine import StateMachine, clear_keys
+from dsdb.store.replica.state_machine import StateMachine
 from dsdb.store.replica.stored_state import (
     META,
     Applied,
     Installing,
     ReplicaKeys,
     ReplicatedState,
+    clear_keys,
     encode,
+    note_cleared,
     read_installing,
     read_replicated,
     read_tombstone,
@@ -251,6 +253,8 @@ class SnapshotReceiver:
         batch = self._context.engine.new_batch()
         prefix = staging_prefix(range_id)
         batch.delete_range(META, prefix, prefix_end(prefix))
+        # How much was staged is not known here.  The family is small otherwise, so an estimate that is too high costs little.
+        batch.note_freed(META, prefix, prefix_end(prefix), 4 * self._context.config.snapshot_part_bytes)
         try:
             self._context.engine.write(batch)
         except (WriteStallError, DiskFullError):
@@ -295,6 +299,7 @@ class SnapshotReceiver:
         header, keys = incoming.header, replica.keys
         clear_keys(batch, replica.descriptor.span)
         clear_keys(batch, header.descriptor.span)
+        note_cleared(batch, replica.descriptor.span, replica.machine.applied.size_bytes)
         for prefix in (keys.outcomes, keys.records, keys.provisional):
             batch.delete_range(META, prefix, prefix_end(prefix))
         state = ReplicatedState(
@@ -392,6 +397,8 @@ def put_staged(engine: Engine, batch: WriteBatch, keys: ReplicaKeys, range_id: R
     if chunk is None:
         raise CorruptionError(f"chunk {number} of the Raft snapshot of range {range_id} is not staged")
     put_chunk(batch, keys, chunk)
+    # `put_end` deletes the chunk, but does not know its size.
+    batch.note_freed(META, staging_prefix(range_id), prefix_end(staging_prefix(range_id)), len(chunk))
 
 
 def put_end(batch: WriteBatch, keys: ReplicaKeys, range_id: RangeId) -> None:

@@ -29,6 +29,7 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     BlockEntry,
     Zone,
     chunk_key,
+    chunk_span,
     encode_entry,
     mark_of,
     rows_crc_of,
@@ -281,3 +282,4 @@ def remove_block(batch: WriteBatch, entry: BlockEntry) -> None:
     batch.delete(INDEX, entry.last_key)
     for slot in sorted(entry.chunks):
         batch.delete(BLOCK, chunk_key(entry.last_key, slot))
+    batch.note_freed(BLOCK, *chunk_span(entry), entry.stored_bytes)

@@ -124,6 +124,11 @@ def chunk_key(last_key: bytes, slot: int) -> bytes:
     return last_key + slot.to_bytes(SLOT_BYTES, "big")
 
 
+def chunk_span(entry: BlockEntry) -> tuple[bytes, bytes]:
+    """Return the start and the end of the keys of a block's chunks."""
+    return entry.last_key, entry.last_key + b"\xff" * (SLOT_BYTES + 1)
+
+
 def mark_at(entry: BlockEntry, slot: int) -> ChunkMark:
     """Return size and checksum of the chunk in a slot, from the block's entry.  Raises CorruptionError if there is none."""
     mark = entry.chunks.get(slot)

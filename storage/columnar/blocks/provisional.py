@@ -29,6 +29,7 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     BlockEntry,
     check_chunk,
     chunk_key,
+    chunk_span,
     decode_entry,
     encode_entry,
     mark_of,
@@ -138,6 +139,7 @@ def remove_chunks(batch: WriteBatch, entry: BlockEntry) -> None:
     """Remove the chunks of a provisional block whose transaction aborted."""
     for slot in sorted(entry.chunks):
         batch.delete(BLOCK, chunk_key(entry.last_key, slot))
+    batch.note_freed(BLOCK, *chunk_span(entry), entry.stored_bytes)
 
 
 def put_entry(batch: WriteBatch, entry: BlockEntry, ts: Timestamp) -> BlockEntry:

@@ -41,7 +41,7 @@ from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.storage.versions import DELTA, INTENT, SUFFIX_BYTES, TOMBSTONE, VALUE, suffix_ts, version_suffix
+from dsdb.storage.versions import DELTA, INTENT, SUFFIX_BYTES, SUFFIXES_END, TOMBSTONE, VALUE, suffix_ts, version_suffix
 
 FOLD_VERSIONS_MAX = 16_384
 FOLD_BYTES_MAX = 4 << 20
@@ -109,11 +109,8 @@ def fold(
         made = write_contents(batch, content, 0 if entry is None else entry.generation + 1, rows_max=rows_max)
         written += len(made)
         grown += sum(block.stored_bytes for block in made)
-        for item in group:
-            for engine_key in item.engine_keys:
-                batch.delete(DELTA, engine_key)
-            versions += len(item.engine_keys)
-            grown -= sum(map(len, item.engine_keys)) + sum(map(len, item.stored))
+        versions += sum(len(item.engine_keys) for item in group)
+        grown -= _remove_from_delta(batch, group)
         count += 1
         following = candidates.peek()
         if following is None or entry is None or not entry.last_key < following.key or not _has_block_for(blocks, span, following.key):
@@ -128,6 +125,17 @@ def fold(
         grown_bytes=grown,
         resume=None if following is None else following.key,
     )
+
+
+def _remove_from_delta(batch: WriteBatch, group: list[_KeyVersions]) -> int:
+    """Delete folded versions, and return their bytes."""
+    size = 0
+    for item in group:
+        for engine_key in item.engine_keys:
+            batch.delete(DELTA, engine_key)
+        size += sum(map(len, item.engine_keys)) + sum(map(len, item.stored))
+    batch.note_freed(DELTA, group[0].key, group[-1].key + SUFFIXES_END, size)
+    return size
 
 
 class _Candidates:

@@ -15,13 +15,13 @@ import pyarrow as pa
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks, encode_history
 from dsdb.storage.columnar.blocks.block_rows import Content, cut_content, newest_of, read_content, remove_block, write_contents
-from dsdb.storage.columnar.blocks.directory_entry import HISTORY_SLOT, BlockEntry, chunk_key, encode_entry, mark_of, zone_of
+from dsdb.storage.columnar.blocks.directory_entry import HISTORY_SLOT, BlockEntry, chunk_key, chunk_span, encode_entry, mark_of, zone_of
 from dsdb.storage.columnar.folding.fold import retained
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.storage.versions import SUFFIX_BYTES
+from dsdb.storage.versions import DELTA, SUFFIX_BYTES
 
 
 def collect_garbage(
@@ -76,6 +76,7 @@ def _collect_of(blocks: Blocks, batch: WriteBatch, entry: BlockEntry, threshold:
         chunks={slot: marks[slot] for slot in sorted(marks)},
     )
     batch.put(INDEX, entry.last_key, encode_entry(changed))
+    batch.note_freed(BLOCK, *chunk_span(entry), entry.chunks[HISTORY_SLOT].size)
     return len(keys) - len(kept[0]), entry.stored_bytes - changed.stored_bytes
 
 
@@ -89,9 +90,11 @@ def collect_delta_garbage(
     blocks: Blocks, batch: WriteBatch, span: Span, threshold: Timestamp, *, versions_max: int
 ) -> tuple[int, int, bytes | None]:
     """Run `mvcc.collect_garbage`, but keep the tombstones that hide rows of blocks.  Folding removes them."""
-    return mvcc.collect_garbage(
+    removed, removed_bytes, resume = mvcc.collect_garbage(
         blocks.reader, batch, span, threshold, versions_max=versions_max, hides_older=lambda key: may_hold(blocks, key)
     )
+    batch.note_freed(DELTA, span.start, span.end, removed_bytes)
+    return removed, removed_bytes, resume
 
 
 def cut(blocks: Blocks, batch: WriteBatch, bound: bytes) -> bool:

@@ -18,7 +18,7 @@ export function nodesPage(place) {
       figure("Live nodes", `${live} of ${present.length}`, live < present.length ? `${many(present.length - live, "node")} down` : "all answer"),
       figure("Ranges led", number(sum("leases")), many(sum("ranges"), "replica")),
       figure("Requests", known.length ? `${number(sum("requests_per_s"))}/s` : "–", "over 20 seconds"),
-      figure("Data", known.length ? bytes(sum("used_bytes")) : "–", "all replicas"));
+      figure("Disk", known.length ? bytes(sum("used_bytes")) : "–", "all stores"));
     return table(found, [
       ["Node", (row) => [h("b", {}, String(row.node_id)), " ", h("span", { class: "soft" }, row.address)]],
       ["State", (row) => row.is_live === "t" ? pill((row.state ?? "active") === "active" ? "live" : row.state, (row.state ?? "active") === "active" ? "good" : "warn")

@@ -1,0 +1,162 @@
+"""Gives the disk of deleted data back to the file system.  Each store does so for itself.
+
+    Raft logs ─ entries that are no longer needed ─▶ truncated ─┐
+    dropped rows, old versions, aborted loads, removed replicas ┴─▶ `FreedSpans` ─ deletions have ebbed ─▶ flush ─▶ compact in steps
+
+The flush ends the write-ahead logs, which hold a copy of recent writes.
+
+Invariants:
+- Nothing here changes the result of a read.
+- The freed spans are saved at each look, so a restart goes on.  A store that starts far larger than its replicas is compacted as a whole.
+- A busy store waits for larger amounts, because its writes cause compactions anyway.
+"""
+
+import logging
+from contextlib import suppress
+from functools import partial
+from typing import NoReturn
+
+import msgspec
+import trio
+
+from dsdb.env.beats import sleep_to_beat
+from dsdb.env.disk import DiskThread
+from dsdb.kv.ids import RangeId
+from dsdb.storage.engine.freed_spans import step_end
+from dsdb.storage.engine.port import Family, Freed
+from dsdb.storage.errors import DiskFullError, WriteStallError
+from dsdb.storage.keys import KEY_MAX, KEY_MIN
+from dsdb.store.context import StoreContext
+from dsdb.store.raft_loop.log_truncation import aged_truncation_index
+from dsdb.store.raft_loop.loop import RaftLoop
+from dsdb.store.replica.replica import Replica
+from dsdb.store.replica.stored_state import FREED_KEY, META
+
+log = logging.getLogger("dsdb.store")
+
+LOOK_S = 5.0
+"""Time between two looks."""
+LOG_AGE_S = 20.0
+"""Least time for which applied entries stay in a log that is not long."""
+IDLE_BYTES_MIN, BUSY_BYTES_MIN = 4 << 20, 64 << 20
+"""Least freed bytes for a flush and compactions, in an idle store and in a busy one."""
+IDLE_REQUESTS_PER_S = 20
+"""Most requests and turns of the Raft loop in an idle store."""
+EBBED_PART = 8
+"""Deletions have ebbed if at most one in so many freed bytes came since the last look."""
+STEP_BYTES = 128 << 20
+"""Table files that one step compacts: a second or two, for which a node that stops must wait."""
+
+_decode = msgspec.msgpack.Decoder(list[Freed]).decode
+
+
+class DiskReclaim:
+    """One for each store."""
+
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop) -> None:
+        self._context = context
+        self._replicas = replicas
+        self._loop = loop
+        self._freed = context.freed
+        self._saved_bytes = 0
+        """Freed bytes at the last look."""
+        self._left_bytes = 0
+        """Freed bytes that the last round did not find worth a compaction."""
+        self._events = 0
+        """Requests and turns until the last look."""
+        self._applied: dict[RangeId, int] = {}
+        """Range with a large log → its applied index at `_applied_at`."""
+        self._applied_at = context.clock.now()
+        self.compactions = 0
+
+    def statistics(self) -> dict[str, float]:
+        """Return the values of the metrics."""
+        return {"reclaimable_bytes": float(self._freed.size_bytes), "reclaim_compactions": float(self.compactions)}
+
+    async def run(self) -> NoReturn:
+        """Look and compact, until cancelled."""
+        self._load()
+        while True:
+            await sleep_to_beat(LOOK_S)
+            if self._context.clock.now() - self._applied_at >= LOG_AGE_S:
+                await self._context.tasks.attempt("disk space", "logs", self._truncate_logs)
+            await self._context.tasks.attempt("disk space", "files", self._look)
+
+    def _load(self) -> None:
+        engine = self._context.engine
+        self._freed.add(_decode(engine.get(META, FREED_KEY) or b"\x90"))
+        # Earlier versions noted nothing, and a crash loses the last notes.
+        stored = {family: sum(file.size_bytes for file in engine.table_files(family)) for family in Family}
+        if sum(stored.values()) > 2 * sum(replica.machine.applied.size_bytes for replica in self._replicas.values()) + BUSY_BYTES_MIN:
+            self._freed.add(Freed(family, KEY_MIN, KEY_MAX, size // 2) for family, size in stored.items() if size)
+
+    async def _truncate_logs(self) -> None:
+        """Delete the entries that were applied before the last call."""
+        before, self._applied = self._applied, {}
+        for range_id, replica in sorted(self._replicas.items()):
+            if replica.is_destroyed or replica.is_installing or replica.is_halted or replica.damage is not None:
+                continue
+            if range_id in before and not self._loop.is_stalled:
+                up_to = aged_truncation_index(replica, before[range_id], self._context)
+                if up_to is not None:
+                    self._loop.truncate(replica, up_to)
+                    self._loop.turn_now()
+                    await trio.lowlevel.checkpoint()
+            elif replica.log.measure():
+                await trio.lowlevel.checkpoint()
+            if replica.log.bytes_up_to(replica.log.last_index()) >= self._context.config.log_aged_bytes_min:
+                self._applied[range_id] = replica.machine.applied.index
+        self._applied_at = self._context.clock.now()
+
+    async def _look(self) -> None:
+        events, size_bytes = self._context.requests + self._loop.turns, self._freed.size_bytes
+        least = IDLE_BYTES_MIN if events - self._events <= IDLE_REQUESTS_PER_S * LOOK_S else BUSY_BYTES_MIN
+        has_ebbed = (size_bytes - self._saved_bytes) * EBBED_PART <= size_bytes - self._left_bytes
+        self._events = events
+        # A busy or full disk refuses writes for some time.  The next look tries again.
+        with suppress(WriteStallError, DiskFullError):
+            self._save()
+        if has_ebbed and size_bytes - self._left_bytes >= least:
+            with suppress(WriteStallError, DiskFullError):
+                await self._reclaim()
+                self._save()
+
+    def _save(self) -> None:
+        size_bytes, is_saved = self._freed.size_bytes, self._freed.size_bytes == self._saved_bytes
+        self._saved_bytes = size_bytes
+        if not is_saved and self._context.engine.disk_bytes():
+            batch = self._context.engine.new_batch()
+            batch.put(META, FREED_KEY, msgspec.msgpack.encode(self._freed.all()))
+            self._context.engine.write(batch)
+
+    async def _reclaim(self) -> None:
+        """Flush, and compact where it pays.  Raises DiskFullError."""
+        engine, before, left = self._context.engine, self._context.engine.disk_bytes(), self._freed.size_bytes
+        if not before:
+            return
+        # Statements wait for the store's other threads.
+        thread = DiskThread("dsdb-compact")
+        try:
+            await thread.run(engine.flush)
+            for family in Family:
+                for run in self._freed.worth_compacting(family, engine.table_files(family)):
+                    left -= await self._compact(run, thread)
+        finally:
+            thread.close()
+        self._left_bytes = max(left, 0)
+        log.info("deleted data was removed from the disk: the store had %d MiB, and has %d", before >> 20, engine.disk_bytes() >> 20)
+
+    async def _compact(self, run: Freed, thread: DiskThread) -> int:
+        """Compact a run, and return its freed bytes.  Raises DiskFullError."""
+        engine = self._context.engine
+        rest = run = self._freed.take(run)
+        try:
+            while rest.start < rest.end:
+                end = step_end(rest, engine.table_files(run.family), STEP_BYTES)
+                await thread.run(partial(engine.compact, run.family, rest.start, end))
+                rest = rest._replace(start=end)
+                self.compactions += 1
+        finally:
+            if rest.start < rest.end:
+                self._freed.add([rest])
+        return run.size_bytes

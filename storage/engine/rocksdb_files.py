@@ -1,0 +1,44 @@
+"""Measures RocksDB's files and buffers."""
+
+import os
+import re
+from contextlib import suppress
+from pathlib import Path
+
+from rocksdict import Rdict
+
+from dsdb.storage.engine.port import TableFile
+
+STATISTICS = {
+    "sst_bytes": "rocksdb.total-sst-files-size",
+    "memtable_bytes": "rocksdb.cur-size-all-mem-tables",
+    "estimated_keys": "rocksdb.estimate-num-keys",
+    "level0_files": "rocksdb.num-files-at-level0",
+    "pending_compaction_bytes": "rocksdb.estimate-pending-compaction-bytes",
+    "write_stopped_families": "rocksdb.is-write-stopped",
+}
+"""Name in `statistics` → RocksDB's property, summed over the families."""
+
+_FILE_NUMBER = re.compile(r"^ (\d+):\d+\[", re.MULTILINE)
+"""Begins the line of a file in the property `rocksdb.sstables`."""
+
+
+def table_files(family: Rdict) -> list[TableFile]:
+    """Return the table files of a column family."""
+    # The list of live files covers the whole database, and does not name their families.
+    numbers = set(map(int, _FILE_NUMBER.findall(family.property_value("rocksdb.sstables") or "")))
+    return [
+        TableFile(file["start_key"] or b"", file["end_key"] or b"", file["size"])
+        for file in family.live_files()
+        if int(Path(file["name"]).stem) in numbers
+    ]
+
+
+def directory_bytes(directory: Path) -> int:
+    """Return the size of the files in a directory."""
+    total = 0
+    with suppress(OSError), os.scandir(directory) as entries:
+        for entry in entries:
+            with suppress(FileNotFoundError):
+                total += entry.stat().st_size
+    return total
