@@ -318,7 +318,7 @@ class JobInfo(msgspec.Struct, frozen=True, kw_only=True):
     """A background job, or an import.  Imports stay listed for some time after their end."""
 
     kind: str
-    """replicas, lease, split, drain, decommission, drop, import, backup, restore or task.
+    """replicas, lease, split, drain, decommission, drop, import, backup, restore, ttl or task.
 
     A task is a background task that has failed `done` times, the last time at started_us.
     """
@@ -336,6 +336,8 @@ class JobInfo(msgspec.Struct, frozen=True, kw_only=True):
     """Of an import: running, committing, succeeded, failed, cancelled or unknown; interrupted for one in parts (`staged_import`)."""
     done: int | None = None
     """Work done, in `unit`."""
+    owner_id: int | None = None
+    """The role that may see its texts, besides superusers."""
     why: str | None = None
     """Reason for the state of an import."""
     ended_us: int | None = None

@@ -8,6 +8,7 @@ Invariants:
 - Roles are found by name.  A missing one gets nothing, but is an error in a policy: without the policy, others could see more rows.
   So it is as the owner of a SECURITY DEFINER routine, which would otherwise run as the superuser who restores it.
 - A user who is no superuser owns all that is restored, and needs the rights to create it.
+- A row TTL is paused.  Otherwise it would delete the rows that have expired since, which may be just those that are wanted.
 - Nothing that exists is changed, except that the database gets types.
 """
 
@@ -80,7 +81,7 @@ class Placing:
         parts += await self._numbered([part for part in wanted if isinstance(part, RoutineDescriptor)], editor)
         database = definitions.database if self._only is None else None
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
-        made = [self._owned(new_ids.renumbered(self._with_labels(part))) for part in parts]
+        made = [self._paused(self._owned(new_ids.renumbered(self._with_labels(part)))) for part in parts]
         self.routines = [part for part in made if isinstance(part, RoutineDescriptor)]
         for part in self._with_free_names(_with_children(made)):
             if isinstance(part, TableDescriptor):
@@ -241,6 +242,12 @@ class Placing:
             self._access.check_language(part.language)
             part = _replace(part, is_leakproof=False)
         return _replace(part, owner_id=role.role_id)
+
+    def _paused(self, part: Part) -> Part:
+        if not isinstance(part, TableDescriptor) or part.ttl is None or part.ttl.is_paused:
+            return part
+        self.notices.append(warning(f'the row TTL of table "{part.name}" is paused: ALTER TABLE … RESET (ttl_pause) resumes it'))
+        return _replace(part, ttl=_replace(part.ttl, is_paused=True))
 
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
         database, role = _replace(database, name=self._target.name), self._access.role

@@ -2,7 +2,7 @@
 changefeeds, making scheduled backups, releasing the locks of dead nodes, and renewing table statistics.
 
 `abandoned_locks`, `cleanup`, `idle_watches`, `schema_changes` and `statistics_renewal` act only on the node that leads the system range,
-which also starts changefeeds and backups (`job_loop`).
+which also starts changefeeds, backups and `row_ttl` (`job_loop`).
 `garbage_collection` and `imports` act on every node.
 """
 
@@ -13,6 +13,7 @@ from dsdb.jobs.cleanup import Cleanup
 from dsdb.jobs.garbage_collection import VersionCollector
 from dsdb.jobs.idle_watches import IdleWatches
 from dsdb.jobs.imports import Imports
+from dsdb.jobs.row_ttl import RowTtlJobs, ttl_job_infos
 from dsdb.jobs.schema_changes import SchemaChanges
 from dsdb.jobs.statistics_renewal import StatisticsRenewal
 from dsdb.jobs.table_statistics import Statistics
@@ -25,6 +26,7 @@ __all__ = [
     "Cleanup",
     "IdleWatches",
     "Imports",
+    "RowTtlJobs",
     "SchemaChanges",
     "Statistics",
     "StatisticsRenewal",
@@ -32,4 +34,5 @@ __all__ = [
     "VersionHolds",
     "drop_feed",
     "feed_jobs",
+    "ttl_job_infos",
 ]

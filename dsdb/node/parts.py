@@ -34,7 +34,7 @@ from dsdb.flow import (
     PartJoiner,
 )
 from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
-from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, SchemaChanges, VersionCollector, VersionHolds
+from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, RowTtlJobs, SchemaChanges, VersionCollector, VersionHolds
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.node.activity import Activity
@@ -420,6 +420,7 @@ class NodeParts:
         self.schema_changes = SchemaChanges(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)
         self.change_feeds = ChangeFeeds(services=services, clock=self._clock, is_leader=leads, tasks=self.tasks)
         self.schedules = BackupSchedules(services, self.executor, self._clock, leads, self.tasks, self.events)
+        self.row_ttl = RowTtlJobs(services, self.executor, self._clock, leads, self.tasks)
         version, roles = f"dsdb {__version__}", NodeRoles(self.leases, self.transactions, lambda: self.activity, self._clock)
         self.sessions = SessionServer(
             self.executor, node_id=self.identity.node_id, server_version=version, limits=limits, roles=roles, audit=self.audit
@@ -454,6 +455,7 @@ class NodeParts:
             ("schema changes", self.schema_changes.run),
             ("changefeeds", self.change_feeds.run),
             ("schedules", self.schedules.run),
+            ("TTL jobs", self.row_ttl.run),
             ("old versions", self.version_collector.run),
             ("statistics", self.statistics.run),
             ("notifications", NotificationDelivery(self.services.listeners, self.transactions).run),

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.catalog.code.triggers import Firing, TriggerDescriptor
+from dsdb.sql.catalog.options.row_ttl import RowTtl
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, TYPE_GRANTS, DefaultGrant, Grant, Right
@@ -288,6 +289,7 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     triggers: tuple[TriggerDescriptor, ...] = ()
     key_firing: Firing = Firing.ORIGIN
     """Whether writes to it check foreign keys and run their actions.  DISABLE TRIGGER ALL changes that."""
+    ttl: RowTtl | None = None
 
     @property
     def is_view(self) -> bool:

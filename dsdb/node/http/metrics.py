@@ -63,6 +63,8 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         found[f"txn_{name}"] = (description, float(count), True)
     for name, description, count in parts.services.replays.entries():
         found[f"txn_replays_{name}"] = (description, float(count), True)
+    for name, description, count in parts.row_ttl.counters():
+        found[f"ttl_{name}"] = (description, float(count), True)
     for name, value in parts.store.statistics().items():
         found[f"store_{name}"] = (f"Store: {name.replace('_', ' ')}", value, False)
     return found

@@ -7,6 +7,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.definitions.like_clause import LikeSource, expand_like
+from dsdb.sql.bind.definitions.row_ttl import divide_options
 from dsdb.sql.bind.definitions.tables import TableDefinition, check_storable, checked_parts, read_table, table_for_rows
 from dsdb.sql.bind.queries.state import refuse_clauses
 from dsdb.sql.bind.queries.whole_query import WholeQuery
@@ -15,14 +16,14 @@ from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_paramete
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError, SqlSyntaxError
 from dsdb.sql.errors.definitions import INHERITANCE_HINT, PARTITION_HINT
 from dsdb.sql.parse.parser import position_of, table_parts
-from dsdb.sql.parse.tables.storage_clauses import UNLOGGED, parameters_of
+from dsdb.sql.parse.tables.storage_clauses import UNLOGGED, StorageParameter, parameters_of
 from dsdb.sql.parse.temporary_words import temporary_of
 from dsdb.sql.parse.word_reader import TableName
 from dsdb.sql.types.sql_type import TEXT, stored_type
 
 
 class CreateTable(msgspec.Struct, frozen=True, kw_only=True):
-    """CREATE TABLE.  query: after AS; has_data: False for WITH NO DATA; the last fields are those of `TableDescriptor`."""
+    """CREATE TABLE.  query: after AS; has_data: False for WITH NO DATA; the last fields are for `TableDescriptor`."""
 
     name: TableName
     definition: TableDefinition
@@ -33,6 +34,7 @@ class CreateTable(msgspec.Struct, frozen=True, kw_only=True):
     on_commit: str
     parameters: tuple[str, ...]
     is_unlogged: bool
+    ttl_options: tuple[StorageParameter, ...]
 
 
 class CreateInvalidTable(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,6 +63,7 @@ def bind_create_table(node: exp.Create, binder: StatementBinder) -> CreateTable 
         raise SqlSyntaxError("CREATE TABLE takes a list of columns", position=position_of(node))
     try:
         elements, like = expand_like(schema.expressions if query is None else (), binder)
+        ttl_options, parameters = divide_options(parameters_of(node))
         return CreateTable(
             name=name,
             definition=read_table(name[-1], elements, binder) if query is None else _table_of_query(name[-1], schema, query, binder),
@@ -69,8 +72,9 @@ def bind_create_table(node: exp.Create, binder: StatementBinder) -> CreateTable 
             has_data=not any(each.args.get("no") for each in properties),
             if_not_exists=if_not_exists,
             on_commit=on_commit or "",
-            parameters=with_parameters((), parameters_of(node), OF_TABLES),
+            parameters=with_parameters((), parameters, OF_TABLES),
             is_unlogged=node.meta.get(UNLOGGED, False),
+            ttl_options=ttl_options,
         )
     except SqlError as error:
         if query is not None or not if_not_exists:

@@ -1,6 +1,6 @@
 """Checks the expressions that a statement adds to a table, and makes their stored texts.
 
-    DEFAULT, CHECK, USING              may depend on the session that computes them
+    DEFAULT, CHECK, USING, row TTL     may depend on the session that computes them
     generated columns, indexes         immutable: the row alone decides their values
 
 An expression is immutable if dsdb computes the same value in every session and at any time.  That includes some that PostgreSQL calls
@@ -78,6 +78,8 @@ def stored_expression(
         bound = binder.bind_for(tree, use, QueryScope((), ()) if use is Use.DEFAULT else target.scope, column)
         if use in _NOT_IMMUTABLE and _volatilities(bound) - {Volatility.IMMUTABLE} and len(binder.context.called) > known:
             raise InvalidObjectDefinitionError(_NOT_IMMUTABLE[use])
+        if use is Use.TTL and is_volatile(bound):
+            raise InvalidObjectDefinitionError(f"functions in {use.value} must not be volatile")
         if use is not Use.DEFAULT:
             binder.check_calls(known)  # the node computes it, whoever writes the row
         # Writes await the users' functions of a default.

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
+from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
 from dsdb.sql.bind.definitions.sequence_text import SERIALS, create_sequence_text, declared_sequence, separate_sequences
 from dsdb.sql.bind.definitions.sequences import options_text
 from dsdb.sql.bind.definitions.trigger_text import timing_text, trigger_texts
@@ -61,7 +62,8 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
         ]
         body = ",\n".join(f"    {line}" for line in lines)
         kind = "UNLOGGED TABLE" if table.is_unlogged else "TABLE"
-        first = f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){with_clause(table.parameters)}"
+        parameters = [*table.parameters, *([] if is_first else ttl_parameters(table, catalog))]
+        first = f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){with_clause(parameters)}"
     texts = [first, *index_texts(table, catalog), *storage_texts(table, catalog)]
     if not is_first:
         separate = separate_sequences(table, catalog)

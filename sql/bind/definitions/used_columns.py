@@ -39,6 +39,11 @@ def check_uses_column(table: TableDescriptor, check: CheckDescriptor, column_id:
     return check.not_null == column_id or table.column_by_id(column_id).name in columns_in(check.expression)
 
 
+def ttl_uses_column(table: TableDescriptor, column_id: int) -> bool:
+    """Tell whether a table has a row TTL that names a column."""
+    return table.ttl is not None and table.column_by_id(column_id).name in columns_in(table.ttl.expression)
+
+
 def with_renamed_column(table: TableDescriptor, old: str, new: str) -> TableDescriptor:
     """Return a table with a column renamed, in its expressions too."""
     columns = [_replace(column, name=new) if column.name == old else column for column in table.columns]

@@ -218,7 +218,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
         source.add_filter(_in_sample(state, node.args["sample"]))
     columns = source.columns
     if node.meta.get(SHOWS_HIDDEN):
-        columns = tuple([msgspec.structs.replace(each, name=hidden_name(own), hidden=False) for each, own in zip(columns, table.columns)])
+        columns = with_hidden(columns, table)
     relation = _named_relation(state, node, table, columns, reference)
     tree = exp.Table(this=exp.to_identifier(source.input_name))
     # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
@@ -229,6 +229,11 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
 def hidden_name(column: ColumnDescriptor) -> str:
     """Return the name of a column under SHOWS_HIDDEN.  The blanks keep a hidden one apart from the names in statements."""
     return f"row id of {column.name}" if column.hidden else column.name
+
+
+def with_hidden(columns: Sequence[RelationColumn], table: TableDescriptor) -> tuple[RelationColumn, ...]:
+    """Return the columns of a table under SHOWS_HIDDEN."""
+    return tuple([msgspec.structs.replace(each, name=hidden_name(own), hidden=False) for each, own in zip(columns, table.columns)])
 
 
 def base_source(state: QueryState, table: TableDescriptor) -> BaseSource:

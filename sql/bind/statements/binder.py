@@ -34,11 +34,11 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, Right
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.system_tables import VIRTUAL_SCHEMAS
-from dsdb.sql.errors import FeatureNotSupportedError, UndefinedTableError
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
 from dsdb.sql.names import name_parts
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.rows.client_tables import by_key
-from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, plain_type
+from dsdb.sql.types.sql_type import DATE, TEXT, TIMESTAMP, TIMESTAMPTZ, UNKNOWN, SqlType, plain_type
 from dsdb.storage.datum import Datum
 
 Compiled: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
@@ -213,6 +213,8 @@ class StatementBinder:
             return fixed.bind_for(node, use, scope, column)
         if column is not None:
             return self.bind_assignment(node, scope, column, use.value)
+        if use is Use.TTL:
+            return _as_expiry(self.bind_scalar(node, scope, use.value))
         return (self.bind_scalar if use is Use.INDEX_KEY else self.bind_condition)(node, scope, use.value)
 
     def bind_domain_check(self, text: str, value: SqlType) -> exp.Expr:
@@ -268,3 +270,10 @@ def array_text(names: Sequence[str]) -> str:
     """Return names as PostgreSQL spells an array of them."""
     quoted = ['"' + re.sub(r'(["\\])', r"\\\1", name) + '"' if re.search(r'[\s{},"\\]|^$', name) else name for name in names]
     return "{" + ",".join(quoted) + "}"
+
+
+def _as_expiry(bound: exp.Expr) -> exp.Expr:
+    """Check that the expression of a row TTL gives a point in time.  Raises DatatypeMismatchError."""
+    if (type_ := type_of(bound).base).name not in (TIMESTAMPTZ.name, TIMESTAMP.name, DATE.name):
+        raise DatatypeMismatchError(f"{Use.TTL.value} must be of type timestamp with time zone, timestamp or date, not {type_}")
+    return bound

@@ -17,7 +17,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, type_of
-from dsdb.sql.bind.queries.from_clause import base_source, rename_columns
+from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, base_source, rename_columns, with_hidden
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PassedSource, QueryScope, Relation, RelationColumn
@@ -80,6 +80,8 @@ class WrittenRelation:
         referenced = None if reference is None else state.catalog.table_by_id(reference.table_id)
         self.named = referenced or find_relation([part.name for part in node.parts], state.names, verb, position=self._position)
         columns, alias = self._open(self.named), node.alias
+        if node.meta.get(SHOWS_HIDDEN):
+            columns = with_hidden(columns, self.named)
         if state.is_definition:
             ids = {found.engine_name: each.column_id for found, each in zip(columns, self.named.columns)}
             state.named[self._position or 0] = NamedTable(self.named, ids)

@@ -54,6 +54,14 @@ OF_TABLES: Known = {
     "toast_tuple_target": _Values("integer", 128, 8_160),
     "user_catalog_table": _BOOLEAN,
 }
+OF_ROW_TTL: Known = {
+    "ttl": _BOOLEAN,
+    "ttl_expiration_expression": _Values("string"),
+    "ttl_job_cron": _Values("string"),
+    "ttl_pause": _BOOLEAN,
+    "ttl_delete_batch_size": _Values("integer", 1, 100_000),
+}
+"""Checked like the others, but kept as a `RowTtl`."""
 SECURITY_BARRIER, SECURITY_INVOKER = "security_barrier", "security_invoker"
 CHECK_OPTION = "check_option"
 OF_VIEWS: Known = {SECURITY_BARRIER: _BOOLEAN, SECURITY_INVOKER: _BOOLEAN, CHECK_OPTION: _Values("enum")}
@@ -111,6 +119,8 @@ def check_option_of(parameters: Sequence[str]) -> str | None:
 
 
 def _check(name: str, value: str, values: _Values) -> None:
+    if values.kind == "string":
+        return
     if values.kind == "boolean":
         _boolean(name, value)
     elif name == CHECK_OPTION:

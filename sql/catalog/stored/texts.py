@@ -56,11 +56,12 @@ class Use(enum.Enum):
     INDEX_PREDICATE = "WHERE"
     POLICY = "POLICY"
     TRIGGER = "WHEN"
+    TTL = "ttl_expiration_expression"
     QUERY = "view"
 
 
 class StoredText(NamedTuple):
-    """A stored text, and the part of a table that has it: the table itself for the query of a view."""
+    """A stored text, and the part of a table that has it: the table itself for the query of a view, and for its row TTL."""
 
     use: Use
     text: str
@@ -96,6 +97,7 @@ def with_texts(table: TableDescriptor, changed: Callable[[StoredText], str]) -> 
         policies=tuple(map(policy, table.policies)),
         triggers=tuple([_replace(each, condition=optional(Use.TRIGGER, each.condition, each)) for each in table.triggers]),
         query=optional(Use.QUERY, table.query, table),
+        ttl=table.ttl and _replace(table.ttl, expression=changed(StoredText(Use.TTL, table.ttl.expression, table))),
     )
 
 
@@ -110,6 +112,7 @@ def texts_of(table: TableDescriptor) -> list[StoredText]:
         found += [*[(Use.INDEX_KEY, key.text, index) for key in index.expressions], (Use.INDEX_PREDICATE, index.predicate, index)]
     found += [(Use.POLICY, text, policy) for policy in table.policies for text in (policy.using, policy.check)]
     found += [(Use.TRIGGER, trigger.condition, trigger) for trigger in table.triggers]
+    found += [] if table.ttl is None else [(Use.TTL, table.ttl.expression, table)]
     return [StoredText(use, text, holder) for use, text, holder in found if text is not None]
 
 

@@ -13,6 +13,7 @@ import pyarrow as pa
 
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.like_clause import with_copies
+from dsdb.sql.bind.definitions.row_ttl import with_ttl
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, bind_writer
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -63,7 +64,8 @@ def _create_table(create: CreateTable, binder: StatementBinder, execution: Execu
             parameters=create.parameters,
             is_unlogged=create.is_unlogged,
         )
-        editor.add_table(with_copies(create.definition.constrained(table, editor.catalog, binder), create.like, editor.catalog))
+        table = with_copies(create.definition.constrained(table, editor.catalog, binder), create.like, editor.catalog)
+        editor.add_table(with_ttl(table, create.ttl_options, editor.catalog, binder))
         return ()
 
     return edit

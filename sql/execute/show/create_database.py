@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 import msgspec
 
 from dsdb.sql.bind.definitions.domains import later_domain_texts
+from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
 from dsdb.sql.bind.definitions.sequence_text import declared_sequence, separate_sequences
 from dsdb.sql.bind.definitions.table_text import comment_texts, constraints_of, create_table_text, index_texts, is_later
 from dsdb.sql.bind.definitions.trigger_text import trigger_texts
@@ -25,6 +26,7 @@ from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.bind.stored.writing import without_path
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.storage_parameters import parameter_texts
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
@@ -74,7 +76,7 @@ def of_tables(statements: Sequence[CreateStatement], tables: Collection[str]) ->
     while count < len(made):
         count = len(made)
         made.update([name for statement in statements if statement.object in made for name in statement.needs])
-    parts = ("position", "default", "constraint", "trigger", "comment", "policy", "rights", "validation")
+    parts = ("position", "default", "constraint", "trigger", "comment", "policy", "rights", "validation", "ttl")
     return [each for each in statements if each.object in made or each.kind == "setting" or (each.kind in parts and _is_of(each, made))]
 
 
@@ -216,6 +218,10 @@ class _Writer:
             yield from (_made("policy", each, text, [each], roles) for text, roles in policy_texts(table, catalog))
         yield from self._rights()
         yield from (*checks, *self._validations)
+        # Last, because the job deletes as the owner, and with all constraints and triggers.
+        for each, table, _ in forms:
+            if options := parameter_texts(ttl_parameters(table, catalog)):
+                yield _made("ttl", each, f"ALTER TABLE {relation_name(table, catalog)} SET ({', '.join(options)})", [each])
 
     def _comments(self) -> Iterator[CreateStatement]:
         """Yield the comments.  That on the database is left out, because a dump loads under any name."""

@@ -44,7 +44,7 @@ class CreationOrder:
         """Return the ids of what each object needs, with its parts.  A sequence that a table declares stands for that table."""
         found: dict[int, list[int]] = {}
         for each in graph.objects:
-            if each.DUMPED_AS not in ("sequence", "policy", "trigger"):
+            if each.DUMPED_AS not in ("sequence", "policy", "trigger", "ttl"):
                 ids = [need.object_id for need in each.needs() if need.object_id in graph.by_id]
                 found.setdefault(each.object_id or each.stored_in[1], []).extend(
                     self._declared[number].table_id if number in self._declared else number for number in ids

@@ -42,7 +42,8 @@ class Viewer:
 
     def job_texts(self, job: JobInfo) -> tuple[str, str | None]:
         """Return what a job does, and the reason for its state.  Both may contain values of rows."""
-        if self.sees_all or (job.kind == "schema change" and job.job_id in self._own_changes):
+        is_owner = job.owner_id is not None and self.access.owns(job.owner_id)
+        if self.sees_all or is_owner or (job.kind == "schema change" and job.job_id in self._own_changes):
             return job.what, job.why
         return job.what if job.kind == "import" else HIDDEN, None if job.why is None else HIDDEN
 

@@ -174,6 +174,8 @@ def _check_expressions(alteration: Alteration, name: str) -> None:
     for stored in texts_of(alteration.table):
         if (stored.use is Use.GENERATED and stored.holder.name == name) or (stored.use in _OF_INDEXES and name in columns_in(stored.text)):
             check_immutable(stored, alteration.table, binder)
+        elif stored.use is Use.TTL:
+            binder.bind_stored(stored.text, stored.use, alteration.table, target.stored_scope)
 
 
 def _check_policies(alteration: Alteration, column: ColumnDescriptor) -> None:

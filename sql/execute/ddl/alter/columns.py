@@ -14,7 +14,7 @@ from dsdb.sql.bind.definitions.constraints import Constraint, add_constraint, pr
 from dsdb.sql.bind.definitions.expressions import is_volatile
 from dsdb.sql.bind.definitions.sequences import column_sequence
 from dsdb.sql.bind.definitions.tables import TableDefinition, bind_default, read_addition
-from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, uses_column
+from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.domains import bind_test
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -127,6 +127,7 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
         alteration.notices.append(Notice(f"drop cascades to column {other.name} of table {table.name}"))
     for each in (*dependents, column):
         _drop_policies(alteration, each, cascade=action.cascade)
+        _drop_ttl(alteration, each, cascade=action.cascade)
         drop_triggers(alteration, each, cascade=action.cascade)
         drop_views(alteration, each, cascade=action.cascade)
         drop_sequence_users(alteration, each, cascade=action.cascade)
@@ -146,6 +147,21 @@ def _drop_policies(alteration: Alteration, column: ColumnDescriptor, *, cascade:
     if users:
         alteration.notices += [Notice(f"drop cascades to policy {policy.name} on table {table.name}") for policy in users]
         alteration.set_access(policies=tuple([policy for policy in table.policies if policy not in users]))
+
+
+def _drop_ttl(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
+    """Drop the table's row TTL if it uses a column.  Raises DependentObjectsError without `cascade`."""
+    table = alteration.table
+    if not ttl_uses_column(table, column.column_id):
+        return
+    if not cascade:
+        raise DependentObjectsError(
+            f"cannot drop column {column.name} of table {table.name} because other objects depend on it",
+            detail=f"row TTL of table {table.name} depends on column {column.name} of table {table.name}",
+            hint=CASCADE_HINT,
+        )
+    alteration.notices.append(Notice(f"drop cascades to row TTL of table {table.name}"))
+    alteration.table = _replace(table, ttl=None)
 
 
 async def _remove_column(column: ColumnDescriptor, alteration: Alteration, *, cascade: bool) -> None:

@@ -9,7 +9,7 @@ import msgspec
 
 from dsdb.sql.bind.definitions.expressions import is_volatile, stored_expression
 from dsdb.sql.bind.definitions.type_changes import column_value
-from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, uses_column
+from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
 from dsdb.sql.bind.writes.target_table import Target
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import with_columns
@@ -45,6 +45,7 @@ def _is_needed(column: ColumnDescriptor, alteration: Alteration) -> bool:
         or column.generated is not None
         or any(uses_column(table, index, column_id) for index in (table.primary, *table.indexes))
         or any(check_uses_column(table, check, column_id) for check in table.checks)
+        or ttl_uses_column(table, column_id)
         or any(column_id in key.columns for key in table.foreign_keys)
         or any(policy.uses(table.table_id, column_id) for policy in table.policies)
         or any(grant.column_id == column_id for grant in table.grants)

@@ -1,12 +1,13 @@
 """Actions of ALTER TABLE and ALTER INDEX that tune PostgreSQL's storage.  They are checked and kept, and have no effect.
 
-Only the parameter `audit` has one (`execute.audited`).
+Only the parameter `audit` (`execute.audited`) and those of a row TTL have one.
 """
 
 from collections.abc import Callable, Sequence
 
 import msgspec
 
+from dsdb.sql.bind.definitions.row_ttl import divide_options, with_ttl, without_ttl
 from dsdb.sql.bind.definitions.tables import checked_compression
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import method_of
@@ -40,8 +41,11 @@ def set_parameters(action: SetParameters, alteration: Alteration) -> None:
     for name, value in action.parameters:
         if name == "audit":
             alteration.set_access(audited=() if action.is_reset else _audited(value or ""))
-    others = _replace(action, parameters=tuple([each for each in action.parameters if each.name != "audit"]))
-    alteration.table = _replace(alteration.table, parameters=_changed(alteration.table.parameters, others, OF_TABLES))
+    of_ttl, others = divide_options([each for each in action.parameters if each.name != "audit"])
+    table = _replace(alteration.table, parameters=_changed(alteration.table.parameters, _replace(action, parameters=others), OF_TABLES))
+    alteration.table = (
+        without_ttl(table, of_ttl) if action.is_reset else with_ttl(table, of_ttl, alteration.editor.catalog, alteration.binder)
+    )
 
 
 def _audited(uses: str) -> tuple[str, ...]:

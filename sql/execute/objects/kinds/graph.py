@@ -20,7 +20,7 @@ from dsdb.sql.execute.objects.kinds.domains import Domain, DomainConstraint
 from dsdb.sql.execute.objects.kinds.members import Routine
 from dsdb.sql.execute.objects.kinds.relations import Sequence, Table, relation_object, tables_of
 from dsdb.sql.execute.objects.kinds.table_parts import Check, Column, Default, ForeignKey, Index, TablePart, ViewQuery
-from dsdb.sql.execute.objects.kinds.table_rules import Policy, Trigger
+from dsdb.sql.execute.objects.kinds.table_rules import Policy, Trigger, Ttl
 from dsdb.sql.execute.objects.kinds.user_types import Enum, UserType
 from dsdb.sql.parse.objects.object_names import ObjectName
 from dsdb.sql.sized_cache import SizedCache
@@ -44,6 +44,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     Attribute,
     Policy,
     Trigger,
+    Ttl,
 )
 """The kinds of objects in a database.  Dumps have them in this order, as far as dependencies allow."""
 _NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)

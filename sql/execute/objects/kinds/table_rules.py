@@ -1,18 +1,22 @@
-"""Policies and triggers as kinds of objects: the parts of tables that statements name as `name ON table`."""
+"""Policies, triggers and row TTLs as kinds of objects: the parts of tables that a dump adds after the rows."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Self, TypeVar
+
+import msgspec
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import policy_oid, trigger_oid
+from dsdb.sql.catalog.options.row_ttl import RowTtl
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import refuse_system
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import DuplicateObjectError, SqlError, UndefinedObjectError
 from dsdb.sql.execute.objects.kinds.catalog_object import NORMAL, Address, Need, Place
+from dsdb.sql.execute.objects.kinds.relations import Table
 from dsdb.sql.execute.objects.kinds.table_parts import TablePart
 from dsdb.sql.parse.objects.object_names import ObjectName
 
@@ -111,3 +115,37 @@ class Trigger(_Rule[TriggerDescriptor]):
     def needed_columns(self) -> Iterator[Need]:
         """Yield the columns in UPDATE OF and WHEN."""
         return self._own_columns(NORMAL, (*self.held.update_columns, *dict(self.held.condition_columns)))
+
+
+class Ttl(TablePart[RowTtl]):
+    """The row TTL of a table."""
+
+    DUMPED_AS = "ttl"
+    noun = "row TTL"
+
+    @classmethod
+    def parts_of(cls, table: TableDescriptor) -> Iterable[RowTtl]:
+        """Return it, if the table has one."""
+        return () if table.ttl is None else (table.ttl,)
+
+    @property
+    def address(self) -> None:
+        """PostgreSQL's catalogue has no place for it."""
+
+    @property
+    def description(self) -> str:
+        """Its kind, and its table."""
+        return f"{self.noun} of {Table(self.place, self.table).description}"
+
+    def texts(self) -> list[tuple[Use, str | None]]:
+        """Return its expression."""
+        return [(Use.TTL, self.held.expression)]
+
+    def needed_columns(self) -> Iterator[Need]:
+        """Yield the columns in its expression."""
+        return self._own_columns(NORMAL, texts=[self.held.expression])
+
+    def remove(self, editor: CatalogEditor) -> None:
+        """Leave the table without it."""
+        if (table := editor.current(self.table)) is not None:
+            editor.put(msgspec.structs.replace(table, ttl=None))
