@@ -181,7 +181,7 @@ def _with_statements(manifest: Manifest, statements: Sequence[Statement]) -> Man
     for each in statements:
         if each.kind == "table" or (not manifest.tables and len(runs) == 1 and each.kind not in _FIRST):
             runs.append([])
-        if each.kind not in ("setting", "table", "policy", "rights", "validation"):
+        if each.kind not in ("setting", "table", "policy", "rights", "validation", "ttl"):
             runs[-1].append(each)
     before, *others = [tuple([each.text for each in run]) for run in runs]
     tables = [msgspec.structs.replace(table, before=texts) for table, texts in zip(manifest.tables, ((), *others))]
@@ -192,7 +192,7 @@ def _with_statements(manifest: Manifest, statements: Sequence[Statement]) -> Man
         before=before,
         tables=tuple(tables),
         after=others[-1] if others else (),
-        last=_texts(statements, "validation"),
+        last=_texts(statements, "validation", "ttl"),
         rights=_texts(statements, "policy", "rights"),
     )
 

@@ -1,7 +1,7 @@
 """SHOW CREATE DATABASE: the statements that make an equal database, in an order that works.  Dumps have them and the rows.
 
     setting ▸ schema ▸ type, routine ▸ sequence ▸ table ▸ [rows] ▸ position ▸ view ▸ default ▸ constraint ▸ trigger ▸ comment ▸ policy
-            ▸ rights ▸ [commit] ▸ validation
+            ▸ rights ▸ [commit] ▸ validation ▸ ttl
 
 Invariants:
 - Each object comes after those that it needs (`creation_order`), so types, routines, tables and views may alternate.
