@@ -39,6 +39,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.node.activity import Activity
 from dsdb.node.cluster.administration import Administration
+from dsdb.node.cluster.catalog_lease import keep_catalog_lease
 from dsdb.node.cluster.cluster_view import NodeClusterView
 from dsdb.node.cluster.joining import (
     CATALOG_RENEW,
@@ -59,7 +60,7 @@ from dsdb.node.full_disks import describe_full_disks
 from dsdb.node.http.loop_lag import LoopLag
 from dsdb.node.http.readiness import Readiness
 from dsdb.node.layouts import CatalogLayouts
-from dsdb.node.node_config import NodeConfig, StartError
+from dsdb.node.node_config import NodeConfig
 from dsdb.node.node_locks import NodeLocks
 from dsdb.node.opening import OpenStore, new_spill_directory
 from dsdb.node.python_workers import python_workers
@@ -76,14 +77,11 @@ from dsdb.rpc import Peers, Registry, RpcError, RpcServer
 from dsdb.rpc.server import Hello
 from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
-from dsdb.sql.catalog.catalog_format import NewerCatalogError
 from dsdb.sql.catalog.leases import CatalogLeases
-from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.execute.executor import StatementExecutor
 from dsdb.sql.execute.python.pool import WorkerPool
 from dsdb.sql.execute.services import Services
-from dsdb.sql.ports import PortError
 from dsdb.storage import formats
 from dsdb.store.store import Store
 from dsdb.store.store_config import ROWS_CACHE_BYTES, StoreConfig
@@ -467,7 +465,7 @@ class NodeParts:
         self.tasks.start_vital(nursery, "place in the cluster", self.membership.run_while_member)
         self.tasks.start_soon(nursery, "records of dead gateways", self.janitor.run)
         self.tasks.start_soon(nursery, "parts of joins", self.exchange_buffers.drop_old)
-        self.tasks.start_soon(nursery, "catalogue lease", self._run_leases)
+        self.tasks.start_soon(nursery, "catalogue lease", keep_catalog_lease, self.leases, self.found, self.membership)
         if self._config.http is not None:
             await self.tasks.start(nursery, "readiness", self.readiness.run)
 
@@ -557,21 +555,6 @@ class NodeParts:
             if entry.node_id != self.identity.node_id and not self.directory.is_outdated(entry.node_id):
                 with suppress(RpcError):
                     self.peers.send(entry.node_id, ANNOUNCE, commit)
-
-    async def _run_leases(self) -> None:
-        """Keep the catalogue lease until cancelled.  Retry while the cluster cannot serve."""
-        told = ""
-        while True:
-            try:
-                await self.found()
-                await self.leases.run()
-            except NewerCatalogError as error:
-                self.membership.end(StartError(f"{error.message}."))
-                return
-            except (SqlError, PortError) as error:
-                log.log(logging.DEBUG if str(error) == told else logging.INFO, "the catalogue is not available yet: %s", error)
-                told = str(error)
-                await trio.sleep(0.2)
 
     def _descriptor_applied(self, desc: RangeDescriptor, is_leaseholder: bool) -> None:
         self.router.cache.update(desc, self.identity.store_id if is_leaseholder else None)

@@ -21,6 +21,7 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, texts_of, type_ids_in
+from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
@@ -71,6 +72,8 @@ def check_format(format: int) -> None:
 def needed_format(changes: Mapping[tuple[str, int], tuple[Any, Any]]) -> int:
     """Return the oldest format that can store the new descriptors of changes."""
     descriptors = [new for _, new in changes.values() if new is not None]
+    # An unfinished change must not be refused at its last step.
+    descriptors += [decode_target(change.target) for each in descriptors if isinstance(each, TableDescriptor) for change in each.pending]
     has_ids = any(type_ids_in(stored.text) for each in descriptors if isinstance(each, TableDescriptor) for stored in texts_of(each))
     for format, released in RELEASED_FORMATS.items():
         if has_ids and format < FORMAT_OF_TYPE_IDS:

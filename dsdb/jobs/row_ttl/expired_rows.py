@@ -127,6 +127,7 @@ class _Walk:
         self._executor = executor
         self._count = count
         self._session = SessionState(database=target.database, user=target.owner)
+        self._pace = services.pacer.pace()
         self._rows = target.batch_rows
         """Rows in the next span."""
         self._retries = 0
@@ -150,9 +151,10 @@ class _Walk:
         """Delete where the first columns of the key have some values, and the next one lies within bounds, if there are any."""
         column, is_last = self._target.key[len(prefix)], len(prefix) + 1 == len(self._target.key)
         while True:
-            end = await self._value(column, [*prefix, *low, *high], f"true ORDER BY {column} OFFSET {self._rows - 1}")
-            if not await self._delete([*prefix, *low, *(high if end is None else [_Bound(column, "<=" if is_last else "<", end)])]):
-                continue
+            async with self._pace.step():
+                end = await self._value(column, [*prefix, *low, *high], f"true ORDER BY {column} OFFSET {self._rows - 1}")
+                if not await self._delete([*prefix, *low, *(high if end is None else [_Bound(column, "<=" if is_last else "<", end)])]):
+                    continue
             if end is None:
                 return
             if not is_last:

@@ -39,9 +39,7 @@ LOOK_S = 5.0
 LOG_AGE_S = 20.0
 """Least time for which applied entries stay in a log that is not long."""
 IDLE_BYTES_MIN, BUSY_BYTES_MIN = 4 << 20, 64 << 20
-"""Least freed bytes for a flush and compactions, in an idle store and in a busy one."""
-IDLE_REQUESTS_PER_S = 20
-"""Most requests and turns of the Raft loop in an idle store."""
+"""Least freed bytes for a flush and compactions, without traffic of small statements and with it."""
 EBBED_PART = 8
 """Deletions have ebbed if at most one in so many freed bytes came since the last look."""
 STEP_BYTES = 128 << 20
@@ -62,8 +60,6 @@ class DiskReclaim:
         """Freed bytes at the last look."""
         self._left_bytes = 0
         """Freed bytes that the last round did not find worth a compaction."""
-        self._events = 0
-        """Requests and turns until the last look."""
         self._applied: dict[RangeId, int] = {}
         """Range with a large log → its applied index at `_applied_at`."""
         self._applied_at = context.clock.now()
@@ -109,10 +105,8 @@ class DiskReclaim:
         self._applied_at = self._context.clock.now()
 
     async def _look(self) -> None:
-        events, size_bytes = self._context.requests + self._loop.turns, self._freed.size_bytes
-        least = IDLE_BYTES_MIN if events - self._events <= IDLE_REQUESTS_PER_S * LOOK_S else BUSY_BYTES_MIN
+        size_bytes, least = self._freed.size_bytes, BUSY_BYTES_MIN if self._context.pacer.is_yielding else IDLE_BYTES_MIN
         has_ebbed = (size_bytes - self._saved_bytes) * EBBED_PART <= size_bytes - self._left_bytes
-        self._events = events
         # A busy or full disk refuses writes for some time.  The next look tries again.
         with suppress(WriteStallError, DiskFullError):
             self._save()
@@ -148,14 +142,16 @@ class DiskReclaim:
 
     async def _compact(self, run: Freed, thread: DiskThread) -> int:
         """Compact a run, and return its freed bytes.  Raises DiskFullError."""
-        engine = self._context.engine
+        engine, pacer = self._context.engine, self._context.pacer
         rest = run = self._freed.take(run)
+        began = pacer.now()
         try:
             while rest.start < rest.end:
                 end = step_end(rest, engine.table_files(run.family), STEP_BYTES)
                 await thread.run(partial(engine.compact, run.family, rest.start, end))
                 rest = rest._replace(start=end)
                 self.compactions += 1
+                began = await pacer.rest(began)
         finally:
             if rest.start < rest.end:
                 self._freed.add([rest])
