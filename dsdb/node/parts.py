@@ -465,7 +465,7 @@ class NodeParts:
         self.tasks.start_vital(nursery, "place in the cluster", self.membership.run_while_member)
         self.tasks.start_soon(nursery, "records of dead gateways", self.janitor.run)
         self.tasks.start_soon(nursery, "parts of joins", self.exchange_buffers.drop_old)
-        self.tasks.start_soon(nursery, "catalogue lease", keep_catalog_lease, self.leases, self.found, self.membership)
+        self.tasks.start_soon(nursery, "catalogue lease", partial(keep_catalog_lease, self.leases, self.found, self.membership))
         if self._config.http is not None:
             await self.tasks.start(nursery, "readiness", self.readiness.run)
 

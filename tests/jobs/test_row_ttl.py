@@ -9,6 +9,7 @@ import trio
 from dsdb.env import Address
 from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
 from dsdb.node.http.metrics import metrics
+from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
 from dsdb.sql.execute.session_state import SessionState
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.sim.node_clients import all_rows
@@ -29,7 +30,8 @@ async def expire(host: Host, name: str, on_batch: Callable[[int], None] = lambda
     """Run the job of a table now."""
     catalog = host.parts.leases.newest
     assert catalog is not None
-    [table] = [table for database in catalog.databases() for table in catalog.tables(database.database_id) if table.name == name]
+    table = catalog.table(FIRST_DATABASE_ID, name)
+    assert table is not None
     return await ExpiredRows(table.table_id, host.parts.services, host.parts.executor, on_batch).delete()
 
 
@@ -37,9 +39,13 @@ def on_one_node(test: Callable[[Host], Awaitable[None]]) -> Callable[[], None]:
     async def body(hosts: Hosts) -> None:
         await test(await hosts.start(Host("a", Address("10.0.0.1", 7432))))
 
-    return lambda: simulate(body)
+    def in_simulation() -> None:
+        simulate(body)
+
+    return in_simulation
 
 
+@pytest.mark.long
 @on_one_node
 async def test_any_key_is_walked_in_small_transactions(host: Host) -> None:
     keys = {"plain": ", PRIMARY KEY (i)", "several": ", PRIMARY KEY (kind DESC, part, i DESC)", "hidden": ""}
@@ -58,14 +64,17 @@ async def test_rows_that_are_referred_to_or_locked_keep_no_others_and_triggers_r
         host,
         f"""CREATE USER ann; CREATE TABLE t (i INT PRIMARY KEY, ends TIMESTAMPTZ) {TTL};
         INSERT INTO t SELECT i, now() - INTERVAL '1 hour' FROM generate_series(1, 8) i;
-        CREATE TABLE child (kept INT REFERENCES t, cascaded INT REFERENCES t ON DELETE CASCADE); INSERT INTO child VALUES (2, NULL), (NULL, 3);
+        CREATE TABLE child (kept INT REFERENCES t, cascaded INT REFERENCES t ON DELETE CASCADE);
+        INSERT INTO child VALUES (2, NULL), (NULL, 3);
         CREATE TABLE gone (i INT, who TEXT); GRANT INSERT ON gone TO ann; ALTER TABLE t OWNER TO ann;
+        CREATE SCHEMA AUTHORIZATION ann; CREATE TABLE ann.t AS SELECT * FROM t; ALTER TABLE ann.t OWNER TO ann;
         CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO gone VALUES (OLD.i, current_user); RETURN OLD; END';
         CREATE TRIGGER note AFTER DELETE ON t FOR EACH ROW EXECUTE FUNCTION note()""",
     )
     await run(host, "BEGIN; SELECT * FROM t WHERE i = 6 FOR UPDATE", SessionState())
     assert "violates foreign key constraint" in await expire(host, "t")
     assert await run(host, "SELECT i FROM t ORDER BY i") == [(2,), (6,)]
+    assert await run(host, "SELECT count(*) FROM ann.t") == [(8,)], "it comes first in the owner's search_path"
     assert await run(host, "SELECT * FROM child") == [(2, None)]
     assert await run(host, "SELECT * FROM gone ORDER BY i") == [(i, "ann") for i in (1, 3, 4, 5, 7, 8)]
 

@@ -17,10 +17,10 @@ from typing import NamedTuple
 import trio
 from sqlglot import exp
 
-from dsdb.sql.bind.definitions.table_text import relation_name
 from dsdb.sql.bind.queries.from_clause import SHOWS_HIDDEN, hidden_name
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.errors import CannotConnectNowError, InsufficientPrivilegeError, SqlError
 from dsdb.sql.execute.executor import StatementExecutor
 from dsdb.sql.execute.result import Parameter, Result, as_batches
@@ -72,11 +72,12 @@ def _target_of(catalog: Catalog | None, table_id: int) -> _Target | None:
     database, owner = catalog.descriptor("database", table.database_id), catalog.role_by_id(table.owner_id)
     if database is None or owner is None:
         return None
-    name, columns = relation_name(table, catalog), [table.column_by_id(part.column_id) for part in table.primary.columns]
+    name, columns = quoted_name(table.name), [table.column_by_id(part.column_id) for part in table.primary.columns]
+    schema = catalog.schema_by_id(table.schema_id)
     return _Target(
         database=database.name,
         owner=owner.name,
-        name=name,
+        name=f"{PUBLIC_SCHEMA if schema is None else quoted_name(schema.name)}.{name}",
         key=tuple([f"{name}.{quoted_name(hidden_name(column))}" for column in columns]),
         has_hidden_key=any(column.hidden for column in columns),
         expired=f"({display_for_dumps(catalog, table).expression(table.ttl.expression, table)}) <= now()",
