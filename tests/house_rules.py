@@ -470,7 +470,7 @@ def no_event_loop_sleeps(tree: Tree) -> Iterator[Fault]:
 
 _LIVE_TYPES = {"Reader", "Engine", "Blocks", "Rows"}
 _LIVE_READERS = re.compile(r"(context\.(engine|blocks|delta_rows|folded_rows)|replica\.rows|self\._engine)$")
-_NO_READS = {"snapshot", "new_batch", "write", "sync", "compact"}
+_NO_READS = {"snapshot", "new_batch", "write", "sync", "compact", "flush", "table_files", "disk_bytes"}
 
 
 def pauses_read_snapshots(tree: Tree) -> Iterator[Fault]:

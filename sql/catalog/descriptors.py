@@ -15,7 +15,6 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.catalog.code.triggers import Firing, TriggerDescriptor
-from dsdb.sql.catalog.options.row_ttl import RowTtl
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, TYPE_GRANTS, DefaultGrant, Grant, Right
@@ -27,6 +26,9 @@ DEFAULT_DATABASE = "defaultdb"
 FIRST_DATABASE_ID = 1
 TEMPORARY_PREFIX = "pg_temp_"
 """Begin of the names of schemas for temporary objects."""
+TTL_CRON = "@hourly"
+TTL_BATCH_ROWS = 10_000
+"""Defaults of a row TTL.  The rows are enough for a DELETE by blocks, whose transaction is still short."""
 
 
 class IdentityKind(msgspec.Struct, frozen=True, array_like=True):
@@ -231,6 +233,17 @@ class PendingChange(msgspec.Struct, frozen=True, kw_only=True):
     """The version of the table before it, encoded, to which undoing leads."""
     whole: JobStatement | None = None
     """The statement, if the change has no steps.  `target` is then the same as `first`."""
+
+
+class RowTtl(msgspec.Struct, frozen=True, kw_only=True):
+    """When the rows of a table expire, and when a job deletes them (`dsdb.jobs.row_ttl`)."""
+
+    expression: str
+    """Stored text that gives the time at which a row expires; NULL: never."""
+    cron: str = TTL_CRON
+    is_paused: bool = False
+    batch_rows: int = TTL_BATCH_ROWS
+    """Most rows, expired or not, that one transaction examines."""
 
 
 class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):

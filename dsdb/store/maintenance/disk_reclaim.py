@@ -125,30 +125,33 @@ class DiskReclaim:
 
     async def _reclaim(self) -> None:
         """Flush, and compact where it pays.  Raises DiskFullError."""
-        engine, before, left = self._context.engine, self._context.engine.disk_bytes(), self._freed.size_bytes
+        context = self._context
+        before, left = context.engine.disk_bytes(), self._freed.size_bytes
         if not before:
             return
         # Statements wait for the store's other threads.
         thread = DiskThread("dsdb-compact")
         try:
-            await thread.run(engine.flush)
+            await thread.run(context.engine.flush)
             for family in Family:
-                for run in self._freed.worth_compacting(family, engine.table_files(family)):
+                for run in self._freed.worth_compacting(family, context.engine.table_files(family)):
                     left -= await self._compact(run, thread)
         finally:
             thread.close()
         self._left_bytes = max(left, 0)
-        log.info("deleted data was removed from the disk: the store had %d MiB, and has %d", before >> 20, engine.disk_bytes() >> 20)
+        log.info(
+            "deleted data was removed from the disk: the store had %d MiB, and has %d", before >> 20, context.engine.disk_bytes() >> 20
+        )
 
     async def _compact(self, run: Freed, thread: DiskThread) -> int:
         """Compact a run, and return its freed bytes.  Raises DiskFullError."""
-        engine, pacer = self._context.engine, self._context.pacer
+        context, pacer = self._context, self._context.pacer
         rest = run = self._freed.take(run)
         began = pacer.now()
         try:
             while rest.start < rest.end:
-                end = step_end(rest, engine.table_files(run.family), STEP_BYTES)
-                await thread.run(partial(engine.compact, run.family, rest.start, end))
+                end = step_end(rest, context.engine.table_files(run.family), STEP_BYTES)
+                await thread.run(partial(context.engine.compact, run.family, rest.start, end))
                 rest = rest._replace(start=end)
                 self.compactions += 1
                 began = await pacer.rest(began)

@@ -13,8 +13,7 @@ from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.stored.showing import display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.options.row_ttl import DEFAULT_BATCH_ROWS, DEFAULT_CRON, RowTtl
+from dsdb.sql.catalog.descriptors import TTL_BATCH_ROWS, TTL_CRON, RowTtl, TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import OF_ROW_TTL, is_on, with_parameters, without_parameters
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.cron import read_cron
@@ -67,7 +66,7 @@ def without_ttl(table: TableDescriptor, given: Sequence[StorageParameter]) -> Ta
     names, ttl = {each.name for each in given}, table.ttl
     if ttl is None or names & {WHOLE, EXPRESSION}:
         return _replace(table, ttl=None)
-    cron, batch_rows = DEFAULT_CRON if CRON in names else ttl.cron, DEFAULT_BATCH_ROWS if BATCH in names else ttl.batch_rows
+    cron, batch_rows = TTL_CRON if CRON in names else ttl.cron, TTL_BATCH_ROWS if BATCH in names else ttl.batch_rows
     return _replace(table, ttl=_replace(ttl, cron=cron, is_paused=ttl.is_paused and PAUSE not in names, batch_rows=batch_rows))
 
 
@@ -94,7 +93,7 @@ def ttl_parameters(table: TableDescriptor, catalog: Catalog) -> list[str]:
         return []
     return [
         f"{EXPRESSION}={display_for_dumps(catalog, table).expression(ttl.expression, table)}",
-        *([f"{CRON}={ttl.cron}"] if ttl.cron != DEFAULT_CRON else []),
-        *([f"{BATCH}={ttl.batch_rows}"] if ttl.batch_rows != DEFAULT_BATCH_ROWS else []),
+        *([f"{CRON}={ttl.cron}"] if ttl.cron != TTL_CRON else []),
+        *([f"{BATCH}={ttl.batch_rows}"] if ttl.batch_rows != TTL_BATCH_ROWS else []),
         *([f"{PAUSE}=true"] if ttl.is_paused else []),
     ]

@@ -7,9 +7,8 @@ import msgspec
 
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import RowTtl, TableDescriptor
 from dsdb.sql.catalog.object_ids import policy_oid, trigger_oid
-from dsdb.sql.catalog.options.row_ttl import RowTtl
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.search_path import refuse_system
