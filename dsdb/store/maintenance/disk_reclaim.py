@@ -139,9 +139,7 @@ class DiskReclaim:
         finally:
             thread.close()
         self._left_bytes = max(left, 0)
-        log.info(
-            "deleted data was removed from the disk: the store had %d MiB, and has %d", before >> 20, context.engine.disk_bytes() >> 20
-        )
+        log.info("deleted data has left the disk: the store had %d MiB, and has %d", before >> 20, context.engine.disk_bytes() >> 20)
 
     async def _compact(self, run: Freed, thread: DiskThread) -> int:
         """Compact a run, and return its freed bytes.  Raises DiskFullError."""
