@@ -135,16 +135,19 @@ class VersionCollector:
         if not due:
             return
         began, now = self._clock.now(), await self._oracle.fresh()
-        ages_s = (self._age_s, max(self._age_s, self._protected_s))
-        old, too_old = (Timestamp(max(now - from_milliseconds(int(age_s * 1000)), 1)) for age_s in ages_s)
-        # A transaction that begins after this look-up reads at a newer timestamp, or its read below the threshold is refused.
-        threshold = min(old, max(await self._oldest_read(), too_old), await self._oldest_hold())
+        threshold = await self._threshold(now)
         # Versions that are held back are collected later, even if no more writes come.
         aged_at = began - (now - threshold) / from_milliseconds(1000)
         for range_id in due:
             if self._is_due(range_id, aged_at):
                 collect = partial(self._collect, range_id, threshold, aged_at)
                 await self._tasks.attempt("old versions", f"range {range_id}", collect, expected=EXPECTED)
+
+    async def _threshold(self, now: Timestamp) -> Timestamp:
+        ages_s = (self._age_s, max(self._age_s, self._protected_s))
+        old, too_old = (Timestamp(max(now - from_milliseconds(int(age_s * 1000)), 1)) for age_s in ages_s)
+        # A transaction that begins after this look-up reads at a newer timestamp, or its read below the threshold is refused.
+        return min(old, max(await self._oldest_read(), too_old), await self._oldest_hold())
 
     async def _mark(self) -> None:
         """Note the writes of all ranges led here, and estimate the earlier ones of those that are new."""
@@ -174,5 +177,5 @@ class VersionCollector:
         reply = await self._store.serve(CollectGarbageRequest(range_id, threshold))
         assert isinstance(reply, CollectGarbageReply)
         log.info("range %d: %d old versions were removed", range_id, reply.removed)
-        progress = self._progress[range_id]
-        progress.marks = [mark for mark in progress.marks if mark[0] > aged_at]
+        if (progress := self._progress.get(range_id)) is not None:
+            progress.marks = [mark for mark in progress.marks if mark[0] > aged_at]

@@ -75,17 +75,12 @@ async def collect_garbage(parts: NodeParts) -> None:
         oldest_read=parts.activity.oldest_read,
         oldest_hold=hold,
         age_s=0,
-        interval_s=0.01,
-        writes_min=0,
     )
     cleanup = Cleanup(router=parts.router, transactions=parts.transactions, clock=clock, is_leader=lambda: True, oldest_hold=hold, age_s=0)
     await cleanup._step()
-    with trio.move_on_after(10) as scope:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(collector.run)
-            while not collector._progress or not all(each.threshold for each in collector._progress.values()):  # noqa: ASYNC110
-                await trio.sleep(0.01)
-            scope.cancel()
+    threshold = await collector._threshold(await parts.oracle.fresh())
+    for range_id in parts.store.old_versions.write_counts():
+        await collector._collect(range_id, threshold, 0.0)
 
 
 def test_copies_follow_every_kind_of_schema_change(connection: Connection, receiver: Receiver, tmp_path: Path) -> None:

@@ -16,7 +16,6 @@ from dsdb.cli.dump import dump, load
 from dsdb.driver.connection import Connection
 from dsdb.driver.errors import DataError, Error
 from dsdb.env import Address
-from dsdb.jobs.garbage_collection import _Progress
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
@@ -178,7 +177,8 @@ def test_values_survive_blocks_splits_replication_and_dumps(nodes: Nodes, connec
         parts.version_collector.use_age(0.0)
         for desc in parts.store.descriptors():
             if parts.store.holds_lease(desc.range_id):
-                nodes.run(parts.version_collector._collect, desc.range_id, _Progress(0, 0.0))
+                threshold = nodes.run(parts.version_collector._threshold, nodes.run(parts.oracle.fresh))
+                nodes.run(parts.version_collector._collect, desc.range_id, threshold, 0.0)
     check(connection)
     assert dict(dump(connection, str(tmp_path / "dump"), "parquet"))["edges"] == len(ROWS)
     connection.execute("DROP TABLE edges")
