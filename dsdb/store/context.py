@@ -63,8 +63,7 @@ class StoreContext:
         self.column_cache = ColumnCache(config.column_cache_bytes)
         self.dead_spans = DeadSpans(config.skipped_min)
         """Spans in which all rows are deleted, which reads skip (rule 46)."""
-        self.freed = FreedSpans()
-        """Deleted data that still takes disk (`disk_reclaim`)."""
+        self.freed_spans = FreedSpans()
         engine.observe_writes(self._noting)
         self.blocks = Blocks(engine, self.column_cache)
         """The columnar blocks in the engine's current state.  For the event loop only; do not keep it across an await."""
@@ -114,7 +113,7 @@ class StoreContext:
         """Tell the caches about a write."""
         self.dead_spans.note_write(batch)
         if batch.freed:
-            self.freed.add(batch.freed)
+            self.freed_spans.add(batch.freed)
         return self.column_cache.writes.noting(batch)
 
     def note_applied(self, range_id: RangeId) -> None:

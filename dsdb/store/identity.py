@@ -79,3 +79,9 @@ class ClusterFormat:
     def can_change_blocks(self) -> bool:
         """Tell whether block intents may lie among other rows, and lose rows (rule 48): no released node can join or return."""
         return self.known >= CHANGES_SINCE
+
+
+def check_identity(engine: Engine, identity: StoreIdentity) -> None:
+    """Check that an engine belongs to a store.  Raises StoreFormatError."""
+    if read_identity(engine) != identity:
+        raise StoreFormatError(f"the engine does not belong to store {identity.store_id} of cluster {identity.cluster_id}")

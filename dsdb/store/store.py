@@ -32,7 +32,7 @@ from dsdb.kv.requests import ChangeReplicasRequest, Reply, Request, SplitRequest
 from dsdb.raft.messages import InstallSnapshot, ReplicaId
 from dsdb.raft.ready import Ready, Role, RoleChange
 from dsdb.storage.engine.port import Engine, WriteBatch
-from dsdb.storage.errors import CorruptionError, StorageError, StoreFormatError
+from dsdb.storage.errors import CorruptionError, StorageError
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -40,7 +40,7 @@ from dsdb.store.concurrency.lock_table import LockEntry
 from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.store.context import StoreContext
 from dsdb.store.founding import create_store
-from dsdb.store.identity import StoreIdentity, read_identity
+from dsdb.store.identity import StoreIdentity, check_identity
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.leases.closed_timestamps import ClosedTimestampReceiver
 from dsdb.store.leases.intent_scanner import IntentScanner
@@ -111,8 +111,7 @@ class Store(LoopEvents):
 
         alone_since: when all promises of this store's earlier run had ended; None: now.  tasks: the node's; None: new ones.
         """
-        if read_identity(engine) != identity:
-            raise StoreFormatError(f"the engine does not belong to store {identity.store_id} of cluster {identity.cluster_id}")
+        check_identity(engine, identity)
         self.identity, self.config = identity, config
         incarnation, since = random.getrandbits(PERIOD_BITS), clock.now() if alone_since is None else alone_since
         liveness = Liveness(now=since, incarnation=incarnation, duration_s=config.support_duration_s, drift_max=config.clock_drift_max)

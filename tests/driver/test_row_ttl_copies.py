@@ -4,8 +4,11 @@ from pathlib import Path
 
 from dsdb.cli.dump import dump, load
 from dsdb.driver.connection import Connection
+from tests.driver.test_changefeeds import connection
 
-OPTIONS = "WITH (ttl_expiration_expression='ends', ttl_job_cron='@yearly'"
+__all__ = ["connection"]
+
+OPTIONS = "WITH (ttl_expiration_expression=ends, ttl_job_cron='@yearly'"
 
 
 def options_of(connection: Connection) -> str:

@@ -55,7 +55,7 @@ class DiskReclaim:
         self._context = context
         self._replicas = replicas
         self._loop = loop
-        self._freed = context.freed
+        self._freed = context.freed_spans
         self._saved_bytes = 0
         """Freed bytes at the last look."""
         self._left_bytes = 0
