@@ -118,6 +118,7 @@ def _with_csv_options(command: click.decorators.FC) -> click.decorators.FC:
 @click.option("--reject-file", help="Write bad rows of csv and jsonl here (file, line, column, reason, text), and import the others.")
 @click.option("--reject-max", default=1_000, show_default=True, help="Import nothing if there are more bad rows.")
 @click.option("--resumable", is_flag=True, help="Import in parts. After an interruption the same command continues.")
+@click.option("--upsert", is_flag=True, help="Update the rows whose primary keys exist, with the columns that the files have.")
 @click.option("--dump", "directory", help="Load a dump of `dsdb dump`, instead of files.")
 @click.option("--no-privileges", is_flag=True, help="With --dump: leave out owners, rights and policies.")
 @_url_option
@@ -135,6 +136,7 @@ def import_command(
     reject_file: str | None,
     reject_max: int,
     resumable: bool,
+    upsert: bool,
     directory: str | None,
     no_privileges: bool,
     url: str,
@@ -153,6 +155,8 @@ def import_command(
         raise click.UsageError("--create takes all columns and rows as the files have them: no --columns, no --reject-file")
     if resumable and (create or directory is not None):
         raise click.UsageError("--resumable is for a table that is there: not with --create, nor --dump")
+    if upsert and (create or resumable or directory is not None):
+        raise click.UsageError("--upsert cannot be combined with --create, --resumable or --dump")
     with _connected(url) as connection:
         if directory is not None:
             from dsdb.cli.dump import load
@@ -168,7 +172,7 @@ def import_command(
         else:
             from dsdb.driver.copying import Rejecting
 
-            _append(connection, table, files, given, columns, Rejecting(file=reject_file, rows_max=reject_max), resumable)
+            _append(connection, table, files, given, columns, Rejecting(file=reject_file, rows_max=reject_max), resumable, upsert)
 
 
 def _create(connection: "Connection", table: str, files: tuple[str, ...], given: dict[str, str], primary_key: str | None) -> None:
@@ -206,6 +210,7 @@ def _append(
     columns: str | None,
     rejecting: "Rejecting",
     is_resumable: bool,
+    is_upsert: bool,
 ) -> None:
     from dsdb.cli.operator_session import EXIT_INTERRUPTED
     from dsdb.cli.row_progress import counted
@@ -218,7 +223,9 @@ def _append(
     with counted(f"Importing {table}") as progress:
         options = reading_options(found[0], given)
         try:
-            rows, rejected = copy_in(connection, _sql_name(table), names, found, options, rejecting, progress, is_resumable=is_resumable)
+            rows, rejected = copy_in(
+                connection, _sql_name(table), names, found, options, rejecting, progress, is_resumable=is_resumable, is_upsert=is_upsert
+            )
         except KeyboardInterrupt:
             if not is_resumable:
                 raise

@@ -32,7 +32,7 @@ from dsdb.driver.files.text_rows import Rejects, TextSource, check_names, keys_i
 from dsdb.driver.files.text_values import WantedColumn
 from dsdb.driver.files.writing import Sink, created, writer_of
 from dsdb.driver.giving import Given, Source
-from dsdb.driver.ingest import copy_text, quoted
+from dsdb.driver.ingest import copy_text, explaining_old_nodes, quoted
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
 from dsdb.driver.resumable_import import ResumableImport, committing
 from dsdb.driver.statement_text import skip_comments, value_of
@@ -165,7 +165,7 @@ def _option_value(name: str, tokens: list[re.Match[str]], text: str) -> str:
     """Take the value of an option; "true" for a switch without one.  Raises ProgrammingError."""
     if tokens and (tokens[0]["word"] or "").lower() in ("as", "="):
         tokens.pop(0)
-    is_switch = name in ("header", "resumable", "freeze", "ignore_extra")
+    is_switch = name in ("header", "resumable", "upsert", "freeze", "ignore_extra")
     if tokens and not tokens[0]["comma"] and (not is_switch or _token_value(tokens[0], text).lower() in _TRUTH_WORDS):
         return _token_value(tokens.pop(0), text)
     if not is_switch:
@@ -186,6 +186,7 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
     is_true("FREEZE", given.pop("freeze", "false"))
     reject_file, rejects_max = given.pop("reject", None), given.pop("reject_max", "1000")
     is_resumable = is_true("RESUMABLE", given.pop("resumable", "false"))
+    is_upsert = copy.is_from and is_true("UPSERT", given.pop("upsert", "false"))
     if given.get("format", "").lower() == "binary" or (given.get("format") == "text" and not copy.is_from):
         raise NotSupportedError(f"COPY does not know PostgreSQL's format {given['format']} here", sqlstate="0A000", hint="Use csv.")
     if is_resumable and (copy.file is None or not copy.is_from):
@@ -203,11 +204,11 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         select = _selection(connection, copy)
         place = located(copy.file) if copy.file is not None else None
         return copy_out(connection, select, place, None if place is not None else sink_of(pipe, options.format), options, progress)
-    rejecting = Rejecting(file=reject_file, rows_max=int(rejects_max))
+    rejecting, how = Rejecting(file=reject_file, rows_max=int(rejects_max)), {"is_resumable": is_resumable, "is_upsert": is_upsert}
     if copy.file is not None:
         files = files_in(copy.file)
         options = reading_options(files[0], plain)
-        return copy_in(connection, copy.table, copy.columns, files, options, rejecting, progress, is_resumable=is_resumable)[0]
+        return copy_in(connection, copy.table, copy.columns, files, options, rejecting, progress, **how)[0]
     assert pipe is not None
     source = getattr(pipe, "name", None)
     if isinstance(source, str):
@@ -220,7 +221,7 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         if "format" not in given and format_in(files[0]) is None:
             found = {"format": "csv"} if given.keys() & _CSV_ALONE else _detected_options(connection, sql, copy, files[0])
             plain = {**found, **plain}
-        return copy_in(connection, copy.table, copy.columns, files, reading_options(files[0], plain), rejecting, progress)[0]
+        return copy_in(connection, copy.table, copy.columns, files, reading_options(files[0], plain), rejecting, progress, **how)[0]
 
 
 def _selection(connection: CopyConnection, copy: CopyText) -> str:
@@ -313,11 +314,15 @@ def copy_in(
     progress: Callable[[int], None] | None = None,
     *,
     is_resumable: bool = False,
+    is_upsert: bool = False,
 ) -> tuple[int, int]:
     """Insert the rows of files into a table, all or none.  Returns the number of inserted and of rejected rows.
 
     table: as written in SQL.  is_resumable: insert in parts, and continue after an interruption (`resumable_import`).
+    is_upsert: update the rows whose primary keys exist.
     """
+    if is_resumable and is_upsert:
+        raise NotSupportedError("an upsert is not resumable", sqlstate="0A000", hint="Repeat it instead: that leaves the same rows.")
     is_text = options.format in TEXT_FORMATS
     if rejecting.file is not None and not is_text:
         raise ProgrammingError("only rows of text files can be rejected", hint="A Parquet file is right or wrong.")
@@ -338,9 +343,10 @@ def copy_in(
             source = _text_source(files, options, columns, known, table, rejects)
         else:
             source = TypedSource(files, options, columns, known, table, skipped=skipped)
-        text = copy_text(table, [name for name, _ in source.columns])
+        text = copy_text(table, [name for name, _ in source.columns], is_upsert=is_upsert)
         try:
-            rows = _copied(connection, text, source, progress) if resumable is None else resumable.run(source, text, skipped, progress)
+            with explaining_old_nodes(is_upsert=is_upsert):
+                rows = _copied(connection, text, source, progress) if resumable is None else resumable.run(source, text, skipped, progress)
         except (DataError, IntegrityError) as error:
             _add_place(error, source)
             raise

@@ -329,7 +329,7 @@ class Cursor:
 
         data: an Arrow table, reader or data set, or a data frame of pandas or Polars.  Readers and data sets are sent as they are read.
         mode: "create" creates the table, "append" needs an existing one, "replace" drops and creates it, and "create_append" creates it if
-        it does not exist.
+        it does not exist.  "upsert" is like "append", but a row whose primary key exists gets the values of the data's columns.
         primary_key: one or several column names for a new table.  Without it the table gets a hidden key.
         db_schema_name: the table's schema, if it is not the first of the search path.  temporary: the table ends with the session.
 

@@ -1,4 +1,4 @@
-"""`Cursor.adbc_ingest`: inserts many rows into a table, all or none, and creates the table if wanted.
+"""`Cursor.adbc_ingest`: inserts or upserts many rows, all or none, and creates the table if wanted.
 
     CREATE TABLE "t" (…) from the Arrow schema ▸ COPY "t" ("a", "b") FROM STDIN, followed by the rows          in one transaction
 
@@ -9,7 +9,7 @@ Invariants:
 
 import contextlib
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -22,7 +22,9 @@ from dsdb.driver.tables import TableSource, check_zone, time_zones
 if TYPE_CHECKING:
     from dsdb.driver.results import Answer
 
-MODES = ("create", "append", "replace", "create_append")
+MODES = ("create", "append", "replace", "create_append", "upsert")
+_OF_EXISTING = ("append", "upsert")
+"""The modes that create no table."""
 ATTEMPTS_MAX = 5
 _PAUSE_SECONDS = 0.05
 _TEMPORARY = '"pg_temp".'
@@ -75,11 +77,11 @@ def ingest(
         raise NotSupportedError(
             f'the session is in database "{connection.database}", not in "{catalog_name}"', sqlstate="0A000", hint="Connect to that one."
         )
-    if temporary and mode == "append":
+    if temporary and mode in _OF_EXISTING:
         raise NotSupportedError("a temporary table is found by its name alone", sqlstate="0A000", hint="Leave temporary out.")
     if temporary and db_schema_name is not None:
         raise ProgrammingError("a temporary table has no schema to choose", sqlstate="42P16")
-    if primary_key and mode == "append":
+    if primary_key and mode in _OF_EXISTING:
         raise ProgrammingError("a table that is there has its primary key", hint="Leave primary_key out.")
     key = (primary_key,) if isinstance(primary_key, str) else tuple(primary_key)
     schema = "pg_temp" if temporary else db_schema_name
@@ -91,7 +93,7 @@ def ingest(
         given = Given(source, progress=progress)
         is_own = not connection.in_transaction
         try:
-            return _attempt(connection, partial(_run, connection, table, source, mode, key, given), is_one=mode == "append")
+            return _attempt(connection, partial(_run, connection, table, source, mode, key, given), is_one=mode in _OF_EXISTING)
         except TypesChangedError:
             # This happens at most once, because the source has now read all of its rows.
             attempt -= 1
@@ -126,7 +128,8 @@ def _run(
     zones = time_zones(source.arrow_schema)
     for name, column_type, *_ in _show(connection, f"COLUMNS FROM {table}") if zones else ():
         check_zone(name, zones.get(name), column_type)
-    result = connection.run_statement(copy_text(table, names), (), (given,)).next_result()
+    with explaining_old_nodes(is_upsert=mode == "upsert"):
+        result = connection.run_statement(copy_text(table, names, is_upsert=mode == "upsert"), (), (given,)).next_result()
     assert result is not None, "a statement has a result"
     return result.row_count or 0
 
@@ -144,7 +147,7 @@ def _show(connection: IngestConnection, what: str) -> list[tuple[Any, ...]]:
 
 def _create_statements(table: str, source: TableSource | GuessedSource, mode: str, primary_key: tuple[str, ...]) -> list[str]:
     """Return the statements that create the table."""
-    if mode == "append":
+    if mode in _OF_EXISTING:
         return []
     names = [name for name, _ in source.columns]
     for name in primary_key:
@@ -164,9 +167,21 @@ def _create_statements(table: str, source: TableSource | GuessedSource, mode: st
     return [f"DROP TABLE IF EXISTS {table}", create] if mode == "replace" else [create]
 
 
-def copy_text(table: str, columns: Sequence[str]) -> str:
+def copy_text(table: str, columns: Sequence[str], *, is_upsert: bool = False) -> str:
     """Return the COPY statement that receives rows of these columns.  table: its name as written in SQL."""
-    return f"COPY {table} ({', '.join(map(quoted, columns))}) FROM STDIN"
+    return f"COPY {table} ({', '.join(map(quoted, columns))}) FROM STDIN{' (UPSERT)' if is_upsert else ''}"
+
+
+@contextlib.contextmanager
+def explaining_old_nodes(*, is_upsert: bool) -> Iterator[None]:
+    """Raise NotSupportedError if a node cannot parse the COPY of an upsert."""
+    try:
+        yield
+    except ProgrammingError as error:
+        if not is_upsert or error.sqlstate != "42601" or not error.message.startswith("syntax error"):
+            raise
+        hint = "Upgrade the node, or use INSERT … SELECT … ON CONFLICT with the data as a parameter."
+        raise NotSupportedError("the node runs a version of dsdb that cannot upsert data", sqlstate="0A000", hint=hint) from None
 
 
 def quoted(name: str) -> str:

@@ -37,6 +37,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.execute.changes.feed_commands import FeedPlan
 from dsdb.sql.execute.copy.copy_from import CopyPlan
+from dsdb.sql.execute.copy.copy_upsert import UpsertPlan
 from dsdb.sql.execute.copy.import_parts import ImportPlan
 from dsdb.sql.execute.cursors.plans import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.execute.ddl.alter.actions import plan_alter
@@ -327,7 +328,7 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
         case LockStatement():
             return LockPlan(command, binder)
         case CopyStatement():
-            return CopyPlan(command, binder, session.inputs.stream)
+            return (UpsertPlan if command.is_upsert else CopyPlan)(command, binder, session.inputs.stream)
         case AlterStatement():
             return plan_alter(command, binder)
         case DropIndexStatement():

@@ -16,13 +16,14 @@ class CopyStatement(msgspec.Struct, frozen=True, kw_only=True):
     """COPY t FROM STDIN.
 
     columns: the columns sent, in order; () for all.  part_of: job id of the IMPORT that these rows belong to, or None.
-    after: number of rows of that import sent before these.
+    after: number of rows of that import sent before these.  is_upsert: a row replaces the values of the one with its primary key.
     """
 
     table: TableName
     columns: tuple[str, ...] = ()
     part_of: int | None = None
     after: int = 0
+    is_upsert: bool = False
 
 
 def parse_copy(words: Words) -> CopyStatement:
@@ -45,10 +46,11 @@ def parse_copy(words: Words) -> CopyStatement:
     if words.take("(", "FORMAT") and (words.word() != "arrow" or not words.take(")")):
         raise FeatureNotSupportedError("a node accepts the rows of COPY ... FROM STDIN only as Arrow", hint=CLIENT_HINT)
     part_of, after = None, 0
-    if words.take("(", "IMPORT"):
+    is_upsert = words.take("(", "UPSERT", ")")
+    if not is_upsert and words.take("(", "IMPORT"):
         part_of = words.integer()
         words.expect(",", "AFTER")
         after = words.integer()
         words.expect(")")
     words.end()
-    return CopyStatement(table=table, columns=tuple(columns), part_of=part_of, after=after)
+    return CopyStatement(table=table, columns=tuple(columns), part_of=part_of, after=after, is_upsert=is_upsert)

@@ -27,7 +27,7 @@ def missing_parent(reference: Reference, row: Row) -> ForeignKeyViolationError:
     """Return the error for a row of the child that refers to a key which does not exist."""
     child, key, parent = reference.child, reference.foreign_key, reference.parent
     positions = {column.column_id: position for position, column in enumerate(child.columns)}
-    spelled = _spelled(child, key.columns, [row[positions[each]] for each in key.columns])
+    spelled = spelled_key(child, key.columns, [row[positions[each]] for each in key.columns])
     error = ForeignKeyViolationError(
         f'insert or update on table "{child.name}" violates foreign key constraint "{key.name}"',
         detail=f'Key {spelled} is not present in table "{parent.name}".',
@@ -40,7 +40,7 @@ def referenced_row(reference: Reference, row: Row) -> ForeignKeyViolationError:
     """Return the error for a row of the parent whose old key other rows refer to."""
     child, key, parent = reference.child, reference.foreign_key, reference.parent
     positions = {column.column_id: position for position, column in enumerate(parent.columns)}
-    spelled = _spelled(parent, key.parent_columns, [row[positions[each]] for each in key.parent_columns])
+    spelled = spelled_key(parent, key.parent_columns, [row[positions[each]] for each in key.parent_columns])
     error = ForeignKeyViolationError(
         f'update or delete on table "{parent.name}" violates foreign key constraint "{key.name}" on table "{child.name}"',
         detail=f'Key {spelled} is still referenced from table "{child.name}".',
@@ -49,7 +49,8 @@ def referenced_row(reference: Reference, row: Row) -> ForeignKeyViolationError:
     return concerning(error, child, constraint=key.name)
 
 
-def _spelled(table: TableDescriptor, column_ids: Sequence[int], values: Sequence[Datum]) -> str:
+def spelled_key(table: TableDescriptor, column_ids: Sequence[int], values: Sequence[Datum]) -> str:
+    """Return the values of some columns as `(a, b)=(1, 2)`."""
     columns = [table.column_by_id(column_id) for column_id in column_ids]
     shown = ["null" if value is None else format_text(value, column.type) for column, value in zip(columns, values)]
     return f"({', '.join(column.name for column in columns)})=({', '.join(shown)})"

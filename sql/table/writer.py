@@ -143,6 +143,10 @@ class IndexEntries:
         """Return the primary key of the table's row that an entry belongs to."""
         return self._table_rows.key_of([entry[position] for position in self._row_key_positions])
 
+    def row_keys(self, entries: pa.RecordBatch) -> list[bytes]:
+        """Return what `row_key` returns for each of many entries."""
+        return self._table_rows.keys_of(entries.select(self._row_key_positions).columns)
+
     @property
     def plain_positions(self) -> tuple[int, ...] | None:
         """Positions of the entries' columns in the table's rows; None if entries must be computed row by row."""
@@ -150,8 +154,17 @@ class IndexEntries:
 
     async def batch(self, rows: pa.RecordBatch) -> pa.RecordBatch:
         """Return what `row` returns for each of many rows.  Pause if entries must be computed."""
-        if self._predicate is not None:
-            rows = rows.filter(pa.array([truth is True for truth in await self._computed(self._predicate, rows)], pa.bool_()))
+        is_included = await self.includes(rows)
+        return await self.of_included(rows if is_included is None else rows.filter(is_included))
+
+    async def includes(self, rows: pa.RecordBatch) -> pa.BooleanArray | None:
+        """Tell which rows a partial index has; None for other indexes."""
+        if self._predicate is None:
+            return None
+        return pa.array([truth is True for truth in await self._computed(self._predicate, rows)], pa.bool_())
+
+    async def of_included(self, rows: pa.RecordBatch) -> pa.RecordBatch:
+        """Return an entry for each of some rows that the index has."""
         columns = [
             rows.column(source) if isinstance(source, int) else datums_to_arrow(layout, await self._computed(source, rows))
             for source, layout in zip(self._sources, self.rows.layout.columns)

@@ -1,7 +1,7 @@
 """Nodes whose size limits are so small that a few rows count as many.
 
-Blocks have eight rows, record batches a few, and semi-joins always apply.  Equal queries run in different ways: locally, as broadcast or
-hash joins, repartitioned, gathered, with lookups by key, and with late materialisation.
+Blocks have eight rows, record batches a few, writes of four rows are large, and semi-joins always apply.  Equal queries run in different
+ways: locally, as broadcast or hash joins, repartitioned, gathered, with lookups by key, and with late materialisation.
 
 with small_sizes(): dsdb.connect()                       an embedded node
 python -m tests.differential.small_sizes start …         `dsdb start`, as the launcher of a `ProcessCluster`
@@ -19,6 +19,7 @@ from unittest import mock
 
 from dsdb.flow import fragment, local_scan, scanning
 from dsdb.node import parts
+from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.engine import query_engine
 from dsdb.sql.execute.operators import scans
 from dsdb.sql.plan import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
@@ -85,6 +86,12 @@ def _are_light_sometimes(known: object) -> bool:
     return _chance.random() < 0.5
 
 
+def small_bulk_limits(rows_one_by_one_max: int = 0) -> contextlib.AbstractContextManager[object]:
+    """Let writes of few rows work on Arrow columns, in several batches, runs and blocks."""
+    limits = {"BLOCK_ROWS_MIN": 1, "BLOCK_ROWS_MAX": BLOCK_ROWS, "GATHER_ROWS": 2 * BLOCK_ROWS, "ENTRIES_GATHERED": 2, "SPAN_BYTES": 2_000}
+    return mock.patch.multiple(bulk_limits, ROWS_ONE_BY_ONE_MAX=rows_one_by_one_max, LOOKED_UP_KEYS_MAX=4, **limits)
+
+
 @contextlib.contextmanager
 def small_sizes() -> Iterator[None]:
     """Give small limits to nodes that start within the context.  Limits of queries apply to the whole process until it ends."""
@@ -124,6 +131,7 @@ def small_sizes() -> Iterator[None]:
             (distributed_joins, "_are_light", _are_light_sometimes),
         ):
             stack.enter_context(mock.patch.object(module, name, value))
+        stack.enter_context(small_bulk_limits(3))
         yield
 
 

@@ -80,6 +80,8 @@ class Conflict(NamedTuple):
     arbiters: tuple[IndexEntries, ...]
     update: Action | None = None
     excluded: tuple[str, ...] = ()
+    checks_inserted_only: bool = False
+    """Whether constraints and policies hold only for the proposed rows that are inserted, and not for all as in PostgreSQL."""
 
 
 class Write(msgspec.Struct, frozen=True, kw_only=True):

@@ -19,6 +19,8 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.writer import IndexEntries
 
 EXCLUDED = "excluded"
+CHECKS_INSERTED_ONLY = "checks_inserted_only"
+"""In the meta of a parsed clause: see `Conflict`."""
 
 
 def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Conflict:
@@ -27,8 +29,9 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
     arbiters, relation = _arbiters(write, node), write.relation
     if any(index.is_deferrable for index in arbiters):
         raise ObjectNotInStateError("ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
+    checks_inserted_only = CHECKS_INSERTED_ONLY in node.meta
     if node.args["action"].name.upper() == "DO NOTHING":
-        return Conflict(arbiters)
+        return Conflict(arbiters, checks_inserted_only=checks_inserted_only)
     if not node.args.get("conflict_keys") and not node.args.get("constraint"):
         raise SqlSyntaxError(
             "ON CONFLICT DO UPDATE requires inference specification or constraint name",
@@ -47,7 +50,7 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
     relation.check_reads([name for name, other in names.items() if name in used or other in used])
     relation.computed |= {names[name]: with_columns(value, proposed) for name, value in relation.computed.items()}
     action = write.guarded(write.checked(action, is_read=True), (UPDATE, SELECT), "new")
-    return Conflict(arbiters, action, tuple([each.name for each in proposed.values()]))
+    return Conflict(arbiters, action, tuple([each.name for each in proposed.values()]), checks_inserted_only)
 
 
 def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:

@@ -15,6 +15,7 @@ import pyarrow as pa
 from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import Target, check_default, check_write, find_written
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_default
 from dsdb.sql.cluster_ports import ImportJob
@@ -46,15 +47,11 @@ class CopyPlan:
     is_reading = True
 
     def __init__(self, statement: CopyStatement, binder: StatementBinder, stream: InputStream | None) -> None:
-        if stream is None:
-            raise SqlSyntaxError(
-                "COPY ... FROM STDIN came without rows",
-                hint="Use cursor.copy, cursor.adbc_ingest, dsdb sql or dsdb import, which send them.",
-            )
+        stream = sent_stream(stream)
         table = find_written(statement.table, binder, "copy to")
         self._target = Target(table, binder.database.name)
         self._database = binder.database.name
-        positions = _positions(self._target, statement.columns, stream.columns)
+        positions = sent_positions(self._target, statement.columns, stream.columns)
         check_write(binder, self._target, Right.INSERT, positions)
         for position, column in enumerate(table.columns):
             if position not in positions:
@@ -70,14 +67,7 @@ class CopyPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Read and write all rows."""
-        stream = execution.session.inputs.stream
-        assert stream is not None, "planned with it"
-        if stream.is_begun:
-            raise SerializationError(
-                f'could not serialize access: rows of "{self._target.table.name}", or the table, were changed by another transaction',
-                detail="The rows that came with the statement have been read.",
-                hint="Give them again.",
-            )
+        stream = unread_stream(execution, self._target.table)
         if self._part_of is None:
             job = execution.services.steering.begin_import(f"COPY into {self._target.table.name} of database {self._database}")
         else:
@@ -109,6 +99,27 @@ class CopyPlan:
         return Result(f"COPY {count}", row_count=count)
 
 
+def sent_stream(stream: InputStream | None) -> InputStream:
+    """Return the stream of a COPY that is being planned.  Raises SqlSyntaxError if it has none."""
+    if stream is None:
+        hint = "Use cursor.copy, cursor.adbc_ingest, dsdb sql or dsdb import, which send them."
+        raise SqlSyntaxError("COPY ... FROM STDIN came without rows", hint=hint)
+    return stream
+
+
+def unread_stream(execution: Execution, table: TableDescriptor) -> InputStream:
+    """Return the stream of a COPY that is about to run.  Raises SerializationError if an earlier attempt has read it."""
+    stream = execution.session.inputs.stream
+    assert stream is not None, "planned with it"
+    if stream.is_begun:
+        raise SerializationError(
+            f'could not serialize access: rows of "{table.name}", or the table, were changed by another transaction',
+            detail="The rows that came with the statement have been read.",
+            hint="Give them again.",
+        )
+    return stream
+
+
 def copied_columns(statement: CopyStatement, binder: StatementBinder) -> tuple[ResultColumn, ...]:
     """Return the columns whose values a COPY reads, in order.  Raises SqlErrors about the statement."""
     target = Target(find_written(statement.table, binder, "copy to"), binder.database.name)
@@ -128,7 +139,7 @@ def _named_positions(target: Target, names: Sequence[str]) -> list[int]:
     return positions
 
 
-def _positions(target: Target, names: Sequence[str], given: Columns) -> list[int]:
+def sent_positions(target: Target, names: Sequence[str], given: Columns) -> list[int]:
     """Return the position in the table of each column that is sent.  Raises UndefinedColumnError, DuplicateColumnError, SqlSyntaxError."""
     positions = _named_positions(target, names)
     if len(positions) != len(given):

@@ -5,6 +5,8 @@ Read them as attributes of this module, so that a test can lower them and take e
 
 ROWS_ONE_BY_ONE_MAX = 2_048
 """A write of more rows of a query works on Arrow columns."""
+LOOKED_UP_KEYS_MAX = 10_000
+"""So many keys are looked up without a scan.  A transaction records these reads exactly, so writes between them are no conflict."""
 GATHER_ROWS = 65_536
 GATHER_BYTES = 16 << 20
 """Rows, or bytes of Arrow data, that are computed and sorted together, and written as some blocks."""

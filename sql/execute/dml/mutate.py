@@ -4,7 +4,7 @@
     (`source_rows`)                       (`new_rows`, `row_writes`)          (`TableWriter`)         (`on_conflict`)
 
 Foreign keys and AFTER triggers wait in the statement's queue until its end (`statement_end`).  Many rows are written as Arrow columns if
-the write has no step that this way lacks: inserted as by COPY (`Write.bulk_binder`), or updated or deleted (`many_changes`).
+the write has no step that this way lacks: inserted as by COPY (`Write.bulk_binder`), or by `many_changes`, `many_merges` or `many_upserts`.
 
 Invariants:
 - A write reads all rows of its source before it writes the first, unless it `is_streamed`.  It writes all whatever its consumer wants.
@@ -21,11 +21,12 @@ import pyarrow as pa
 
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
-from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.copy.ingest import write_many
 from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.dml.bulk_changes import may_write_columns
 from dsdb.sql.execute.dml.many_changes import ManyChanges
+from dsdb.sql.execute.dml.many_merges import ManyMerges, merged_twice
+from dsdb.sql.execute.dml.many_upserts import ManyUpserts, MovedKeyError
 from dsdb.sql.execute.dml.new_rows import CompiledAction
 from dsdb.sql.execute.dml.on_conflict import OnConflict
 from dsdb.sql.execute.dml.row_writes import RowWrites
@@ -88,7 +89,10 @@ class _Mutation:
         self._has_siblings = mutate.has_siblings
         self._is_bulk = not (mutate.shares_table or mutate.calls_volatile or write.table.is_view or (triggers and triggers.needs_rows))
         """Whether many rows may be written as Arrow columns."""
-        self._many_changes = cache(partial(ManyChanges, mutate, self._source.columns, self._positions, compile_))
+        many = ManyMerges if write.command == MERGE else ManyChanges if write.command != INSERT else None
+        of_many = partial(ManyUpserts, by_rows=self._conflict) if self._conflict is not None and ManyUpserts.can_run(mutate) else many
+        self._many = of_many and cache(partial(of_many, mutate, self._source.columns, self._positions, compile_))
+        """Compiles the write for Arrow columns, once its rows turn out to be many."""
 
     async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
         """Perform the write, and give the written rows if it has RETURNING."""
@@ -126,10 +130,15 @@ class _Mutation:
             return
         write, execution, found = self._write, run.execution, await self._source.read(run)
         is_bulk = len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX and self._is_bulk and not changes.rows.is_disturbed
-        if is_bulk and write.command in (UPDATE, DELETE) and may_write_columns(write.writer, execution, changes.statement):
+        if is_bulk and self._many is not None and may_write_columns(write.writer, execution, changes.statement):
             if not isinstance(found, pa.Table):
                 found = await table_of(Result("", columns=self._source.columns, rows=found), execution)
-            changes.rows.count = await self._many_changes().write(found, run, changes.returned.take)
+            try:
+                changes.rows.count = await self._many().write(found, run, changes.returned.take)
+            except MovedKeyError as moved:
+                async with aclosing(moved.parts) as parts:
+                    async for changes.proposed in parts:
+                        await self._store(changes, run)
         elif not isinstance(found, pa.Table):
             await self._compute(found, changes, run)
         elif is_bulk and write.bulk_binder is not None and write.is_statement and execution.txn is changes.statement.txn:
@@ -205,8 +214,7 @@ class _Mutation:
                 touched.add(key)
                 found.append(row)
             elif self._write.command == MERGE:
-                hint = "Ensure that not more than one source row matches any one target row."
-                raise CardinalityViolationError("MERGE command cannot affect row a second time", hint=hint)
+                raise merged_twice()
         return found
 
     async def _store(self, changes: _Changes, run: Run) -> None:

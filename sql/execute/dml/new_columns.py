@@ -7,6 +7,8 @@ Invariants:
 from collections.abc import Sequence
 from functools import reduce
 
+import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 from sqlglot import exp
@@ -63,10 +65,18 @@ class ColumnAction:
         self.action = action
         self._rows = write.target.rows
         self._rules = ColumnRules(write.rules, write.target)
+        self._condition = None if action.condition is None else ColumnValues([scalars[action.condition]], columns, compile_)
         self._values = ColumnValues([scalars[number] for number in action.values], columns, compile_)
         own = [ResultColumn(name, column.type) for name, column in zip(write.names, write.table.columns)]
         self._old_checks = checks(action.old_checks, columns)
         self._new_checks, self._view_checks = checks(action.new_checks, own), checks(action.view_checks, own)
+
+    async def holds(self, batch: pa.RecordBatch, run: Run) -> npt.NDArray[np.bool_]:
+        """Tell for each row of a batch whether it satisfies the action's condition.  Raises SqlErrors."""
+        if self._condition is None:
+            return np.ones(batch.num_rows, np.bool_)
+        [truths] = await self._condition.of(batch, run)
+        return np.asarray(truths.fill_null(False))
 
     async def made(self, batch: pa.RecordBatch, run: Run) -> pa.RecordBatch:
         """Return the complete and checked new row for each row of a batch.  Raises SqlErrors."""

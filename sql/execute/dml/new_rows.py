@@ -61,7 +61,8 @@ class CompiledAction:
         self._old_checks = checks(action.old_checks, columns)
         self._new_checks, self._view_checks = checks(action.new_checks, write.names), checks(action.view_checks, write.names)
         self._only_proposes = action.command == INSERT and write.conflict is not None
-        """Whether ON CONFLICT decides which of the new rows are inserted.  It then calls `check_view` for those."""
+        """Whether ON CONFLICT decides which of the new rows are inserted.  It then calls `check_inserted` for those."""
+        self._checks_late = self._only_proposes and write.conflict is not None and write.conflict.checks_inserted_only
 
     async def split(self, rows: Sequence[Row], run: Run) -> tuple[Sequence[Row], Sequence[Row]]:
         """Return the rows that satisfy the action's condition, and the others."""
@@ -87,15 +88,20 @@ class CompiledAction:
     async def completed(self, made: Sequence[Row], run: Run) -> Sequence[Row]:
         """Compute the generated columns of proposed rows, and check them.  Raises SqlErrors."""
         made = self._rules.with_generated_values(made, run.values)
+        if self._checks_late:
+            return made
         if self._new_checks:
             await _check(self._new_checks, made, run)
         self._rules.check_rows(made, run.values)
         if self._view_checks and not self._only_proposes:
-            await self.check_view(made, run)
+            await _check(self._view_checks, made, run)
         return made
 
-    async def check_view(self, rows: Sequence[Row], run: Run) -> None:
-        """Check new rows against the CHECK OPTION of the views that they are written through.  Raises SqlError 44000."""
+    async def check_inserted(self, rows: Sequence[Row], run: Run) -> None:
+        """Do the checks that `completed` has left out for the rows that ON CONFLICT inserts.  Raises SqlErrors."""
+        if self._checks_late:
+            await _check(self._new_checks, rows, run)
+            self._rules.check_rows(rows, run.values)
         await _check(self._view_checks, rows, run)
 
     def _assigned(self, rows: Sequence[Row], values: Sequence[Row]) -> list[list[Datum]]:

@@ -30,12 +30,24 @@ from dsdb.sql.plan.operators import Mutate, Values
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.ports import StatementRetryError, Transaction
 from dsdb.sql.slices import SLICE_ROWS_MAX, pause, slices
-from dsdb.sql.table.table_rows import Row
+from dsdb.sql.table.table_rows import Row, TableRows, picker
+from dsdb.sql.table.violations import spelled_key
 from dsdb.sql.table.writer import IndexEntries, RowFunction
 from dsdb.storage.datum import Datum
 
 UPSERTED_ROWS_LOCKED_MAX = 64
 """A serializable DO UPDATE locks up to so many rows, as for a counter.  For a bulk load, locks would cost more than they save."""
+
+
+class RepeatedKeyError(CardinalityViolationError):
+    """DO UPDATE meets a row that its statement has written.  key: the primary key of the proposed row, as `(a, b)=(1, 2)`."""
+
+    def __init__(self, rows: TableRows, proposed: Row) -> None:
+        super().__init__(
+            "ON CONFLICT DO UPDATE command cannot affect row a second time",
+            hint="Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
+        )
+        self.key = spelled_key(rows.table, [part.column_id for part in rows.table.primary.columns], picker(rows.key_positions)(proposed))
 
 
 class OnConflict:
@@ -45,7 +57,7 @@ class OnConflict:
         write = mutate.write
         assert write.conflict is not None, "the write has the clause"
         self._target, self._writer, self._insert = write.target, write.writer, insert
-        self._arbiters, update, excluded = write.conflict
+        self._arbiters, update, excluded, _ = write.conflict
         self._update = None if update is None else CompiledAction(update, write, mutate.scalars, (*write.names, *excluded), compile_)
         self._moves_keys = write.writer.moves_keys(write.rules.with_generated(() if update is None else update.assigned))
         self._listed_keys = _listed_keys(mutate) if update is not None and self._arbiters == (write.writer.primary,) else []
@@ -67,7 +79,7 @@ class OnConflict:
             keys += [{index.rows.key(entry): index for index, entry in self._entries(row)} for row in part]
             await pause(part)
         touched = statement.touched
-        owners, existing = await self._existing(keys, statement)
+        owners, existing = await self.existing(keys, statement)
         written: list[Row] = []
         new: list[Row] = []
         for number, (row, own_keys) in enumerate(zip(rows, keys)):
@@ -85,10 +97,7 @@ class OnConflict:
             if self._update is None:
                 continue
             if owner in touched:
-                raise CardinalityViolationError(
-                    "ON CONFLICT DO UPDATE command cannot affect row a second time",
-                    hint="Ensure that no rows proposed for insertion within the same command have duplicate constrained values.",
-                )
+                raise RepeatedKeyError(self._target.rows, row)
             old = existing[owner]
             changed = await _changed(self._update, old, row, writes, run)
             if changed is None:
@@ -101,7 +110,7 @@ class OnConflict:
             await writes.add(UPDATE, (old,), (changed,))
             written.append(changed)
         if new:
-            await self._insert.check_view(new, run)
+            await self._insert.check_inserted(new, run)
         # The reads of the absent keys are recorded.  If another transaction inserts one, the statement is retried and updates the row.
         # But an updated row may have taken the key of a new one.
         await writes.store(known=() if self._moves_keys and len(written) > len(new) else self._arbiters)
@@ -114,7 +123,7 @@ class OnConflict:
             if entry is not None and index.rows.is_checked(entry):
                 yield index, entry
 
-    async def _existing(
+    async def existing(
         self, keys: Sequence[Mapping[bytes, IndexEntries]], statement: StatementWrites
     ) -> tuple[dict[bytes, bytes | None], dict[bytes, Row]]:
         """Read the rows that have some keys of arbiters.  Lock them for DO UPDATE if they are few, or the level is below SERIALIZABLE.
@@ -140,7 +149,7 @@ class OnConflict:
     async def _locked(
         self, keys: Sequence[Mapping[bytes, IndexEntries]], wanted: Mapping[bytes, IndexEntries], statement: StatementWrites
     ) -> tuple[dict[bytes, bytes | None], dict[bytes, Row]]:
-        """Do what `_existing` does, with locks on the keys that will be inserted and the rows that will be updated, and on no others.
+        """Do what `existing` does, with locks on the keys that will be inserted and the rows that will be updated, and on no others.
 
         So DO NOTHING does not hold up the users of an existing row, and DO UPDATE locks a row before its entries, as other writes do.
         """

@@ -44,6 +44,9 @@ FOUND_ROWS_LOCKED_MAX = 64
 SEARCHES_MAX = 20
 """Searches whose rows a weaker statement locks.  Each one after the first can meet only rows that others have changed since."""
 
+SENT_ROWS = object()
+"""In `Run.shared`: the table that replaces the literals of a bulk INSERT."""
+
 Found: TypeAlias = Sequence[Row] | pa.Table
 
 
@@ -63,6 +66,8 @@ class SourceRows:
         """Return all rows.  Raises SqlErrors, PortError."""
         write, locking, txn = self._mutate.write, self._mutate.locking, run.execution.txn
         if write.literals is not None:
+            if (sent := run.shared.get(SENT_ROWS)) is not None:
+                return sent
             return await _converted(write.literals, [write.table.columns[position] for position in write.given])
         if locking is not Locking.BEFORE_RECORDING:
             found = await self._search(run)

@@ -1,9 +1,12 @@
 """A statement that changes rows: runs its tree of operators to its end, and makes its result."""
 
+import pyarrow as pa
+
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_node_of, write_of
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.execute.dml.keyed_writes import keyed_write
+from dsdb.sql.execute.dml.source_rows import SENT_ROWS
 from dsdb.sql.execute.dml.statement_writes import writes_of
 from dsdb.sql.execute.operators.run import begin_run, collect
 from dsdb.sql.execute.query.query_plan import QueryPlan
@@ -42,3 +45,13 @@ class WritePlan(QueryPlan):
         if not self._is_returning:
             return Result(f"{self.command} {count}", row_count=count)
         return Result(f"{self.command} {count}", columns=self.columns, rows=rows if self.columns else [()] * count, row_count=count)
+
+    async def insert(self, rows: pa.Table, execution: Execution) -> int:
+        """Run a bulk INSERT with other rows, which have the types of their columns.  Return the number of written rows."""
+        if self._needs_values:
+            await self.fetch_values(execution)
+        tree, run = await self.tree(execution), begin_run(execution)
+        assert tree.by_rows is not None, "only the row executor writes"
+        run.shared[SENT_ROWS] = rows
+        await collect(tree.by_rows, run)
+        return writes_of(run).row_count

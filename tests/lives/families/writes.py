@@ -70,16 +70,52 @@ def upsert(draw: Draw) -> str:
     )
 
 
+def _of_series(draw: Draw, column: Column) -> str:
+    """Return a value for the row with the number i."""
+    return "i" if column.sort == "int" else "i::text" if column.sort == "text" else f"CAST({draw.constant(column)} AS {column.type})"
+
+
+def _series(draw: Draw, *firsts: int) -> str:
+    first = draw.one(*firsts)
+    return f"generate_series({first}, {first + 24}) AS series (i)"
+
+
+def _insert_series(draw: Draw, table: Relation, *firsts: int) -> str:
+    columns = _given(draw, table, takes_numbers=False)
+    return f"{_into(draw, table, columns)} SELECT {listed(_of_series(draw, each) for each in columns)} FROM {_series(draw, *firsts)}"
+
+
 @kind(2)
 def insert_series(draw: Draw) -> str:
     """Insert enough rows for several columnar blocks."""
+    return _insert_series(draw, draw.relation(), 12, 60, 200)
+
+
+@kind(4)
+def upsert_series(draw: Draw) -> str:
+    """Upsert so many rows that the nodes of a life write them as blocks, among the rows that exist."""
     table = draw.relation()
-    columns, first = _given(draw, table, takes_numbers=False), draw.one(12, 60, 200)
-    items = [
-        "i" if column.sort == "int" else "i::text" if column.sort == "text" else f"CAST({draw.constant(column)} AS {column.type})"
-        for column in columns
-    ]
-    return f"{_into(draw, table, columns)} SELECT {listed(items)} FROM generate_series({first}, {first + 24}) AS series (i)"
+    target = listed(draw.pick([table.key] * bool(table.key) + [[each] for each in table.columns if each.is_unique]))
+    column = draw.pick(each for each in _settable(draw, table) if not each.is_unique)
+    where = draw.maybe(f" WHERE {draw.condition(table.columns, 'excluded.')}")
+    change = f"({target}) DO UPDATE SET {column} = excluded.{column}{where}"
+    clause = draw.one("DO NOTHING", f"({target}) DO NOTHING", change, change)
+    return f"{_insert_series(draw, table, 0, 20, 50)} ORDER BY series.i ON CONFLICT {clause}{_returning(draw)}"
+
+
+@kind(3)
+def merge_series(draw: Draw) -> str:
+    """Delete, update and insert many rows in one statement."""
+    table = draw.relation()
+    key = draw.pick(each for each in table.columns if each.sort in ("int", "text") and each.is_unique)
+    changed, columns = draw.pick(each for each in _settable(draw, table) if not each.is_unique), _given(draw, table, takes_numbers=False)
+    overriding = " OVERRIDING SYSTEM VALUE" if any(each.identity == "a" for each in columns) else ""
+    whens = (
+        draw.maybe(" WHEN MATCHED AND series.i % 3 = 0 THEN DELETE", 0.6),
+        f" WHEN MATCHED THEN UPDATE SET {changed} = {draw.value(changed)}",
+        f" WHEN NOT MATCHED THEN INSERT ({listed(columns)}){overriding} VALUES ({listed(_of_series(draw, each) for each in columns)})",
+    )
+    return f"MERGE INTO {draw.name(table)} AS p USING {_series(draw, 0, 20, 50)} ON p.{key} = {_of_series(draw, key)}{''.join(whens)}"
 
 
 def _insert_from(draw: Draw, table: Relation, source: Relation) -> str:
