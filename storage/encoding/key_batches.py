@@ -10,7 +10,6 @@ Invariants:
 Not here: the form of a value (`key_parts`) and of a tuple (`key_codec`).
 """
 
-import struct
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
@@ -75,7 +74,8 @@ def _rows_of(matrices: list[Matrix]) -> list[bytes]:
     joined = np.concatenate(matrices, axis=1)
     if joined.shape[1] == 0:
         return [b""] * len(joined)
-    return [row for (row,) in struct.iter_unpack(f"{joined.shape[1]}s", joined.tobytes())]
+    rows: list[bytes] = np.ascontiguousarray(joined).view(f"V{joined.shape[1]}").reshape(-1).tolist()
+    return rows
 
 
 def _joined(matrices: list[Matrix]) -> pa.Array:
@@ -122,6 +122,9 @@ def _texts(shape: ColumnShape, column: pa.Array) -> list[bytes] | pa.Array:
 def _fixed_bytes(shape: ColumnShape, column: pa.Array, position: int) -> Matrix | None:
     """Return the bytes of a column as a matrix with one row for each value, and any bytes for NULL; None for a kind of variable width."""
     unsigned: npt.NDArray[Any]
+    if shape.kind is Kind.UUID and len(column):
+        matrix = np.frombuffer(column.buffers()[1], np.uint8, 16 * len(column), 16 * column.offset).reshape(-1, 16)
+        return ~matrix if shape.descending else matrix
     if shape.kind is Kind.FLOAT:
         unsigned = _float_bits(column)
     elif shape.kind in key_parts.INTEGER_BOUNDS:

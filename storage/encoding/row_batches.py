@@ -22,6 +22,7 @@ import pyarrow.compute as pc
 from dsdb.storage.datum import CALENDAR_BOUNDS, INFINITIES, Datum, Kind
 from dsdb.storage.encoding.array_bytes import bytes_to_lists, lists_to_bytes
 from dsdb.storage.encoding.row_arrow import (
+    PLAIN_SCALE_MAX,
     LayoutColumn,
     array_to_datums,
     arrow_type,
@@ -39,6 +40,8 @@ from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, HeadShape, Matrix, f
 from dsdb.storage.errors import CorruptionError, TimeRangeError, UnknownLayoutError, ValueRangeError
 
 _END_BYTES = 4
+_STORED_DECIMAL = r"^((0|-?[1-9][0-9]*)([.][0-9]+)?|-0[.]0*[1-9][0-9]*)$"
+"""Finite numbers as `plain_spelling` prints them."""
 
 
 # ---- Decoding -----------------------------------------------------------------------------------------------------------------------
@@ -226,6 +229,16 @@ def checked(column: LayoutColumn, array: pa.Array, position: int) -> pa.Array:
         assert column.element is not None, column
         items = checked(column.element, array.flatten(), position)
         return with_items(array, items)
-    if column.kind in (Kind.INTERVAL, Kind.ROW) or column.is_unbounded:
+    if column.kind is Kind.ROW or ((column.kind is Kind.INTERVAL or column.is_unbounded) and not _has_stored_form(array)):
         return datums_to_arrow(column, array_to_datums(column, array))
     return array
+
+
+def _has_stored_form(array: pa.Array) -> bool:
+    """Tell quickly whether intervals or unbounded decimals are all valid, and need no change.  It may miss some that are."""
+    if array.null_count == len(array):
+        return True
+    if pa.types.is_interval(array.type):
+        nanoseconds = np.frombuffer(array.buffers()[1], np.int64, 2 * len(array), 16 * array.offset)[1::2]
+        return not (nanoseconds % 1000).any()
+    return pc.max(pc.binary_length(array)).as_py() <= PLAIN_SCALE_MAX and not pc.match_substring_regex(array, _STORED_DECIMAL).false_count

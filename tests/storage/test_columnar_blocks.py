@@ -126,6 +126,8 @@ def test_keys_round_trip_and_are_found(
     places, found = run.find(asked)
     assert places.tolist() == [bisect_left(keys, key) for key in asked]
     assert found.tolist() == [key in keys for key in asked]
+    # Few keys are searched for in another way than many.
+    assert [(int(one[0]), bool(other[0])) for one, other in (run.find([key]) for key in asked)] == list(zip(places, found))
     assert [run.row_of(key) for key in asked] == [keys.index(key) if key in keys else None for key in asked]
     assert [run.lower(bound) for bound in bounds] == [bisect_left(keys, bound) for bound in bounds]
 

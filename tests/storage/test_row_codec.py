@@ -315,6 +315,15 @@ def test_values_of_another_kind_or_too_large_are_refused() -> None:
                 decode_batches(values * many, {1: layout}, [target])
 
 
+@pytest.mark.parametrize("text", ["0", "-0", "-0.00", "-0.010", "007", "1.50", "1.", ".5", "+1", "1E3", "nan", "-12"])
+def test_a_batch_stores_an_unbounded_decimal_as_a_row_does(text: str) -> None:
+    codec = codec_for(RowLayout(layout_id=1, columns=(LayoutColumn(column_id=1, kind=Kind.DECIMAL),)))
+    assert codec.encode_batch(pa.record_batch([pa.array([text, None])], names=["c1"])) == [
+        codec.encode([decimal.Decimal(text)]),
+        codec.encode([None]),
+    ]
+
+
 def test_decimals_keep_their_scale() -> None:
     codec = codec_for(RowLayout(layout_id=1, columns=(column(Kind.DECIMAL, precision=9, scale=3), column(Kind.DECIMAL))))
     decoded = codec.decode(codec.encode((D("1.5"), D("1.50"))))

@@ -17,7 +17,8 @@ Invariants:
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import pairwise, repeat
+from operator import eq
 from typing import Any
 
 import msgspec
@@ -30,6 +31,8 @@ from dsdb.storage.errors import CorruptionError
 WORD_BYTES = 8
 _FEW_KEYS = 32
 """Up to this number of keys are decoded one by one, which is then faster than as a matrix."""
+_DECODED_PART = 8
+"""All keys are decoded at once if one in so many is needed, or is searched for where words do not decide."""
 
 Words = npt.NDArray[np.uint64]
 Places = npt.NDArray[np.int64]
@@ -65,7 +68,7 @@ def encode_keys(keys: Sequence[bytes]) -> bytes:
     shared = _shared_beginning(keys[0], keys[-1])
     tails = [key[len(shared) :] for key in keys]
     ends = np.cumsum(np.fromiter(map(len, tails), np.int64, len(tails))).astype("<u4").tobytes()
-    words = encode_numbers(np.fromiter(map(_word_of, tails), np.uint64, len(tails)))
+    words = encode_numbers(_words_of_tails(tails))
     return _encoder.encode(_StoredKeys(shared, None, words, b"".join(tails), ends))
 
 
@@ -76,6 +79,11 @@ def _words_of(rests: npt.NDArray[np.uint8]) -> Words:
     # Pad short ones on the left, which keeps the numbers small.  All have the same width, so the order stays.
     padded[:, WORD_BYTES - kept :] = rests[:, :kept]
     return padded.view(">u8").reshape(-1).astype(np.uint64)
+
+
+def _words_of_tails(tails: Sequence[bytes]) -> Words:
+    # NumPy cuts each one to the width, or pads it with zeros.
+    return np.array(tails, f"S{WORD_BYTES}").view(">u8").astype(np.uint64)
 
 
 def _word_of(tail: bytes) -> int:
@@ -141,6 +149,8 @@ class KeyRun:
 
     def keys(self, rows: Sequence[int] | Places | None = None) -> list[bytes]:
         """Return the keys of some rows, or of all."""
+        if rows is not None and self._ends is not None and len(rows) * _DECODED_PART > self.rows:
+            return list(map(self.keys().__getitem__, np.asarray(rows).tolist()))
         if rows is not None and (len(rows) <= _FEW_KEYS or self._ends is not None):
             few = rows.tolist() if isinstance(rows, np.ndarray) else rows
             if not self.is_exact:
@@ -148,7 +158,8 @@ class KeyRun:
             template, view, width = self._format, self._word_view, len(self._differing_places)
             return [template % tuple(view[row].to_bytes(width, "big")) for row in few]
         if self._ends is not None:
-            return [self._shared + self._rests[start:end] for start, end in pairwise(self._ends.tolist())]
+            shared, rests = self._shared, self._rests
+            return [shared + rests[start:end] for start, end in pairwise(self._ends.tolist())]
         rows = None if rows is None else np.asarray(rows, np.int64)
         assert self._differing is not None
         width, length = len(self._differing), len(self._shared)
@@ -159,8 +170,8 @@ class KeyRun:
         else:
             stored = np.frombuffer(self._rests, np.uint8).reshape(self.rows, width)
             matrix[:, self._differing] = stored if rows is None else stored[rows]
-        joined = matrix.tobytes()
-        return [joined[start : start + length] for start in range(0, len(joined), length)]
+        keys: list[bytes] = matrix.view(f"V{length}").reshape(-1).tolist() if length else [b""] * len(words)
+        return keys
 
     def lower(self, bound: bytes) -> int:
         """Return the number of keys below a bound, which may be any byte string."""
@@ -199,8 +210,12 @@ class KeyRun:
 
     def find(self, keys: Sequence[bytes]) -> tuple[Places, npt.NDArray[np.bool_]]:
         """Return, for each key, the number of the block's keys below it, and whether the block has the key."""
+        if not self.is_exact and len(keys) * _DECODED_PART > self.rows:
+            return self._find_decoded(keys)
         places = np.zeros(len(keys), np.int64)
         words, is_known = self._words_of_foreign(keys)
+        if np.count_nonzero(~is_known) * _DECODED_PART > self.rows:
+            return self._find_decoded(keys)
         lows = np.searchsorted(self.words, words, "left")
         places[is_known] = lows[is_known]
         within = np.minimum(lows, self.rows - 1)
@@ -217,14 +232,21 @@ class KeyRun:
             places[index] = self.lower(keys[index])
         return places, found
 
+    def _find_decoded(self, keys: Sequence[bytes]) -> tuple[Places, npt.NDArray[np.bool_]]:
+        own = self.keys()
+        places = list(map(bisect_left, repeat(own), keys))
+        # A key above all others is compared with the last one.
+        own.append(own[-1])
+        return np.array(places, np.int64), np.fromiter(map(eq, map(own.__getitem__, places), keys), np.bool_, len(keys))
+
     def _words_of_foreign(self, keys: Sequence[bytes]) -> tuple[Words, npt.NDArray[np.bool_]]:
         """Return the words of other keys, and which of these keys have the common bytes.  The words of the others are meaningless."""
         if self._differing is None:
             shared, length = self._shared, len(self._shared)
-            words = np.fromiter([_word_of(key[length:]) for key in keys], np.uint64, len(keys))
+            words = _words_of_tails([key[length:] for key in keys])
             return words, np.fromiter([key.startswith(shared) for key in keys], np.bool_, len(keys))
         length = len(self._shared)
-        fitting = np.fromiter([len(key) == length for key in keys], np.bool_, len(keys))
+        fitting = np.fromiter(map(len, keys), np.int64, len(keys)) == length
         if not fitting.all():
             keys = [key if len(key) == length else self._shared for key in keys]
         matrix = np.frombuffer(b"".join(keys), np.uint8).reshape(len(keys), length)
