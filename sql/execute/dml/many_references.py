@@ -19,7 +19,7 @@ from dsdb.sql.bind.writes.target_table import RowRules, Target
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
 from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.dml.bulk_changes import batches_of, open_changes
-from dsdb.sql.execute.dml.new_columns import ColumnRules
+from dsdb.sql.execute.dml.column_rules import ColumnRules
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.ports import LeafStage

@@ -8,6 +8,7 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
 from typing import Any, NoReturn
 
 import pyarrow as pa
@@ -20,6 +21,8 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, SequenceDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
 from dsdb.sql.errors import DatatypeMismatchError, InsufficientPrivilegeError, InvalidDataError, NotNullViolationError, SqlError, concerning
+from dsdb.sql.execute.dml import bulk_limits
+from dsdb.sql.execute.dml.column_rules import ColumnRules
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.operators.steps import Step, projecting
 from dsdb.sql.execute.services import Execution
@@ -188,6 +191,7 @@ class WholeRows:
         self._allows = allows
         rules = RowRules(target, binder, assigned)
         self._rules = rules if rules.has_conditions or allows is not None else None
+        self._column_rules = ColumnRules(rules, target) if allows is None and (rules.has_conditions or rules.generated) else None
         self._required = [at for at, column in enumerate(columns) if not column.nullable]
         self._layouts = [layout_column(0, column.type) for column in columns]
         self._schema = pa.schema([pa.field(f"c{at}", row_arrow.arrow_type(layout)) for at, layout in enumerate(self._layouts)])
@@ -195,6 +199,12 @@ class WholeRows:
     async def of(self, batch: pa.RecordBatch, first_row: int, execution: Execution) -> pa.RecordBatch:
         """Return a batch with all columns of the table.  first_row: number of the batch's first row, for errors.  Raises SqlErrors."""
         whole = await self.proposed(batch, first_row, execution)
+        if self._column_rules is not None and batch.num_rows > bulk_limits.ROWS_ONE_BY_ONE_MAX:
+            # After an error, the steps below find its row.
+            with suppress(SqlError):
+                run = begin_run(execution)
+                await self._column_rules.check(made := await self._column_rules.with_generated_values(whole, run), run)
+                return made
         if self._generated:
             arrays = whole.columns
             await self._generate(arrays, batch.num_rows, first_row, execution)

@@ -1,0 +1,118 @@
+"""UPDATE and DELETE on Arrow columns, with limits so low that some dozen rows take every way: blocks, runs in a file, joins."""
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+import pytest
+
+import dsdb
+from dsdb.driver.connection import Connection
+from dsdb.sql.execute.dml import bulk_limits
+from dsdb.sql.table.writer import TableWriter
+
+ROWS = 60
+FILL = f"INSERT INTO t SELECT g, g, g % 3 FROM generate_series(1, {ROWS}) g"
+
+
+@pytest.fixture(scope="module")
+def connection() -> Iterator[Connection]:
+    with dsdb.connect(autocommit=True) as opened:
+        yield opened
+
+
+@pytest.fixture
+def db(connection: Connection, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[Connection]:
+    """A session in a schema of its own, which has a table t."""
+    limits = {"ROWS_ONE_BY_ONE_MAX": 4, "BLOCK_ROWS_MIN": 4, "BLOCK_ROWS_MAX": 20, "GATHER_ROWS": 32, "ENTRIES_GATHERED": 1}
+    for name, value in limits.items():
+        monkeypatch.setattr(bulk_limits, name, value)
+    schema = f"s{id(request)}"
+    connection.execute(f"CREATE SCHEMA IF NOT EXISTS {schema}; SET search_path = {schema}; DROP TABLE IF EXISTS c, t")
+    connection.execute(f"CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE, a int NOT NULL CHECK (a < 9)); {FILL}")
+    yield connection
+    connection.execute("ROLLBACK")
+
+
+@pytest.fixture
+def only_columns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fail if a row is updated or deleted on its own."""
+
+    async def refuse(writer: TableWriter, rows: Sequence[object], *_: object) -> None:
+        raise AssertionError(f"{len(rows)} single rows of {writer.table.name}")
+
+    monkeypatch.setattr(TableWriter, "update", refuse)
+    monkeypatch.setattr(TableWriter, "delete", refuse)
+
+
+def one(db: Connection, query: str) -> Any:
+    [row] = db.execute(query).fetchall()
+    return row
+
+
+def failure(db: Connection, statement: str) -> tuple[str | None, str]:
+    with pytest.raises(dsdb.DatabaseError) as raised:
+        db.execute(statement)
+    return raised.value.sqlstate, str(raised.value)
+
+
+@pytest.mark.usefixtures("only_columns")
+def test_a_row_takes_the_key_that_another_gives_up(db: Connection) -> None:
+    assert db.execute(f"UPDATE t SET id = id + 1, u = {ROWS + 1} - u").rowcount == ROWS
+    assert db.execute("SELECT id, u FROM t ORDER BY id").fetchall() == [(n + 1, ROWS + 1 - n) for n in range(1, ROWS + 1)]
+    assert one(db, "SELECT id FROM t WHERE u = 1") == (ROWS + 1,)
+
+
+@pytest.mark.usefixtures("only_columns")
+def test_a_transaction_goes_on_after_a_duplicate(db: Connection) -> None:
+    db.execute("BEGIN; DELETE FROM t WHERE id > 50; SAVEPOINT s")
+    # The other row keeps its value, is changed too, or was in the table before.
+    for statement, key in (
+        ("UPDATE t SET u = CASE id WHEN 50 THEN 1 ELSE u END", "(u)=(1)"),
+        ("UPDATE t SET u = -least(u, 49)", "(u)=(-49)"),
+        ("UPDATE t SET id = id + 1 WHERE id < 50", "(id)=(50)"),
+        ("INSERT INTO t SELECT least(g, 139), g, 0 FROM generate_series(100, 140) g", "(id)=(139)"),
+    ):
+        state, message = failure(db, statement)
+        assert (state, f"Key {key} already exists" in message) == ("23505", True), message
+        db.execute("ROLLBACK TO s")
+    db.execute("UPDATE t SET a = 7; COMMIT")
+    assert one(db, "SELECT count(*), sum(id), sum(u), min(a) FROM t") == (50, 1275, 1275, 7)
+
+
+@pytest.mark.parametrize("value", ["nullif(id, 33) * 0", "CASE id WHEN 33 THEN 9 ELSE 0 END", "1 / (id - 33)"])
+def test_an_error_is_that_of_the_single_row(db: Connection, value: str) -> None:
+    assert failure(db, f"UPDATE t SET a = {value}") == failure(db, f"UPDATE t SET a = {value} WHERE id = 33")
+
+
+@pytest.mark.usefixtures("only_columns")
+def test_a_join_changes_each_row_once_and_returns_it(db: Connection) -> None:
+    db.execute("ALTER TABLE t ADD twice int GENERATED ALWAYS AS (2 * a) STORED")
+    update = "UPDATE t SET a = a + 1 FROM generate_series(2, 41) g WHERE id = g / 2 RETURNING id, twice, g / 2"
+    assert sorted(db.execute(update).fetchall()) == [(n, 2 * (n % 3 + 1), n) for n in range(1, 21)]
+
+
+@pytest.mark.usefixtures("only_columns")
+@pytest.mark.parametrize("index", ["", "CREATE INDEX ON c (t DESC)"])
+def test_actions_of_foreign_keys_write_columns_too(db: Connection, index: str) -> None:
+    keys = "t int REFERENCES t ON DELETE CASCADE ON UPDATE CASCADE, u int REFERENCES t (u) ON DELETE SET NULL"
+    db.execute(f"CREATE TABLE c (id int PRIMARY KEY, {keys}); {index}")
+    db.execute(f"INSERT INTO c SELECT id, id, {ROWS + 1} - id FROM t")
+    db.execute("UPDATE t SET id = id + 1; DELETE FROM t WHERE id BETWEEN 12 AND 31")
+    expected = [(n, n + 1, None if 31 <= n <= 50 else ROWS + 1 - n) for n in range(1, ROWS + 1) if not 11 <= n <= 30]
+    assert db.execute("SELECT * FROM c ORDER BY id").fetchall() == expected
+
+
+@pytest.mark.parametrize("level", ["SERIALIZABLE", pytest.param("READ COMMITTED", marks=pytest.mark.long)])
+def test_foreign_keys_are_checked_in_both_directions(db: Connection, level: str) -> None:
+    db.execute("CREATE TABLE c (t int PRIMARY KEY REFERENCES t); INSERT INTO c SELECT generate_series(21, 30)")
+    for statement, detail in (
+        ("UPDATE c SET t = t + 31", "Key (t)=(61) is not present"),
+        ("DELETE FROM t WHERE id >= 30", "Key (id)=(30) is still referenced"),
+        ("UPDATE t SET id = id + 21", "Key (id)=(21) is still referenced"),
+    ):
+        db.execute(f"BEGIN ISOLATION LEVEL {level}")
+        assert detail in failure(db, statement)[1]
+        db.execute("ROLLBACK")
+    db.execute(f"BEGIN ISOLATION LEVEL {level}")
+    db.execute("UPDATE t SET id = id + 20; DELETE FROM t WHERE id > 30; COMMIT")
+    assert one(db, "SELECT count(*), min(id) FROM t") == (10, 21)
