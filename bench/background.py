@@ -19,11 +19,12 @@ from pathlib import Path
 import click
 
 import dsdb
-from bench.join import QUIET_S, join
+from bench.join import TAKEN
+from bench.lag import read_metrics
 from bench.paced import Mix, PacedClients, Tally
 from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
-from dsdb.cli.processes import ProcessCluster
+from dsdb.cli.processes import NodeProcess, ProcessCluster
 from dsdb.driver.connection import Connection
 
 P99_TIMES = 3.0
@@ -31,7 +32,8 @@ ROWS = 400_000
 RATE, CLIENTS, WRITE_PART = 400.0, 6, 0.5
 """Statements a second, their connections, and the share of updates among them."""
 WARM_S, BEFORE_S, BETWEEN_S = 2.0, 8.0, 2.0
-PATIENCE_S = 120.0
+POLL_S, QUIET_S, PATIENCE_S = 0.5, 3.0, 120.0
+"""A join has ended when no bytes have come for QUIET_S."""
 FILL_ROWS = 50_000
 BALLAST_RANGES, BALLAST_ROWS = 14, 40_000
 """Ranges of the second table, and the rows in each: some 3 MB."""
@@ -45,19 +47,35 @@ def fill(connection: Connection, rows: int, *, has_ballast: bool) -> None:
         numbers = f"generate_series({first}, {min(first + FILL_ROWS, rows) - 1}) AS numbers(n)"
         connection.execute(f"INSERT INTO loaded SELECT n, n * 7 % 10000, 'name ' || n FROM {numbers}")
     if has_ballast:
+        # A new node gets replicas after a minute, or after this time.
+        connection.execute("SET CLUSTER SETTING dead_after = '10s'")
         connection.execute("CREATE TABLE ballast (id BIGINT PRIMARY KEY, a TEXT, b TEXT)")
         connection.execute("ALTER TABLE ballast SPLIT AT VALUES " + ", ".join(f"({at * BALLAST_ROWS})" for at in range(BALLAST_RANGES)))
         numbers = f"generate_series(0, {BALLAST_RANGES * BALLAST_ROWS - 1}) AS numbers(n)"
         connection.execute(f"INSERT INTO ballast SELECT n, md5(n::TEXT), md5((-n)::TEXT) FROM {numbers}")
 
 
+def join(cluster: ProcessCluster, directory: Path) -> tuple[float, float]:
+    """Start a fourth node; return when it received its first and its last bytes.  Raises TimeoutError."""
+    node = NodeProcess(directory / "node4", join=[cluster.nodes[0].address], http=True)
+    cluster.nodes.append(node)
+    node.start()
+    served = begun = ended = time.monotonic()
+    taken = 0.0
+    while not taken or time.monotonic() < ended + QUIET_S:
+        if time.monotonic() > served + PATIENCE_S:
+            raise TimeoutError(f"the fourth node has received {taken:.0f} bytes in {PATIENCE_S:.0f} s")
+        begun = begun if taken else time.monotonic()
+        time.sleep(POLL_S)
+        if (total := read_metrics(node)[TAKEN]) > taken:
+            taken, ended = total, time.monotonic()
+    return begun, ended
+
+
 def run_job(job: str, cluster: ProcessCluster, directory: Path, connection: Connection, rows: int) -> tuple[float, float]:
     """Run a job; return when it began and ended.  Raises TimeoutError."""
     if job == "join":
-        joined, served = join(cluster, directory, connection, PATIENCE_S)
-        if joined.spread_s is None:
-            raise TimeoutError(f"the replicas are not spread after {PATIENCE_S:.0f} s: {joined.replicas}")
-        return served.at, max(served.at + joined.spread_s, time.monotonic() - QUIET_S)
+        return join(cluster, directory)
     begun = time.monotonic()
     connection.execute("CREATE INDEX ON loaded (customer)" if job == "index" else f"DELETE FROM loaded WHERE id >= {rows // 2}")
     return begun, time.monotonic()

@@ -14,15 +14,19 @@ Invariants:
 Not here: measuring and sending the reports (`dsdb.node.foreground`).
 """
 
-from collections.abc import AsyncIterator
+import threading
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
+from typing import TypeVar
 
 import msgspec
 import trio
 
 from dsdb.env.beats import BEAT_S
 from dsdb.env.clock import Clock
+from dsdb.env.disk import Offload
+from dsdb.env.thread_pauses import run_with_pauses
 
 SHARE_MIN = 0.1
 """Least share of the time for one piece of work."""
@@ -40,6 +44,8 @@ FREE_S = 0.05
 """The steps of a `Pace` do not pause until they have taken so long, so that a short statement is not slowed."""
 ANY_HOLDER = b""
 """Among the awaited transactions: a statement waits for a table, which any transaction may hold."""
+
+T = TypeVar("T")
 
 _ENCLOSING: ContextVar["Pace | None"] = ContextVar("pace of the enclosing step", default=None)
 
@@ -75,7 +81,7 @@ class Pacer:
         self._samples = self._slow = 0
         """Sums over the reports since the last beat."""
         self._resting = 0
-        """Pieces of work that pause now."""
+        """Pieces of work that pause now, or in their threads."""
         self._worked_at = -WORKING_S
 
     @property
@@ -94,7 +100,7 @@ class Pacer:
         await trio.lowlevel.checkpoint()
         self._resting += 1
         try:
-            while (left_s := ended + (ended - began) * (1 / self._own_share(share_max, holder) - 1) - self.now()) > 0:
+            while (left_s := ended + self.pause_s(ended - began, share_max=share_max, holder=holder) - self.now()) > 0:
                 # A long pause is taken in parts, because its reason may end.
                 await trio.sleep(min(left_s, BEAT_S))
                 self.paused_s += min(left_s, BEAT_S)
@@ -102,18 +108,45 @@ class Pacer:
                     break
         finally:
             self._resting -= 1
+        return self._note_paced()
+
+    async def run(self, worker: Offload, work: Callable[[], T], *, share_max: float = 1.0, holder: bytes | None = None) -> T:
+        """Run a step in a worker thread.  While the pacer yields, the thread pauses within the step, so do not rest for it again."""
+        if not self.is_yielding:
+            return await worker.run(work)
+        loop_thread = threading.get_ident()
+
+        def pause_after(used_s: float) -> float:
+            pause_s = self.pause_s(used_s, share_max=share_max, holder=holder)
+            self.paused_s += pause_s
+            return pause_s
+
+        self._resting += 1
+        try:
+            return await worker.run(lambda: work() if threading.get_ident() == loop_thread else run_with_pauses(work, pause_after))
+        finally:
+            self._resting -= 1
+            self._worked_at = self._note_paced()
+
+    def _note_paced(self) -> float:
+        """Tell an enclosing step that its work so far has been paced.  Return the time."""
+        now = self.now()
         if (enclosing := _ENCLOSING.get()) is not None:
-            enclosing.began = self.now()
-        return self.now()
+            enclosing.began = now
+        return now
 
     def pace(self, holder: bytes = ANY_HOLDER) -> "Pace":
         """Return the pace for the work of a statement.  holder: its attempt, if it holds row locks between its steps."""
         return Pace(self, holder)
 
+    def pause_s(self, step_s: float, *, share_max: float = 1.0, holder: bytes | None = None) -> float:
+        """Return the pause that a step calls for now."""
+        return step_s * (1 / self._own_share(share_max, holder) - 1)
+
     def _own_share(self, share_max: float, holder: bytes | None) -> float:
         if self._is_idle or (holder is not None and not self._awaited.isdisjoint((holder, ANY_HOLDER))):
             return 1.0
-        return min(max(self._share / self._resting, SHARE_MIN), share_max) if self.is_yielding else share_max
+        return min(max(self._share / max(self._resting, 1), SHARE_MIN), share_max) if self.is_yielding else share_max
 
     # ---- Adapting ----
 
@@ -148,17 +181,21 @@ class Pace:
     """Paces the steps of one statement."""
 
     def __init__(self, pacer: Pacer, holder: bytes) -> None:
-        self._pacer = pacer
+        self.pacer = pacer
         self._holder = holder
         self._one_at_a_time = trio.Semaphore(1)
         self._worked_s = 0.0
         self.began = 0.0
         """When the current step began, or when paced work within it last rested."""
 
+    async def run(self, worker: Offload, work: Callable[[], T]) -> T:
+        """Run a step in a worker thread, which pauses within it."""
+        return await self.pacer.run(worker, work, holder=self._holder)
+
     @asynccontextmanager
     async def step(self) -> AsyncIterator[None]:
         """Run a step, and pause after it.  While the pacer yields, concurrent steps take turns."""
-        pacer = self._pacer
+        pacer = self.pacer
         if not pacer.is_yielding or _ENCLOSING.get() is self:
             yield
             return

@@ -6,8 +6,8 @@
 Invariants:
 - The record lists a span before a block is laid there (`FlushedWrites.register_span`).
 - Rows count as laid only after an acknowledgement.  If it is unknown whether they were, the transaction can only be rolled back.
-- A block lies in one range.
 - A key with a buffered write is left out, because the range would take the flush of that write for a late copy.
+- A block lies in one range.  Rows are divided further only while the pacer yields.
 
 Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.copy.block_ingest`).
 """
@@ -15,6 +15,7 @@ Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
+from math import ceil
 from typing import TypeAlias, TypeVar
 
 import msgspec
@@ -35,6 +36,9 @@ from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.sender import CUTS_MAX
+
+YIELDING_BYTES = 1 << 20
+"""Arrow data in a block while the pacer yields.  Small writes queue behind its Raft entry."""
 
 T = TypeVar("T")
 
@@ -78,8 +82,7 @@ class BlockWriter:
 
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Run a computation in the worker thread, or at once if there is none."""
-        async with self._pace.step():
-            return work() if self._worker is None else await self._worker.run(work)
+        return work() if self._worker is None else await self._pace.run(self._worker, work)
 
     async def begin(self, first_key: bytes, last_key: bytes) -> None:
         """Announce rows between two keys.  Must precede `write`.  Raises PortError, SqlError."""
@@ -89,7 +92,7 @@ class BlockWriter:
             raise self._port_error(error) from error
 
     async def write(self, keys: Sequence[bytes], columns: Sequence[pa.Array]) -> list[tuple[int, int]]:
-        """Lay some of these rows, as one exclusive block for each range.
+        """Lay some of these rows, as exclusive blocks.
 
         Returns runs of rows that were not laid because their spans are not empty.  The caller must insert them.  Raises PortError,
         SqlError.
@@ -109,7 +112,7 @@ class BlockWriter:
         return missed
 
     async def change(self, keys: Sequence[bytes], columns: Sequence[pa.Array], actions: npt.NDArray[np.uint8]) -> npt.NDArray[np.int64]:
-        """Lay changes, as one block for each range.  Returns the positions of the rows that were left out.  Raises PortError, SqlError."""
+        """Lay changes as blocks.  Returns the positions of the rows that were left out.  Raises PortError, SqlError."""
         assert self.can_change, "released nodes do not know such blocks"
         place, laid = self._begun(), actions.copy()
         if buffered := await self._prepare(place, keys):
@@ -161,6 +164,9 @@ class BlockWriter:
             begin, end = rest.pop()
             entry = await sender.lookup(keys[begin])
             cut = bisect_left(keys, entry.desc.end_key, begin, end)
+            if self._pace.pacer.is_yielding:
+                blocks = ceil(sum(column.slice(begin, end - begin).nbytes for column in columns) / YIELDING_BYTES)
+                cut = min(cut, begin + ceil((end - begin) / max(blocks, 1)))
             if begin < cut < end:
                 rest.append((cut, end))
                 end = cut

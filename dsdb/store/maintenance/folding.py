@@ -342,18 +342,18 @@ class Folding:
         if resolved < threshold or resolved <= MIN_TIMESTAMP:
             return None
         batch, snapshot, began = context.engine.new_batch(), context.engine.snapshot(), context.clock.now()
+        pacer, share_max, blocks = context.pacer, max(self.share, SHARE_MIN), SnapshotBlocks(snapshot, ColumnCache(CACHE_BYTES))
+        is_paced = pacer.is_yielding
         try:
-            done = await self.worker.run(lambda: work(SnapshotBlocks(snapshot, ColumnCache(CACHE_BYTES)), batch, resolved, threshold))
+            done = await pacer.run(self.worker, lambda: work(blocks, batch, resolved, threshold), share_max=share_max)
         finally:
             snapshot.release()
+        began = pacer.now() if is_paced else began
         if len(batch) and not await self._write(replica, machine, stamp, batch, done.grown_bytes):
             self.dropped += 1
             return None
-        await self._rest(began)
+        await pacer.rest(began, share_max=share_max)
         return done
-
-    async def _rest(self, began: float) -> None:
-        await self._context.pacer.rest(began, share_max=max(self.share, SHARE_MIN))
 
     async def _write(self, replica: Replica, machine: StateMachine, stamp: tuple[int, int], batch: WriteBatch, grown: int) -> bool:
         """Write a batch, unless its range has changed."""

@@ -39,6 +39,17 @@ def _pieces(rows: int) -> Iterator[slice]:
     return (slice(begin, begin + PIECE_ROWS) for begin in range(0, rows, PIECE_ROWS))
 
 
+def _array_of(keys: Sequence[bytes]) -> pa.Array:
+    return pa.concat_arrays([pa.array(keys[piece], pa.large_binary()) for piece in _pieces(max(len(keys), 1))])
+
+
+def _list_of(keys: pa.Array) -> list[bytes]:
+    found: list[bytes] = []
+    for piece in _pieces(len(keys)):
+        found += keys[piece].to_pylist()
+    return found
+
+
 def _has_pair(compare: Callable[[bytes, bytes], bool], keys: Sequence[bytes]) -> bool:
     """Tell whether a comparison holds between any two neighbours."""
     return any(any(map(compare, keys[piece], keys[piece.start + 1 : piece.stop + 1])) for piece in _pieces(len(keys)))
@@ -126,7 +137,7 @@ def in_order(
 
 def _sorted(rows: TableRows, keys: list[bytes], columns: list[pa.Array], actions: Actions, *, drops_duplicates: bool) -> Ordered:
     order = key_order(keys).to_numpy()
-    arranged = pa.concat_arrays([pa.array(keys[piece], pa.large_binary()) for piece in _pieces(len(keys))]).take(order)
+    arranged = _array_of(keys).take(order)
     actions = actions[order]
     is_first = np.concatenate([[True], pc.not_equal(arranged[1:], arranged[:-1]).to_numpy(zero_copy_only=False)])
     if not is_first.all():
@@ -134,10 +145,7 @@ def _sorted(rows: TableRows, keys: list[bytes], columns: list[pa.Array], actions
         if len(repeated) and not drops_duplicates:
             raise duplicate(rows, columns, int(order[repeated[0]]))
         order, arranged = order[chosen], arranged.take(chosen)
-    found: list[bytes] = []
-    for piece in _pieces(len(order)):
-        found += arranged[piece].to_pylist()
-    return Ordered(found, [array.take(order) for array in columns], actions, was_ordered=False)
+    return Ordered(_list_of(arranged), [array.take(order) for array in columns], actions, was_ordered=False)
 
 
 def _one_for_each_key(is_first: npt.NDArray[np.bool_], actions: Actions) -> tuple[npt.NDArray[np.int64], Actions, npt.NDArray[np.int64]]:
@@ -158,7 +166,7 @@ def key_order(keys: Sequence[bytes]) -> pa.Array:
     """
     width = max(max(map(len, keys[piece])) for piece in _pieces(len(keys)))
     if width > SORTED_WIDTH_MAX:
-        return pc.sort_indices(pa.array(keys, pa.large_binary())).cast(pa.int64())
+        return pc.sort_indices(_array_of(keys)).cast(pa.int64())
     # No key is the beginning of another one, so zeros after the shorter ones keep the order.
     columns = -(-width // 8)
     padded = np.concatenate([np.array(keys[piece], dtype=f"S{8 * columns}") for piece in _pieces(len(keys))])
@@ -173,12 +181,12 @@ def key_order(keys: Sequence[bytes]) -> pa.Array:
 
 def add_run(runs: Runs, ordered: Ordered) -> None:
     """Add a run, with the actions and the keys as its last columns."""
-    runs.add(ordered.keys, [*ordered.columns, pa.array(ordered.actions), pa.array(ordered.keys, pa.large_binary())])
+    runs.add(ordered.keys, [*ordered.columns, pa.array(ordered.actions), _array_of(ordered.keys)])
 
 
 def of_span(rows: TableRows, runs: Runs, span: Span, *, drops_duplicates: bool = False) -> Ordered:
     """Return the sorted rows of a span of runs that `add_run` has added.  Raises SqlErrors."""
     *columns, actions, keys = [pa.concat_arrays(arrays) for arrays in zip(*[batch.columns for batch in runs.read(span)])]
-    ordered = _sorted(rows, keys.to_pylist(), columns, actions.to_numpy(), drops_duplicates=drops_duplicates)
+    ordered = _sorted(rows, _list_of(keys), columns, actions.to_numpy(), drops_duplicates=drops_duplicates)
     end = len(ordered.keys) if span.end is None else bisect_left(ordered.keys, span.end)
     return ordered.part(bisect_left(ordered.keys, span.begin), end)
