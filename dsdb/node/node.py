@@ -73,7 +73,9 @@ class Node:
         self._credentials: NodeCredentials | None = None
         self._network: Network = network or TcpNetwork()
         self._disk = disk or (DiskThread("dsdb-disk") if config.store is not None else InlineDisk())
-        self._worker = worker or (DiskThread("dsdb-fold") if config.store is not None else InlineDisk())
+        self._worker = worker or (DiskThread("dsdb-work") if config.store is not None else InlineDisk())
+        # Folding pauses within its steps, so statements must not queue behind it.
+        self._folder = worker or (DiskThread("dsdb-fold") if config.store is not None else InlineDisk())
         self._random = chance or random.Random(secrets.randbits(64))
         self._stop_asked = trio.Event()
         self._misplaced = ""
@@ -107,6 +109,7 @@ class Node:
             finally:
                 self._disk.close()
                 self._worker.close()
+                self._folder.close()
                 try:
                     opened.engine.close()
                 except StorageError as error:
@@ -163,6 +166,7 @@ class Node:
         parts = NodeParts(
             self._config, opened, self.address, self._clock, self._network, self._disk, self._worker, self._random, self._credentials
         )
+        parts.store.folding.worker = self._folder
         serve_methods(parts)
         self.parts = parts
         self.node_id = parts.identity.node_id
