@@ -37,6 +37,7 @@ POLL_S, QUIET_S, PATIENCE_S = 0.5, 3.0, 120.0
 FILL_ROWS = 50_000
 BALLAST_RANGES, BALLAST_ROWS = 14, 40_000
 """Ranges of the second table, and the rows in each: some 3 MB."""
+BLOCK_INTENTS = "dsdb_store_block_intents"
 JOBS = {"index": "CREATE INDEX", "delete": "a large DELETE", "join": "a join"}
 
 
@@ -73,11 +74,15 @@ def join(cluster: ProcessCluster, directory: Path) -> tuple[float, float]:
 
 
 def run_job(job: str, cluster: ProcessCluster, directory: Path, connection: Connection, rows: int) -> tuple[float, float]:
-    """Run a job; return when it began and ended.  Raises TimeoutError."""
+    """Run a job; return when it began, and when its clean-up ended.  Raises TimeoutError."""
     if job == "join":
         return join(cluster, directory)
     begun = time.monotonic()
     connection.execute("CREATE INDEX ON loaded (customer)" if job == "index" else f"DELETE FROM loaded WHERE id >= {rows // 2}")
+    while read_metrics(cluster.nodes[0])[BLOCK_INTENTS]:
+        if time.monotonic() > begun + PATIENCE_S:
+            raise TimeoutError(f"block intents are left after {PATIENCE_S:.0f} s")
+        time.sleep(2 * POLL_S)
     return begun, time.monotonic()
 
 

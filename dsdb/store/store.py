@@ -579,6 +579,7 @@ class Store(LoopEvents):
             "spans_reread": float(self._serving.column_refresh.spans),
             **self._sender.statistics(self._receiver.throttle),
             "dead_spans": float(len(self._context.dead_spans)),
+            "block_intents": float(sum(len(replica.machine.provisional) for replica in replicas)),
             "follower_reads": float(self._context.follower_reads),
             **count_held(replicas),
             "deadlocks": float(self._context.waits.deadlocks),
