@@ -114,7 +114,7 @@ TYPE_TESTERS_MAX = 70
 PARSER_OF_BODIES = "dsdb.sql.parse.plpgsql"
 """Execution compiles its typed structs.  They have their SQL as text, and no tree."""
 
-BLOCKING_ROOMS = ("dsdb.cli", "dsdb.driver")
+BLOCKING_ROOMS = ("dsdb.cli", "dsdb.driver", "dsdb.env.thread_pauses")
 """Rooms without an event loop, where waiting may block the thread."""
 
 ROOT_COMMENT = re.compile(r"\broots?\b|raises bare Exception")
