@@ -30,8 +30,8 @@ CASES = {
     "update": "UPDATE t SET n = n + 1",
     "rewrite": "ALTER TABLE t ALTER id TYPE NUMERIC(18)",
     "rollback": "ROLLBACK",
+    "move": "ALTER TABLE t CONFIGURE PLACEMENT (replicas = 1)",
 }
-KEEPS_ROWS = ("update", "rewrite")
 
 
 def rows_of(size_bytes: int) -> pa.Table:
@@ -52,12 +52,14 @@ def disk_bytes(directory: Path) -> int:
 
 def run_case(case: str, directory: Path, size_bytes: int, nodes: int, *, restarts: bool) -> tuple[float, float]:
     """Return the share of the disk that became free, and the seconds after `version_age` until it reached the goal."""
+    copies = min(nodes, 3)
+    removed_bytes = size_bytes * (max(copies - 1, 1) if case == "move" else copies)
     with ProcessCluster(directory, nodes=nodes) as cluster:
-        cluster.wait_replicated(min(nodes, 3))
+        cluster.wait_replicated(copies)
         with dsdb.connect(cluster.url, autocommit=True) as connection:
             connection.execute(f"SET CLUSTER SETTING version_age = '{AGE_S}s'")
             connection.execute("CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT, value BYTEA)")
-            least = disk_bytes(directory) + (size_bytes * min(nodes, 3) if case in KEEPS_ROWS else 0)
+            least = disk_bytes(directory) + size_bytes * {"update": copies, "rewrite": copies, "move": 1}.get(case, 0)
             if case == "rollback":
                 connection.execute("BEGIN")
             connection.cursor().adbc_ingest("t", rows_of(size_bytes), mode="append")
@@ -70,7 +72,7 @@ def run_case(case: str, directory: Path, size_bytes: int, nodes: int, *, restart
             for node in cluster.nodes:
                 node.wait_serving()
         # The share is of the rows alone.  Their copies in logs must go too, but do not count as freed.
-        while (share := 1 - (disk_bytes(directory) - least) / (size_bytes * min(nodes, 3))) < SHARE_GOAL:
+        while (share := 1 - (disk_bytes(directory) - least) / removed_bytes) < SHARE_GOAL:
             if time.monotonic() > aged_at + WAIT_S:
                 break
             time.sleep(1.0)

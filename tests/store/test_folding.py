@@ -239,6 +239,21 @@ def test_old_versions_are_collected_in_blocks_too() -> None:
     simulate(3, body, config=CONFIG)
 
 
+def test_old_versions_in_blocks_are_collected_although_writes_never_pause() -> None:
+    async def body(cluster: Cluster) -> None:
+        leader = await filled(cluster, rows=20)
+        for number in range(10):
+            await cluster.put(key(number), row(number + 100))
+        await trio.sleep(RESTED_S)
+        await leader.serve(CollectGarbageRequest(TABLES, leader.resolved_ts(TABLES)))
+        for number in range(8):
+            await cluster.put(key(19), row(number))
+            await trio.sleep(CONFIG.fold_look_s / 2)
+        assert leader.folding.versions_collected == 10
+
+    simulate(3, body, config=CONFIG)
+
+
 def test_blocks_whose_rows_have_all_changed_are_collected_in_few_steps() -> None:
     async def body(cluster: Cluster) -> None:
         leader = await filled(cluster)

@@ -189,6 +189,9 @@ class Folding:
                 found.append((range_id, True))
             elif (quiet_s >= config.fold_quiet_s and not pending.is_looked_at) or not 0 <= written < config.fold_busy_writes:
                 found.append((range_id, False))
+            elif replica.has_blocks and replica.machine.state.threshold > pending.collected:
+                # Old versions must not wait for a pause in the writes.
+                found.append((range_id, False))
         return found
 
     def _is_large(self, replica: Replica) -> bool:
