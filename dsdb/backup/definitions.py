@@ -7,7 +7,7 @@ Invariants:
 Not here: giving them a place in another database (`placing`).
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TypeAlias
 
 import msgspec
@@ -17,6 +17,7 @@ from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.stored_kinds import AnyMember
+from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.stored.indexed_routines import routines_of_indexes
 from dsdb.sql.catalog.transition import completed, decode_target, has_work
 from dsdb.storage import formats
@@ -98,7 +99,7 @@ def id_of(part: Part) -> int:
 def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collection[int] | None = None) -> Definitions:
     """Return the definitions of a database.  only: ids of some of its tables."""
     database_id = database.database_id
-    tables = {each.table_id: _settled(each) for each in catalog.relations(database_id) if isinstance(each, TableDescriptor)}
+    tables = {each.table_id: _saved(each) for each in catalog.relations(database_id) if isinstance(each, TableDescriptor)}
     sequences = [each for each in catalog.sequences(database_id) if not _is_of_unfinished_column(each, tables, catalog)]
     # A label that is being added is in no row yet.
     types = [_replace(each, values=tuple([pair for pair in each.values if pair[0] != each.adding]), adding=None) for each in database.types]
@@ -114,6 +115,16 @@ def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collect
         made = made.with_parts([part for number, part in made.parts.items() if number in needed])
     roles = [catalog.role_by_id(number) for number in sorted(set(ids_in(made, ROLE_FIELDS)))]
     return _replace(made, roles={role.role_id: role.name for role in roles if role is not None})
+
+
+def check_owned(objects: Iterable[Owned], past: Catalog, present: Catalog, user: str) -> None:
+    """Check that a user owned some objects of the past, and owns those that still exist.  Raises InsufficientPrivilegeError."""
+    now = Access(present, user)
+    then = Access(past, user, now.role)
+    for each in objects:
+        then.check_owner(each)
+        if isinstance(left := present.descriptor(*key_of(each)), Owned):
+            now.check_owner(left)
 
 
 def needed_by(definitions: Definitions, table_ids: Collection[int]) -> set[int]:
@@ -136,19 +147,24 @@ def _schemas_of(definitions: Definitions, ids: Collection[int]) -> Iterator[int]
     yield from (labels.schema_id for labels in definitions.database.types if labels.type_id in ids)
 
 
-def _settled(table: TableDescriptor) -> TableDescriptor:
-    """Return a table without its unfinished change, and without what only its present rows and its statements need."""
+def settled(table: TableDescriptor) -> TableDescriptor:
+    """Return a table without its unfinished change.  It can read the table's stored rows."""
     for change in table.pending:
         target = decode_target(change.target)
         if change.first and (has_work(table, target) or target.rows_id != table.rows_id):
             table = _replace(table, pending=(_replace(change, is_reverting=True),))
-    return _replace(completed(table), version=1, pending=(), layouts=(), referenced_by=())
+    return completed(table)
 
 
-def _is_of_unfinished_column(sequence: SequenceDescriptor, settled: dict[int, TableDescriptor], catalog: Catalog) -> bool:
+def _saved(table: TableDescriptor) -> TableDescriptor:
+    """Return a settled table without what only its present rows and its statements need."""
+    return _replace(settled(table), version=1, pending=(), layouts=(), referenced_by=())
+
+
+def _is_of_unfinished_column(sequence: SequenceDescriptor, saved: dict[int, TableDescriptor], catalog: Catalog) -> bool:
     """Tell whether a sequence was made for a column that its table does not have yet, or has no longer."""
     table = None if sequence.owner_table_id is None else catalog.table_by_id(sequence.owner_table_id)
     if table is None or not table.pending:
         return False
-    columns = {column.column_id for column in settled[table.table_id].columns}
-    return sequence.owner_column_id not in columns and sequence.sequence_id not in ids_in(tuple(settled.values()), OBJECT_FIELDS)
+    columns = {column.column_id for column in saved[table.table_id].columns}
+    return sequence.owner_column_id not in columns and sequence.sequence_id not in ids_in(tuple(saved.values()), OBJECT_FIELDS)

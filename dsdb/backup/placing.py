@@ -17,6 +17,7 @@ from itertools import count
 from typing import TypeVar
 
 import msgspec
+import trio
 
 from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
 from dsdb.backup.existing_members import check_domain, check_routine
@@ -30,7 +31,7 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.kinds.named_types import with_each_type
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
-from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.roles import Right, RoleDescriptor
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.texts import with_new_labels
 from dsdb.sql.errors import DatatypeMismatchError, DuplicateTableError, UndefinedColumnError, UndefinedObjectError, UndefinedTableError
@@ -81,7 +82,10 @@ class Placing:
         parts += await self._numbered([part for part in wanted if isinstance(part, RoutineDescriptor)], editor)
         database = definitions.database if self._only is None else None
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
-        made = [self._paused(self._owned(new_ids.renumbered(self._with_labels(part)))) for part in parts]
+        made: list[Part] = []
+        for part in parts:
+            made.append(self._paused(self._owned(new_ids.renumbered(self._with_labels(part)))))
+            await trio.lowlevel.checkpoint()
         self.routines = [part for part in made if isinstance(part, RoutineDescriptor)]
         for part in self._with_free_names(_with_children(made)):
             if isinstance(part, TableDescriptor):
@@ -149,9 +153,12 @@ class Placing:
         new: list[Part] = []
         for part in parts:
             found = None if self._only is None else self._found(part, self._only)
-            self.ids[id_of(part)] = await editor.new_id() if found is None else id_of(found)
+            self.ids[id_of(part)] = await self._new_id(id_of(part), editor) if found is None else id_of(found)
             new += [part] if found is None else []
         return new
+
+    async def _new_id(self, old_id: int, editor: CatalogEditor) -> int:
+        return self.ids[old_id] if old_id in self.ids else await editor.new_id()
 
     def _found(self, part: Part, only: Collection[int]) -> Part | None:
         """Return the object of the target that stands for a part; None to create it.  Raises UndefinedTableError."""
@@ -184,7 +191,7 @@ class Placing:
             schema_id = self.ids.get(labels.schema_id, 0)
             found = there.get((schema_id, labels.name))
             if found is None:
-                found = _replace(labels, type_id=await editor.new_id(), schema_id=schema_id)
+                found = _replace(labels, type_id=await self._new_id(labels.type_id, editor), schema_id=schema_id)
                 new.append(found)
             self._types[labels.type_id], self.ids[labels.type_id] = found, found.type_id
         return new
@@ -218,7 +225,7 @@ class Placing:
     def _roles(self, parts: Sequence[Part], database: DatabaseDescriptor | None) -> dict[int, int]:
         """Return the ids of roles in this cluster, by their old ones.  Raises UndefinedObjectError."""
         names = self._definitions.roles
-        roles = {number: role.role_id for number, name in names.items() if (role := self._catalog.role(name)) is not None}
+        roles = {number: role.role_id for number, name in names.items() if (role := self._role_for(number, name)) is not None}
         for table in parts:
             for number in ids_in(table.policies, ROLE_FIELDS) if isinstance(table, TableDescriptor) else ():
                 if number not in roles:
@@ -233,6 +240,10 @@ class Placing:
         if missing:
             self.notices.append(warning(f"roles that do not exist here were given nothing: {', '.join(missing)}"))
         return roles
+
+    def _role_for(self, role_id: int, name: str) -> RoleDescriptor | None:
+        """Return the role of this cluster that stands for one of the definitions."""
+        return self._catalog.role(name)
 
     def _owned(self, part: Part) -> Part:
         role = self._access.role
@@ -250,7 +261,7 @@ class Placing:
         return _replace(part, ttl=_replace(part.ttl, is_paused=True))
 
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
-        database, role = _replace(database, name=self._target.name), self._access.role
+        database, role = _replace(database, name=self._target.name, is_template=False, allows_connections=True), self._access.role
         if role.is_superuser:
             return database
         own = tuple([each for each in database.default_grants if self._access.owns(each.creator_id)])

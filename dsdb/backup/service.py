@@ -7,6 +7,7 @@ Invariants:
 import os
 from pathlib import Path
 
+from dsdb.backup.cloning import Clone
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.inspecting import inspect
@@ -19,6 +20,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidParameterError, SqlError
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.parse.object_statements import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest, BackupStatement, RestoreStatement
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row
@@ -58,6 +60,10 @@ class NodeBackups:
                 return Result("RESTORE", columns=_DONE, rows=[row], row_count=restore.rows, notices=tuple(restore.notices))
             case _:
                 return await inspect(folder, execution, is_check=statement.reads_files)
+
+    async def clone(self, statement: CreateDatabaseStatement, execution: Execution) -> Result:
+        """Run CREATE DATABASE with a template.  Raises SqlErrors, PortError."""
+        return Result("CREATE DATABASE", notices=await Clone(statement, execution).run())
 
     async def check_place(self, statement: BackupRequest, execution: Execution) -> None:
         """Check that the user may use a path or URL, and that the key can be read.

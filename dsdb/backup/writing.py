@@ -19,7 +19,7 @@ import msgspec
 import pyarrow as pa
 import trio
 
-from dsdb.backup.definitions import definitions_of
+from dsdb.backup.definitions import check_owned, definitions_of
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.jobs import running
 from dsdb.backup.manifest import (
@@ -41,7 +41,7 @@ from dsdb.backup.threads import in_thread
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
-from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.rights import Owned
 from dsdb.sql.catalog.search_path import Names, schema_name
 from dsdb.sql.cluster_ports import ImportJob
 from dsdb.sql.errors import (
@@ -165,7 +165,8 @@ class Backup:
         if database is None:
             raise InvalidCatalogNameError(f'database "{name}" does not exist{"" if self._statement.as_of is None else " at that time"}')
         tables = self._chosen(catalog, database)
-        self._check_rights(catalog, database, tables)
+        whole: list[Owned] = [] if self._statement.tables else [database, *catalog.sequences(database.database_id)]
+        check_owned([*whole, *tables], catalog, execution.catalog, execution.session.current_user)
         self._tables = {table.table_id: table for table in tables}
         is_whole = not self._statement.tables
         definitions = definitions_of(catalog, database, None if is_whole else self._tables)
@@ -204,20 +205,6 @@ class Backup:
             if table.is_view:
                 raise WrongObjectTypeError(f'"{table.name}" is not a table', hint="A backup of the whole database has its views.")
         return list(found.values())
-
-    def _check_rights(self, past: Catalog, database: DatabaseDescriptor, tables: Sequence[TableDescriptor]) -> None:
-        """Check that the user owned all of it, and owns what is left of it today."""
-        user, present = self._execution.session.current_user, self._execution.catalog
-        now = Access(present, user)
-        then = Access(past, user, now.role)
-        if not self._statement.tables:
-            then.check_owner(database)
-            for sequence in past.sequences(database.database_id):
-                then.check_owner(sequence)
-        for table in tables:
-            then.check_owner(table)
-            if (left := present.table_by_id(table.table_id)) is not None:
-                now.check_owner(left)
 
     async def _plan_table(self, number: str, table: TableDescriptor, schema: str) -> SavedTable:
         """Divide a table into files at the borders of its ranges.  number: begins their names."""

@@ -27,7 +27,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.requests import ClearSpanReply, ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest
 from dsdb.ranges import Router
 from dsdb.sql.catalog.catalog import IndexGarbage
-from dsdb.sql.catalog.temporary import decode_temporary, discard
+from dsdb.sql.catalog.temporary import all_listed, discard
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports import PortError
 from dsdb.sql.rows.staged_import import delete_import, staged_imports
@@ -63,6 +63,7 @@ class Cleanup:
         node_id: int = 0,
         is_live: Callable[[int], bool] = lambda node_id: True,
         temporary_schemas: Callable[[], Collection[int | None]] = tuple,
+        failed_discards: Callable[[], int] = int,
         oldest_hold: Callable[[], Awaitable[Timestamp]] = no_hold,
         age_s: float = AGE_S,
         interval_s: float = INTERVAL_S,
@@ -77,8 +78,9 @@ class Cleanup:
         self._is_live = is_live
         self._temporary_schemas = temporary_schemas
         self._oldest_hold = oldest_hold
-        self._has_looked = False
-        """Whether this node has dropped what its own sessions left before its start."""
+        self._failed_discards = failed_discards
+        self._looked_after: int | None = None
+        """The number of failed discards when this node last dropped what its own sessions left; None if not since its start."""
         self._dead_since: dict[int, float] = {}
         """When this node first saw that another one is dead, by its clock."""
         self._default_age_s = self._age_s = age_s
@@ -93,17 +95,17 @@ class Cleanup:
         task_status.started()
         while True:
             await trio.sleep(self._interval_s)
-            if self._is_leader() or not self._has_looked:
-                self._has_looked |= await self._tasks.attempt("dropped tables", "temporary tables", self._drop_temporary, expected=EXPECTED)
+            if self._is_leader() or self._looked_after != self._failed_discards():
+                await self._tasks.attempt("dropped tables", "temporary tables", self._drop_temporary, expected=EXPECTED)
             if not self._is_leader():
                 continue
             await self._tasks.attempt("dropped tables", "imports in parts", self._give_up_imports, expected=EXPECTED)
             await self._tasks.attempt("dropped tables", "list", self._step, expected=EXPECTED)
 
     async def _drop_temporary(self) -> None:
-        """Drop the temporary tables of sessions that cannot do so themselves."""
-        txn, now = self._transactions.begin(), self._clock.now()
-        found = [decode_temporary(value) for _, value in await txn.scan(prefix_span(system_key("temporary")))]
+        """Drop the temporary tables of sessions that cannot do so themselves, and unfinished copies of databases."""
+        txn, now, failed = self._transactions.begin(), self._clock.now(), self._failed_discards()
+        found = await all_listed(txn)
         dead = {rows.node_id for rows in found if rows.node_id != self._node_id and not self._is_live(rows.node_id)}
         self._dead_since = {node_id: self._dead_since.get(node_id, now) for node_id in sorted(dead)}
         for rows in found:
@@ -112,6 +114,7 @@ class Cleanup:
                 log.info("dropped the temporary tables of a session on node %d", rows.node_id)
                 discard(txn, rows)
         await txn.commit()
+        self._looked_after = failed
 
     async def _give_up_imports(self) -> None:
         """End resumable imports whose clients have not continued for IMPORT_AGE_S."""

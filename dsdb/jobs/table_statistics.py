@@ -18,7 +18,7 @@ Invariants:
 import logging
 import random
 from collections import OrderedDict
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from functools import partial
 from typing import Protocol
 
@@ -33,7 +33,7 @@ from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import Router
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports import PortError
+from dsdb.sql.ports import PortError, Transaction
 from dsdb.sql.statistics.gathering import Gathering
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.storage.keys import KEY_MIN, decode_id, point_span, prefix_span, system_key
@@ -52,6 +52,8 @@ PERCENT_DEFAULT = 20.0
 SAMPLES_BYTES_MAX = 32 << 20
 """Memory for samples in their stored form, which is a quarter of their size in planners.  Beyond it the least recently used samples are
 dropped, and read again when a planner needs them."""
+COPIED_MAX = 16
+"""Tables whose statistics one transaction copies."""
 WRITE_TRIES = 10
 PAUSE_S = 0.1
 
@@ -149,7 +151,7 @@ class Statistics:
         gathering = await self._survey(table, frozenset(counted), ts, is_past=is_past, work_share=work_share)
         before = self._known.get(table.table_id)
         made = await self._worker.run(partial(gathering.statistics, table, self._clock.wall_ms() * 1000, before))
-        if not await self._write(made):
+        if not await self._write([made]):
             return False
         self._cache(made)
         # A small table in use gets new ones every few seconds.
@@ -157,28 +159,39 @@ class Statistics:
         log.log(level, 'statistics of table "%s": %d rows, of which %d were counted', table.name, made.rows, gathering.counted_rows)
         return True
 
+    async def copy(self, ids: Mapping[int, int], past: Transaction) -> None:
+        """Give new tables the statistics that others had at some time.  ids: the new ones by the old ones.  Raises PortError."""
+        heads = [_DECODE(head) for head in await past.get([system_key("statistics", number) for number in ids]) if head is not None]
+        for begin in range(0, len(heads), COPIED_MAX):
+            some = heads[begin : begin + COPIED_MAX]
+            samples = await past.get([system_key("statistics_sample", head.table_id) for head in some])
+            made = [msgspec.structs.replace(head, table_id=ids[head.table_id], sample=each or b"") for head, each in zip(some, samples)]
+            for written in await self._write(made):
+                self._cache(written)
+
     async def stored(self) -> Sequence[TableStatistics]:
         """Return the stored statistics of all tables, without samples."""
         return [_DECODE(value) for _, value in await self._transactions.begin().scan(prefix_span(_HEADS))]
 
     # ---- Stored statistics ----
 
-    async def _write(self, made: TableStatistics) -> bool:
-        """Store statistics.  Return False if their table does not exist.  Raises PortError."""
-        head = msgspec.structs.replace(made, sample=b"")
+    async def _write(self, made: Sequence[TableStatistics]) -> list[TableStatistics]:
+        """Store the statistics whose tables exist, and return them.  Raises PortError."""
         left = WRITE_TRIES
         while True:
             txn = self._transactions.begin()
-            (table,) = await txn.get([system_key("table", made.table_id)])
-            if table is None:
-                return False
-            txn.put(system_key("statistics", made.table_id), _ENCODE(head))
-            txn.put(system_key("statistics_sample", made.table_id), made.sample)
+            tables = await txn.get([system_key("table", each.table_id) for each in made])
+            written = [each for each, table in zip(made, tables) if table is not None]
+            if not written:
+                return []
+            for each in written:
+                txn.put(system_key("statistics", each.table_id), _ENCODE(msgspec.structs.replace(each, sample=b"")))
+                txn.put(system_key("statistics_sample", each.table_id), each.sample)
+                txn.delete(system_key("statistics_wish", each.table_id))
             txn.put(_CHANGED_AT, _ENCODE(await txn.read_timestamp()))
-            txn.delete(system_key("statistics_wish", made.table_id))
             try:
                 await txn.commit()
-                return True
+                return written
             except PortError:
                 left -= 1
                 if not left:

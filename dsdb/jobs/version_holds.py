@@ -1,4 +1,4 @@
-"""Tells garbage collection which old versions changefeeds and schedules of backups still need.
+"""Tells garbage collection which old versions changefeeds, schedules of backups and copies of databases still need.
 
 Each of their rows names a timestamp (`kept_since`).  No range drops versions that a read at the oldest of these can see, and the rows of
 tables that were dropped or truncated after it stay.
@@ -12,6 +12,7 @@ from collections.abc import Callable
 
 from dsdb.sql.catalog.change_feeds import change_feeds
 from dsdb.sql.catalog.jobs.backup_schedules import backup_schedules
+from dsdb.sql.catalog.temporary import all_listed
 from dsdb.sql.ports import Transaction
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
 
@@ -31,6 +32,7 @@ class VersionHolds:
         """Return the oldest timestamp at which a job will read; MAX_TIMESTAMP if none will.  Raises PortError."""
         txn = self._begin()
         held = [feed.kept_since for feed in await change_feeds(txn)] + [schedule.kept_since for schedule in await backup_schedules(txn)]
+        held += [rows.kept_since for rows in await all_listed(txn)]
         too_old = max(await txn.read_timestamp() - from_milliseconds(int(self.limit_s * 1000)), MIN_TIMESTAMP)
         return min([ts for ts in held if ts > too_old], default=MAX_TIMESTAMP)
 

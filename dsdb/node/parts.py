@@ -230,6 +230,7 @@ class NodeParts:
             node_id=self.identity.node_id,
             is_live=lambda node_id: any(entry.node_id == node_id and self.is_live(entry) for entry in self.directory.entries()),
             temporary_schemas=lambda: self.executor.temporary_schemas,
+            failed_discards=lambda: self.executor.failed_discards,
             oldest_hold=self.version_holds.oldest,
             tasks=self.tasks,
         )

@@ -27,6 +27,7 @@ from dsdb.sql.errors import (
     InvalidAuthorizationError,
     InvalidCatalogNameError,
     InvalidPasswordError,
+    ObjectNotInStateError,
     ProtocolViolationError,
     TooManyConnectionsError,
 )
@@ -120,7 +121,7 @@ class LogIns:
         return role
 
     async def check_database(self, name: str, role: RoleDescriptor) -> CatalogSnapshot | None:
-        """Refuse a database that does not exist, or that a role may not use.  Raises InvalidCatalogNameError, InsufficientPrivilegeError.
+        """Refuse a database that does not exist, or that a role may not use.  Raises SqlErrors.
 
         Return the catalogue, for the settings of both; None in an outage.  Then the client gets its session, to find out what is wrong.
         """
@@ -131,6 +132,8 @@ class LogIns:
         if database is None:
             hint = f"Name a database, for instance {DEFAULT_DATABASE}."
             raise InvalidCatalogNameError(f'database "{name}" does not exist', hint=hint)
+        if not database.allows_connections:
+            raise ObjectNotInStateError(f'database "{name}" is not currently accepting connections')
         Access(catalog, role.name, role).check_database(database)
         return catalog
 

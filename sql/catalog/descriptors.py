@@ -469,6 +469,9 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """The comment on schema `public`: None for PostgreSQL's, empty for none."""
     type_comments: tuple[TypeComment, ...] = ()
     type_grants: tuple[TypeGrants, ...] = ()
+    is_template: bool = False
+    """Whether every role with CREATEDB may copy it.  It cannot be dropped then."""
+    allows_connections: bool = True
 
     def grants_of_type(self, type_id: int) -> tuple[Grant, ...]:
         """Return the grants on an enum type."""

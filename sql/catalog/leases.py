@@ -341,10 +341,14 @@ class CatalogLeases:
 
     async def take_id(self) -> int:
         """Take an id for a table or sequence that a transaction creates.  It is not given back if the transaction fails."""
+        return (await self.take_ids(1))[0]
 
-        async def take() -> int:
+    async def take_ids(self, count: int) -> Sequence[int]:
+        """Take several such ids, ascending."""
+
+        async def take() -> Sequence[int]:
             txn = self._begin()
-            taken = await take_id(txn)
+            taken = [await take_id(txn) for _ in range(count)]
             await txn.commit()
             return taken
 

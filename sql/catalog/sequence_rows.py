@@ -7,6 +7,7 @@ Invariants:
 - This version writes both rows together.  Released nodes write only the first, so the second counts only if it names the same next value.
 """
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -47,7 +48,16 @@ def _mark_key(sequence_id: int) -> bytes:
 
 async def read_mark(txn: Transaction, sequence_id: int) -> Mark | int | None:
     """Return a sequence's mark; only its next value if a released node wrote it; None if it is at its start.  Raises PortError."""
-    value, row = await txn.get([sequence_value_key(sequence_id), _mark_key(sequence_id)])
+    return (await read_marks(txn, [sequence_id]))[0]
+
+
+async def read_marks(txn: Transaction, sequence_ids: Sequence[int]) -> list[Mark | int | None]:
+    """Return what `read_mark` returns for each of several sequences.  Raises PortError."""
+    found = await txn.get([key for number in sequence_ids for key in (sequence_value_key(number), _mark_key(number))])
+    return list(map(_mark_of, found[::2], found[1::2]))
+
+
+def _mark_of(value: bytes | None, row: bytes | None) -> Mark | int | None:
     if value is None:
         return None
     written_with, mark = (None, None) if row is None else _decode(row)

@@ -29,21 +29,25 @@ from dsdb.sql.catalog.kinds.member import Member
 from dsdb.sql.catalog.sequence_rows import delete_mark
 from dsdb.sql.catalog.stored.type_copies import with_present_types
 from dsdb.sql.ports import Transaction
-from dsdb.storage.keys import system_key
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.keys import prefix_span, system_key
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 
 class TemporaryRows(msgspec.Struct, frozen=True, array_like=True):
-    """What a session has stored for its temporary objects.  sequences: ids."""
+    """What a session has stored for its temporary objects.  sequences: ids.
+
+    An unfinished copy of a database is listed too, by the database's id.  kept_since: the timestamp at which it reads its template.
+    """
 
     schema_id: int
     node_id: int
     indexes: tuple[IndexGarbage, ...]
     sequences: tuple[int, ...]
+    kept_since: Timestamp = MIN_TIMESTAMP
 
 
 _encode = msgspec.msgpack.Encoder().encode
-decode_temporary = msgspec.msgpack.Decoder(TemporaryRows).decode
+_decode = msgspec.msgpack.Decoder(TemporaryRows).decode
 
 
 class SessionCatalog(Catalog):
@@ -156,9 +160,9 @@ def write_own(txn: Transaction, own: CatalogDraft, objects: TemporaryObjects, no
     assert schema_id is not None, "it stays until the session ends"
     rows = changed.rows(node_id)
     if rows is None:
-        txn.delete(_key(schema_id))
+        unlist(txn, schema_id)
     else:
-        txn.put(_key(schema_id), _encode(rows))
+        list_rows(txn, rows)
     return changed
 
 
@@ -168,7 +172,27 @@ def discard(txn: Transaction, rows: TemporaryRows) -> None:
         txn.put(garbage_key(garbage), _encode(garbage))
     for sequence_id in rows.sequences:
         delete_mark(txn, sequence_id)
-    txn.delete(_key(rows.schema_id))
+    unlist(txn, rows.schema_id)
+
+
+def list_rows(txn: Transaction, rows: TemporaryRows) -> None:
+    """Write the list of some temporary rows."""
+    txn.put(_key(rows.schema_id), _encode(rows))
+
+
+def unlist(txn: Transaction, schema_id: int) -> None:
+    """Delete a list, and leave its rows."""
+    txn.delete(_key(schema_id))
+
+
+async def is_listed(txn: Transaction, schema_id: int) -> bool:
+    """Tell whether a list exists."""
+    return await txn.get([_key(schema_id)]) != [None]
+
+
+async def all_listed(txn: Transaction) -> list[TemporaryRows]:
+    """Return the lists of all nodes."""
+    return [_decode(value) for _, value in await txn.scan(prefix_span(system_key("temporary")))]
 
 
 def _key(schema_id: int) -> bytes:

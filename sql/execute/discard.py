@@ -1,9 +1,11 @@
 """DISCARD, and the end of a session: removes what belongs to the session alone."""
 
+from contextlib import suppress
+
 import trio
 
-from dsdb.sql.catalog.temporary import NO_OBJECTS, discard
-from dsdb.sql.errors import ActiveTransactionError
+from dsdb.sql.catalog.temporary import NO_OBJECTS, TemporaryRows, discard, is_listed
+from dsdb.sql.errors import ActiveTransactionError, SqlError
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution, Services
 from dsdb.sql.execute.session_state import SessionState
@@ -18,18 +20,24 @@ async def drop_temporary(session: SessionState, services: Services) -> None:
     """Drop the session's temporary objects.  Never raises, also when cancelled."""
     schema_id, rows = session.temporary.schema_id, session.temporary.rows(0)
     session.temporary = NO_OBJECTS
-    if schema_id is None:
-        return
+    if schema_id is not None:
+        await discard_rows(schema_id, rows, services)
+
+
+async def discard_rows(schema_id: int, rows: TemporaryRows | None, services: Services) -> None:
+    """Turn temporary rows into garbage if they are still listed, or leave that to a job.  Never raises, also when cancelled."""
+    is_done = rows is None
     try:
-        if rows is not None:
-            with trio.CancelScope(shield=True), trio.move_on_after(_DROP_SECONDS):
+        with trio.CancelScope(shield=True), trio.move_on_after(_DROP_SECONDS), suppress(PortError, SqlError):
+            if rows is not None:
                 txn = services.begin()
-                discard(txn, rows)
-                await txn.commit()
-    except PortError:
-        pass  # a job looks for what is left
+                if await is_listed(txn, schema_id):
+                    discard(txn, rows)
+                    await txn.commit()
+                is_done = True
     finally:
         services.temporary_schemas.discard(schema_id)
+        services.failed_discards += not is_done
 
 
 class DiscardPlan:

@@ -271,6 +271,11 @@ class StatementExecutor:
         """Ids of the schemas for temporary objects of this node's sessions."""
         return self._services.temporary_schemas
 
+    @property
+    def failed_discards(self) -> int:
+        """As of `Services`."""
+        return self._services.failed_discards
+
     async def end(self, session: SessionState) -> None:
         """Roll back the open transaction of a closing session, and remove its temporary objects and locks.  Never raises."""
         await self._transactions.end(session)

@@ -43,6 +43,7 @@ from dsdb.sql.execute.transactions.open_transaction import TransactionJob
 from dsdb.sql.execute.transactions.transaction_ids import TransactionIds
 from dsdb.sql.execute.triggers.queue import StatementQueue
 from dsdb.sql.memory_budget import MemoryBudget
+from dsdb.sql.parse.object_statements import CreateDatabaseStatement
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupRequest
 from dsdb.sql.plan.operators import EngineQuery
@@ -111,6 +112,9 @@ class CatalogSource(Protocol):
     async def take_id(self) -> int:
         """Return a new id for a database, table or sequence.  It is never reused."""
 
+    async def take_ids(self, count: int) -> Sequence[int]:
+        """Return several new ids, ascending."""
+
     async def commit_draft(
         self,
         txn: Transaction,
@@ -161,6 +165,9 @@ class BackupService(Protocol):
 
     async def run(self, statement: BackupRequest, execution: "Execution") -> Result:
         """Run a statement about a backup.  Raises SqlErrors, PortError."""
+
+    async def clone(self, statement: CreateDatabaseStatement, execution: "Execution") -> Result:
+        """Run CREATE DATABASE with a template.  Raises SqlErrors, PortError."""
 
     async def check_place(self, statement: BackupRequest, execution: "Execution") -> None:
         """Check that the user may use a path or URL, and that the key can be read.
@@ -244,7 +251,9 @@ class Services:
         self.is_stopping = False
         """Whether the node is about to end, so that others should continue its schema changes."""
         self.temporary_schemas: set[int] = set()
-        """Ids of the schemas for temporary objects of this node's sessions."""
+        """Ids of the schemas for temporary objects of this node's sessions, and of the databases that it is copying."""
+        self.failed_discards = 0
+        """Times that their rows could not be turned into garbage, which a job must do then."""
 
     @cached_property
     def python(self) -> WorkerPool:

@@ -1,20 +1,31 @@
-"""Parses CREATE of databases, schemas and enum types, DROP DATABASE, changes of labels, and TRUNCATE."""
+"""Parses CREATE of databases, schemas and enum types, ALTER and DROP DATABASE, changes of labels, and TRUNCATE."""
 
 from typing import Literal, TypeAlias
 
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.parse.objects.database_options import take_database_options
+from dsdb.sql.parse.objects.database_options import DatabaseFlags, take_altered_flags, take_database_options
 from dsdb.sql.parse.word_reader import TableName, Words
 
 
 class CreateDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """CREATE DATABASE [IF NOT EXISTS] name [options].  owner: None for the present user."""
+    """CREATE DATABASE [IF NOT EXISTS] name [options].  owner: None for the present user; template: None for an empty database."""
 
     name: str
     if_not_exists: bool = False
     owner: str | None = None
+    template: str | None = None
+    as_of: str | None = None
+    """The time of the template's state; None for now."""
+    flags: DatabaseFlags = DatabaseFlags()
+
+
+class AlterDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
+    """ALTER DATABASE name [WITH] options."""
+
+    name: str
+    flags: DatabaseFlags
 
 
 class DropDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -72,7 +83,13 @@ class AlterTypeStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 ObjectStatement: TypeAlias = (
-    CreateDatabaseStatement | DropDatabaseStatement | CreateSchemaStatement | TruncateStatement | CreateTypeStatement | AlterTypeStatement
+    CreateDatabaseStatement
+    | AlterDatabaseStatement
+    | DropDatabaseStatement
+    | CreateSchemaStatement
+    | TruncateStatement
+    | CreateTypeStatement
+    | AlterTypeStatement
 )
 
 
@@ -91,7 +108,8 @@ def parse_object(words: Words, verb: str) -> ObjectStatement | None:
         case "CREATE", "SCHEMA":
             return _parse_create_schema(words)
         case "ALTER", "DATABASE":
-            raise FeatureNotSupportedError("ALTER DATABASE only supports RENAME TO, OWNER TO, SET and RESET")
+            words.expect("DATABASE")
+            return AlterDatabaseStatement(name=words.word(), flags=take_altered_flags(words))
         case "CREATE", "TYPE":
             return _parse_create_type(words)
         case "ALTER", "TYPE":
@@ -111,7 +129,8 @@ def take_cascade(words: Words) -> bool:
 def _parse_create_database(words: Words) -> CreateDatabaseStatement:
     words.expect("DATABASE")
     if_not_exists = words.take("IF", "NOT", "EXISTS")
-    return CreateDatabaseStatement(name=words.word(), if_not_exists=if_not_exists, owner=take_database_options(words))
+    name, (owner, template, as_of, flags) = words.word(), take_database_options(words)
+    return CreateDatabaseStatement(name=name, if_not_exists=if_not_exists, owner=owner, template=template, as_of=as_of, flags=flags)
 
 
 def _parse_drop_database(words: Words) -> DropDatabaseStatement:

@@ -1,9 +1,10 @@
 """Interface for reading statistics, and for collecting them on request."""
 
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from typing import Protocol
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.ports import Transaction
 from dsdb.sql.statistics.table import TableStatistics
 
 
@@ -21,6 +22,9 @@ class StatisticsSource(Protocol):
 
         Return False if the table is not committed.  counted: ids of the columns whose distinct values are counted.  Raises PortError.
         """
+
+    async def copy(self, ids: Mapping[int, int], past: Transaction) -> None:
+        """Give new tables the statistics that others had at some time.  ids: the new ones by the old ones.  Raises PortError."""
 
     async def stored(self) -> Sequence[TableStatistics]:
         """Return the stored statistics of all tables without their samples, ordered by table id.  Raises PortError."""

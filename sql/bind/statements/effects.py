@@ -13,6 +13,7 @@ from dsdb.sql.parse.cluster_statements import AlterNodeStatement, CancelJobState
 from dsdb.sql.parse.copy_statement import CopyStatement
 from dsdb.sql.parse.feed_statements import AlterFeedStatement, CreateFeedStatement, DropFeedStatement
 from dsdb.sql.parse.object_statements import (
+    AlterDatabaseStatement,
     AlterTypeStatement,
     CreateDatabaseStatement,
     CreateSchemaStatement,
@@ -47,6 +48,7 @@ _OWN_CHANGES: dict[type, str] = {
     ReindexStatement: "REINDEX",
     CommentStatement: "COMMENT",
     CreateDatabaseStatement: "CREATE DATABASE",
+    AlterDatabaseStatement: "ALTER DATABASE",
     DropDatabaseStatement: "DROP DATABASE",
     CreateSchemaStatement: "CREATE SCHEMA",
     CreateTypeStatement: "CREATE TYPE",

@@ -1,15 +1,16 @@
-"""BACKUP, RESTORE, SHOW BACKUP and CHECK BACKUP, which the node's `BackupService` runs."""
+"""BACKUP, RESTORE, SHOW BACKUP and CHECK BACKUP, and CREATE DATABASE with a template, which the node's `BackupService` runs."""
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.parse.object_statements import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backup_statements import BackupCommand, RestoreStep
 
 
 class BackupPlan:
     """A planned statement about a backup, which uses transactions of its own; or a step of a restore within one of these."""
 
-    def __init__(self, statement: BackupCommand) -> None:
+    def __init__(self, statement: BackupCommand | CreateDatabaseStatement) -> None:
         self._statement = statement
         self.is_writing = self.is_reading = isinstance(statement, RestoreStep)
 
@@ -20,6 +21,8 @@ class BackupPlan:
             return Result("RESTORE")
         service = execution.services.backups
         if service is None:
-            raise FeatureNotSupportedError("this node cannot make backups")
+            raise FeatureNotSupportedError("this node cannot make backups or copy databases")
         await execution.check_and_release_catalog()
+        if isinstance(self._statement, CreateDatabaseStatement):
+            return await service.clone(self._statement, execution)
         return await service.run(self._statement, execution)

@@ -1,7 +1,12 @@
-"""CREATE DATABASE, DROP DATABASE and CREATE SCHEMA."""
+"""CREATE, ALTER and DROP DATABASE, and CREATE SCHEMA.
+
+Not here: copying a template (`dsdb.backup.cloning`).
+"""
 
 from collections.abc import Callable
 from functools import partial
+
+import msgspec
 
 from dsdb.sql.bind.statements.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -11,6 +16,7 @@ from dsdb.sql.errors import (
     DuplicateDatabaseError,
     DuplicateSchemaError,
     InvalidCatalogNameError,
+    WrongObjectTypeError,
 )
 from dsdb.sql.execute.objects.ddl_plan import DdlPlan, Edit
 from dsdb.sql.execute.objects.kinds.containers import check_schema_name, check_unused, is_schema
@@ -22,30 +28,54 @@ from dsdb.sql.execute.roles.ownership import checked
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.parse.object_statements import (
+    AlterDatabaseStatement,
     CreateDatabaseStatement,
     CreateSchemaStatement,
     DropDatabaseStatement,
 )
+from dsdb.sql.parse.objects.database_options import DatabaseFlags
 
 
 def plan_create_database(statement: CreateDatabaseStatement) -> DdlPlan:
     """Plan CREATE DATABASE."""
+    return DdlPlan("CREATE DATABASE", lambda execution: partial(add_database, statement, execution.session))
+
+
+async def add_database(statement: CreateDatabaseStatement, session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
+    """Add an empty database; or return a notice if the statement is skipped.  Raises SqlErrors."""
     name = statement.name
+    if _is_stored(name, editor):
+        if statement.if_not_exists:
+            return (Notice(f'database "{name}" already exists, skipping', DuplicateDatabaseError.sqlstate),)
+        raise DuplicateDatabaseError(f'database "{name}" already exists')
+    owner_id = new_owner_id(statement.owner, editor, session)
+    database = _with_flags(DatabaseDescriptor(database_id=await editor.new_id(), name=name, owner_id=owner_id), statement.flags)
+    editor.add_database(database)
+    if statement.owner is not None and Access(editor.catalog, session.current_user).role.is_superuser:
+        # Otherwise root would be taken for no owner, and replaced by the user.
+        editor.excused.add(("database", database.database_id))
+    return ()
+
+
+def plan_alter_database(statement: AlterDatabaseStatement) -> DdlPlan:
+    """Plan ALTER DATABASE with options."""
 
     async def edit(session: SessionState, editor: CatalogEditor) -> tuple[Notice, ...]:
-        if _is_stored(name, editor):
-            if statement.if_not_exists:
-                return (Notice(f'database "{name}" already exists, skipping', DuplicateDatabaseError.sqlstate),)
-            raise DuplicateDatabaseError(f'database "{name}" already exists')
-        owner_id = new_owner_id(statement.owner, editor, session)
-        database = DatabaseDescriptor(database_id=await editor.new_id(), name=name, owner_id=owner_id)
-        editor.add_database(database)
-        if statement.owner is not None and Access(editor.catalog, session.current_user).role.is_superuser:
-            # Otherwise root would be taken for no owner, and replaced by the user.
-            editor.excused.add(("database", database.database_id))
+        database = editor.catalog.database(statement.name)
+        if database is None:
+            raise InvalidCatalogNameError(f'database "{statement.name}" does not exist')
+        Access(editor.catalog, session.current_user).check_owner(database)
+        if statement.flags.allows_connections is False:
+            check_unused(database.name, session.database, "disallow connections for")
+        if (changed := _with_flags(database, statement.flags)) != database:
+            editor.replace_database(database, changed)
         return ()
 
-    return DdlPlan("CREATE DATABASE", lambda execution: partial(edit, execution.session))
+    return DdlPlan("ALTER DATABASE", lambda execution: partial(edit, execution.session))
+
+
+def _with_flags(database: DatabaseDescriptor, flags: DatabaseFlags) -> DatabaseDescriptor:
+    return msgspec.structs.replace(database, **{name: value for name, value in flags._asdict().items() if value is not None})
 
 
 def _is_stored(name: str, editor: CatalogEditor) -> bool:
@@ -64,6 +94,8 @@ def plan_drop_database(statement: DropDatabaseStatement) -> DdlPlan:
                     return (Notice(f'database "{name}" does not exist, skipping'),)
                 raise InvalidCatalogNameError(f'database "{name}" does not exist')
             check_unused(name, execution.session.database, "drop")
+            if database.is_template:
+                raise WrongObjectTypeError("cannot drop a template database", hint="Run ALTER DATABASE ... IS_TEMPLATE false first.")
             editor.remove_database(database)
             return ()
 

@@ -4,14 +4,15 @@ from collections.abc import Callable, Mapping
 from typing import Any, assert_never
 
 from dsdb.sql.bind.statements.binder import StatementBinder
+from dsdb.sql.execute.ddl.backups import BackupPlan
 from dsdb.sql.execute.objects.composites.statements import CompositePlan
-from dsdb.sql.execute.objects.ddl_plan import DdlPlan
 from dsdb.sql.execute.objects.domains import DomainPlan
 from dsdb.sql.execute.objects.enum_types import plan_alter_type, plan_create_type
 from dsdb.sql.execute.objects.extensions import plan_extension
 from dsdb.sql.execute.objects.kind_plans import plan_alter, plan_comment, plan_drop
 from dsdb.sql.execute.objects.routines.create import CreateRoutinePlan, plan_alter_routine
 from dsdb.sql.execute.objects.schemas import (
+    plan_alter_database,
     plan_create_database,
     plan_create_schema,
     plan_drop_database,
@@ -20,6 +21,7 @@ from dsdb.sql.execute.objects.truncate import plan_truncate
 from dsdb.sql.execute.services import Plan
 from dsdb.sql.execute.triggers.definitions import plan_create_trigger
 from dsdb.sql.parse.object_statements import (
+    AlterDatabaseStatement,
     AlterTypeStatement,
     CreateDatabaseStatement,
     CreateSchemaStatement,
@@ -50,11 +52,13 @@ PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
 """The function that plans each kind of `Definition`."""
 
 
-def plan_object(statement: ObjectStatement, binder: StatementBinder) -> DdlPlan:
+def plan_object(statement: ObjectStatement, binder: StatementBinder) -> Plan:
     """Plan a statement.  Raises SqlErrors."""
     match statement:
         case CreateDatabaseStatement():
-            return plan_create_database(statement)
+            return plan_create_database(statement) if statement.template is None else BackupPlan(statement)
+        case AlterDatabaseStatement():
+            return plan_alter_database(statement)
         case DropDatabaseStatement():
             return plan_drop_database(statement)
         case CreateSchemaStatement():

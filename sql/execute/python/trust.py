@@ -5,11 +5,11 @@ the catalogue prove nothing.  The node runs a function only if its owner, the pr
 
 Invariants:
 - Only a statement that the owner has sent itself adds trust.  Others may have written the routines and triggers that its session runs.
-- RESTORE adds none, because others may have written the backup.
+- RESTORE and CREATE DATABASE … TEMPLATE add none, because others may have written the backup or the template.
 - Each call is checked, whatever has made its descriptor (`WorkerPool.check_trust`).
 """
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineDescriptor
 from dsdb.sql.errors import InsufficientPrivilegeError
@@ -42,11 +42,17 @@ async def trust(routine: RoutineDescriptor, execution: Execution) -> None:
             raise InsufficientResourcesError(f"the node cannot write its list of trusted functions: {error}") from None
 
 
-def check_restored(routines: Iterable[RoutineDescriptor], execution: Execution) -> list[Notice]:
+def check_restored(routines: Sequence[RoutineDescriptor], execution: Execution) -> list[Notice]:
     """Return a warning for each routine of a RESTORE that the node will not run.  Raises InsufficientPrivilegeError."""
-    trusted, warnings = execution.services.python.trusted, []
     for routine in routines:
         check_author(routine.language, execution)
+    return untrusted_warnings(routines, execution)
+
+
+def untrusted_warnings(routines: Sequence[RoutineDescriptor], execution: Execution) -> list[Notice]:
+    """Return a warning for each routine that the node will not run."""
+    trusted, warnings = execution.services.python.trusted, []
+    for routine in routines:
         if trusted is not None and routine.language in UNTRUSTED_LANGUAGES and digest_of(routine) not in trusted:
             warnings.append(Notice(f"this embedded node does not trust {routine.signature} yet", "01000", "WARNING", None, CREATE_AGAIN))
     return warnings

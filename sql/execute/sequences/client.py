@@ -11,7 +11,7 @@ Invariants (rule 42):
 Not here: the marks (`issuer`), sequences of an open transaction (`own_sequences`), and currval and lastval (`session_state`).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from copy import copy
 from dataclasses import dataclass
 from typing import Protocol
@@ -19,7 +19,7 @@ from typing import Protocol
 import trio
 
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
-from dsdb.sql.catalog.sequence_rows import Position, read_mark
+from dsdb.sql.catalog.sequence_rows import Position, read_marks
 from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.execute.sequences.counting import Counting, check_settable, counting_of, limit_reached
 from dsdb.sql.execute.sequences.issuer import NotIssuerError, PeekRequest, SequenceIssuer, SequenceRequest, SetRequest, TakeRequest
@@ -175,9 +175,16 @@ class Sequences:
 
         past: reads at some time.  The position is then after all values of that time, and perhaps after some later ones.
         """
-        counting = counting_of(sequence)
-        mark = counting.mark(await read_mark(past or self._begin(), sequence.sequence_id))
-        return await self._ask(sequence, PeekRequest(counting, mark)) if mark.reservation else mark.position
+        return (await self.positions([sequence], past or self._begin()))[sequence.sequence_id]
+
+    async def positions(self, sequences: Sequence[SequenceDescriptor], past: Transaction) -> dict[int, Position]:
+        """Return the `position` of several sequences, by id.  Raises PortError."""
+        found: dict[int, Position] = {}
+        for sequence, stored in zip(sequences, await read_marks(past, [each.sequence_id for each in sequences])):
+            counting = counting_of(sequence)
+            mark = counting.mark(stored)
+            found[sequence.sequence_id] = await self._ask(sequence, PeekRequest(counting, mark)) if mark.reservation else mark.position
+        return found
 
     async def _ask(self, sequence: SequenceDescriptor, request: SequenceRequest) -> Position:
         route, tries, give_up_at = self._route, 0, trio.current_time() + PATIENCE_S

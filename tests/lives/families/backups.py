@@ -1,4 +1,4 @@
-"""Backups and dumps: each copy equals the database at its moment, in rows, definitions and rights."""
+"""Backups, clones and dumps: each copy equals the database at its moment, in rows, definitions and rights."""
 
 import contextlib
 import subprocess
@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from tests.lives.contents import expect_contents, read_contents
 from tests.lives.draw import Draw, kind
 from tests.lives.families.past import Moment, timestamp_now
-from tests.lives.life import SESSION_START, DifferenceError, Life, command, without_names
+from tests.lives.life import SESSION_START, DifferenceError, Life, command, expect_rows, without_names
 from tests.lives.script import Command, call
 from tests.lives.servers import DATABASE
 
@@ -139,6 +139,36 @@ def restore_moment(life: Life) -> str | None:
         if not answer.sqlstate:
             # Sequences are not transactional, so they have no state at a past moment.
             _compare_copy(life, wanted, "rvm")
+    return answer.sqlstate
+
+
+@kind(2)
+def clone_database(draw: Draw) -> Command:
+    return call("clone_moment" if draw.life.memory(Chain).last and draw.chance(0.4) else "clone")
+
+
+@command
+def clone(life: Life) -> None:
+    """Create a database with this one as its template."""
+    _compare_clone(life, _moment(life), "", "rvmS")
+
+
+@command
+def clone_moment(life: Life) -> str | None:
+    """Clone the database as it was at the last backup."""
+    last = life.memory(Chain).last
+    return "skipped" if last is None else _compare_clone(life, last, f" AS OF SYSTEM TIME {last.timestamp}", "rvm")
+
+
+def _compare_clone(life: Life, moment: Moment, as_of: str, kinds: str) -> str | None:
+    with copy_of(life):
+        answer = life.ask(f"CREATE DATABASE {COPY} TEMPLATE {DATABASE}{as_of}", or_else=_for_dropped_roles(life, moment))
+        if not answer.sqlstate:
+            _compare_copy(life, moment, kinds)
+            with contextlib.closing(life.servers.connect("psycopg", 1, COPY)) as client:
+                client.run(SESSION_START)
+                found = life.ask("SHOW CONSISTENCY FROM INDEXES", client).rows
+                expect_rows("the clone has wrong index entries", COPY, [row for row in found if "ok" not in row], [])
     return answer.sqlstate
 
 
