@@ -1,6 +1,7 @@
 """Copies the rows and index entries of tables, as they were at one timestamp, to the keys of other tables.
 
     each index, cut at the borders of ranges ─▶ Arrow batches in key order ─▶ keys with the new ids ─▶ blocks, PART_BYTES to a transaction
+                                             └▶ or, if it has few rows, as they are stored ─▶ the transaction's buffer
 
 Invariants:
 - Entries are copied, not computed.  So nothing is sorted, and no function of a user runs.
@@ -11,7 +12,6 @@ Invariants:
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
-from functools import partial
 from typing import NamedTuple
 
 import msgspec
@@ -26,6 +26,7 @@ from dsdb.sql.errors import CannotConnectNowError, ObjectNotInStateError
 from dsdb.sql.execute.copy.block_ingest import open_blocks
 from dsdb.sql.execute.copy.ordered_rows import Ordered, values_of
 from dsdb.sql.execute.discard import discard_rows
+from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.services import Services
 from dsdb.sql.ports import (
     AmbiguousCommitError,
@@ -43,6 +44,8 @@ PART_BYTES = 32 << 20
 """Arrow data after which a transaction takes no further piece.  A piece is at most a range."""
 PROBED_MAX = 32
 """Tables whose first rows are read with one request, to find the empty ones."""
+FEW_ROWS = 512
+"""A piece with fewer rows is read without a stage, which takes some milliseconds to start.  Wide rows lower this limit."""
 TRIES = 10
 """Attempts at a transaction while its ranges cannot be reached."""
 PAUSE_S = 0.2
@@ -75,6 +78,8 @@ class IndexCopies:
         self._tables = tables
         self._ids = ids
         self._new_id = ids[database_id]
+        self._row_bytes: dict[int, int] = {}
+        """Size of the first row of each table that has rows, by its id."""
         self._list: TemporaryRows | None = None
         """Names the new indexes while no descriptor does; None if all tables are empty."""
 
@@ -110,12 +115,11 @@ class IndexCopies:
 
     async def _with_rows(self) -> list[TableDescriptor]:
         """Return the tables that are not empty."""
-        found: list[TableDescriptor] = []
         for begin in range(0, len(self._tables), PROBED_MAX):
             tables = self._tables[begin : begin + PROBED_MAX]
             firsts = await self._past.scan_many([SpanScan(_span_of(table), 1) for table in tables])
-            found += [table for table, first in zip(tables, firsts) if first]
-        return found
+            self._row_bytes |= {table.table_id: len(first[0][1]) for table, first in zip(tables, firsts) if first}
+        return [table for table in self._tables if table.table_id in self._row_bytes]
 
     async def write(self, job: ImportJob) -> None:
         """Copy all indexes.  Raises SqlErrors, PortError."""
@@ -150,7 +154,7 @@ class IndexCopies:
         try:
             while count < len(pieces) and size < PART_BYTES:
                 piece = pieces[count]
-                piece_rows, piece_bytes = await self._write_piece(piece, txn)
+                piece_rows, piece_bytes = await self._write_few(piece, txn) or await self._write_many(piece, txn)
                 count, size, rows = count + 1, size + piece_bytes, rows + (0 if piece.source.table.primary.rows_id else piece_rows)
             await self._check_listed(txn)
             await txn.commit()
@@ -160,12 +164,29 @@ class IndexCopies:
         job.note(rows)
         return count
 
-    async def _write_piece(self, piece: _Piece, txn: Transaction) -> tuple[int, int]:
-        """Copy a piece.  Return the number of its rows, and their bytes."""
+    async def _write_few(self, piece: _Piece, txn: Transaction) -> tuple[int, int] | None:
+        """Copy a piece if it has few rows.  Return their number and their bytes; None if it has more."""
+        source, target, span = piece
+        limit = min(FEW_ROWS, 1 + bulk_limits.BLOCK_BYTES_MIN // self._row_bytes[source.table.table_id])
+        found = await self._past.scan(span, limit=limit)
+        if len(found) == limit:
+            return None
+        keys = [target.prefix + key[len(source.prefix) :] for key, _ in found]
+        # The copy knows only the present layout.
+        values = [target.value(source.decode(value)) if source.table.layouts else value for _, value in found]
+        await _put(txn, keys, values)
+        await trio.lowlevel.checkpoint()
+        return len(found), sum(map(len, values))
+
+    async def _write_many(self, piece: _Piece, txn: Transaction) -> tuple[int, int]:
+        """Copy a piece as blocks.  Return the number of its rows, and their bytes."""
         source, target, span = piece
         places, services, rows, size = range(len(source.table.columns)), self._services, 0, 0
         stage = LeafStage(scan=source.scan(places, [f"c{at}" for at in places], spans=(span,)), ordered=True)
-        singles = partial(_put, target, txn)
+
+        async def singles(few: Ordered) -> None:
+            await _put(txn, few.keys, values_of(target, few.batch()))
+
         async with (
             open_blocks(target, txn.block_writer(target.layout), singles, trio.lowlevel.checkpoint, services.engine.spill_directory) as out,
             aclosing(services.runner.run(stage, self._past)) as batches,  # type: ignore[type-var]  # an async generator, always
@@ -181,9 +202,9 @@ def _span_of(table: TableDescriptor) -> Span:
     return prefix_span(index_prefix(table.database_id, table.table_id, table.primary.index_id))
 
 
-async def _put(target: TableRows, txn: Transaction, rows: Ordered) -> None:
+async def _put(txn: Transaction, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
     """Write rows that are too few for a block.  They stay in the buffer, so that small tables share one commit."""
-    for key, value in zip(rows.keys, values_of(target, rows.batch())):
+    for key, value in zip(keys, values):
         txn.put(key, value)
         if txn.is_full:
             await txn.flush()

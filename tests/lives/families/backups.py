@@ -168,7 +168,7 @@ def _compare_clone(life: Life, moment: Moment, as_of: str, kinds: str) -> str | 
             with contextlib.closing(life.servers.connect("psycopg", 1, COPY)) as client:
                 client.run(SESSION_START)
                 found = life.ask("SHOW CONSISTENCY FROM INDEXES", client).rows
-                expect_rows("the clone has wrong index entries", COPY, [row for row in found if "ok" not in row], [])
+                expect_rows("the clone has wrong index entries", COPY, found, [])
     return answer.sqlstate
 
 

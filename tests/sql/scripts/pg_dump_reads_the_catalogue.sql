@@ -96,7 +96,7 @@ CREATE DATABASE other LOCALE 'en_US.UTF-8';
 0A000 CREATE DATABASE with LOCALE 'en_US.UTF-8' is not supported
 hint: A new database is empty, has the encoding UTF8, and orders text by code point. Create it without this option.
 
-CREATE DATABASE other TEMPLATE shop;
+CREATE DATABASE other TEMPLATE shop CONNECTION LIMIT 5;
 ---
 0A000 CREATE DATABASE with TEMPLATE 'shop' is not supported
 hint: A new database is empty, has the encoding UTF8, and orders text by code point. Create it without this option.
