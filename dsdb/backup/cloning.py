@@ -138,7 +138,8 @@ class Clone:
         check_changes(editor, session)
         _, target = editor.changes["database", database_id]
         assert isinstance(target, DatabaseDescriptor), "it was just added"
-        placing = _ClonePlacing(definitions, self._ids, editor.catalog, target, Access(editor.catalog, session.current_user))
+        access, is_past = Access(editor.catalog, session.current_user), self._statement.as_of is not None
+        placing = _ClonePlacing(definitions, self._ids, editor.catalog, target, access, is_past)
         await placing.edit(editor)
 
         async def before_commit(txn: Transaction) -> Timestamp:
@@ -155,10 +156,15 @@ class _ClonePlacing(Placing):
     """Places the definitions of a template.  Their new ids are given, and their roles are those of this cluster."""
 
     def __init__(
-        self, definitions: Definitions, ids: Mapping[int, int], catalog: Catalog, target: DatabaseDescriptor, access: Access
+        self, definitions: Definitions, ids: Mapping[int, int], catalog: Catalog, target: DatabaseDescriptor, access: Access, is_past: bool
     ) -> None:
         super().__init__(definitions, None, catalog, target, access)
         self.ids |= ids
+        self._is_past = is_past
+
+    def _paused(self, part: Part) -> Part:
+        """Pause row TTL only in a copy of the past, which may be made to get expired rows back."""
+        return super()._paused(part) if self._is_past else part
 
     def _role_for(self, role_id: int, name: str) -> RoleDescriptor | None:
         return self._catalog.role_by_id(role_id)

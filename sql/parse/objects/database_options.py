@@ -60,7 +60,7 @@ def take_database_options(words: Words) -> DatabaseOptions:
 
 def take_altered_flags(words: Words) -> DatabaseFlags:
     """Read the options of ALTER DATABASE, up to the end of the statement.  Raises SqlSyntaxError, FeatureNotSupportedError."""
-    if words.peek() in ("SET", "REFRESH"):
+    if words.peek() in ("SET", "REFRESH", "CONFIGURE"):
         raise FeatureNotSupportedError("ALTER DATABASE only supports RENAME TO, OWNER TO, SET, RESET, IS_TEMPLATE and ALLOW_CONNECTIONS")
     return _flags(_take_options(words, "ALTER", _ALTERABLE))
 

@@ -94,12 +94,12 @@ SELECT 1
 CREATE DATABASE other LOCALE 'en_US.UTF-8';
 ---
 0A000 CREATE DATABASE with LOCALE 'en_US.UTF-8' is not supported
-hint: A new database is empty, has the encoding UTF8, and orders text by code point. Create it without this option.
+hint: Every database has the encoding UTF8, orders text by code point, and has no limit of connections. Leave out this option.
 
 CREATE DATABASE other TEMPLATE shop CONNECTION LIMIT 5;
 ---
-0A000 CREATE DATABASE with TEMPLATE 'shop' is not supported
-hint: A new database is empty, has the encoding UTF8, and orders text by code point. Create it without this option.
+0A000 CREATE DATABASE with CONNECTION LIMIT '5' is not supported
+hint: Every database has the encoding UTF8, orders text by code point, and has no limit of connections. Leave out this option.
 
 CREATE DATABASE other COLOUR red;
 ---

@@ -206,7 +206,8 @@ ALTER DATABASE defaultdb RENAME TO f;
 
 ALTER DATABASE d CONNECTION LIMIT 1;
 ---
-0A000 ALTER DATABASE only supports RENAME TO, OWNER TO, SET and RESET
+0A000 ALTER DATABASE with CONNECTION LIMIT '1' is not supported
+hint: Every database has the encoding UTF8, orders text by code point, and has no limit of connections. Leave out this option.
 
 DROP DATABASE d;
 ---
