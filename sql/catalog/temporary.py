@@ -46,6 +46,13 @@ class TemporaryRows(msgspec.Struct, frozen=True, array_like=True):
     kept_since: Timestamp = MIN_TIMESTAMP
 
 
+class LiveSchemas(set[int]):
+    """Ids of the schemas for temporary objects of a node's sessions, and of the databases that it is copying."""
+
+    failed_discards = 0
+    """Times that their rows could not be turned into garbage, which a job must do then."""
+
+
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(TemporaryRows).decode
 

@@ -37,7 +37,7 @@ async def discard_rows(schema_id: int, rows: TemporaryRows | None, services: Ser
                 is_done = True
     finally:
         services.temporary_schemas.discard(schema_id)
-        services.failed_discards += not is_done
+        services.temporary_schemas.failed_discards += not is_done
 
 
 class DiscardPlan:

@@ -273,8 +273,8 @@ class StatementExecutor:
 
     @property
     def failed_discards(self) -> int:
-        """As of `Services`."""
-        return self._services.failed_discards
+        """As of `LiveSchemas`."""
+        return self._services.temporary_schemas.failed_discards
 
     async def end(self, session: SessionState) -> None:
         """Roll back the open transaction of a closing session, and remove its temporary objects and locks.  Never raises."""

@@ -24,8 +24,10 @@ from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, empty_draft
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.sequence_rows import Position
+from dsdb.sql.catalog.temporary import LiveSchemas
 from dsdb.sql.cluster_ports import ClusterSteering, ClusterView
 from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.catalog_source import CatalogSource
 from dsdb.sql.execute.cursors.waiting_batches import WaitingBatches
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.locks.keeper import LockKeeper
@@ -65,79 +67,6 @@ BODIES_MAX = 1_024
 BODIES_BYTES_MAX = 64 << 20
 REPLAY_WAIT_S = 5.0
 """Longest wait of a replay for a lock.  The client has not asked for it, and may itself be what the holder waits for."""
-
-
-class CatalogSource(Protocol):
-    """The catalogue and its changes (implemented by `catalog.leases`)."""
-
-    node_id: int
-    before_lease: Callable[[Catalog], Awaitable[None]] | None
-    """Is awaited with the newest version before the node's lease on it is stored."""
-
-    @property
-    def newest(self) -> Catalog | None:
-        """The newest catalogue that this node has read; None before its first lease."""
-
-    def acquire_nowait(self) -> Catalog | None:
-        """Return the catalogue and hold this version until `release`; None before the node's first lease."""
-
-    async def acquire(self) -> Catalog:
-        """Return the catalogue and hold this version until `release`."""
-
-    def release(self, catalog: Catalog) -> None:
-        """End one use of a version."""
-
-    def resume(self, catalog: Catalog) -> bool:
-        """Hold a released version again.  Return False if it is no longer the current one; it must not be used then."""
-
-    async def has_expired(self, catalog: Catalog) -> bool:
-        """Tell whether the lease of a version has expired."""
-
-    @property
-    def is_old(self) -> bool:
-        """Whether the lease expires soon."""
-
-    async def renew_if_old(self) -> None:
-        """Renew the lease if it expires soon."""
-
-    async def renew(self) -> None:
-        """Fetch the latest catalogue under a new lease."""
-
-    async def change(self, edit: Callable[[CatalogEditor], Awaitable[T]], *, committed: Callable[[], None]) -> T:
-        """Change the catalogue in a transaction of its own.  `edit` may run several times; `committed` is called after the commit."""
-
-    async def check_versions(self, what: str, format: int = ...) -> None:
-        """Refuse a feature, as in "changefeeds are", while some nodes do not know a format of the cluster, by default the newest."""
-
-    async def take_id(self) -> int:
-        """Return a new id for a database, table or sequence.  It is never reused."""
-
-    async def take_ids(self, count: int) -> Sequence[int]:
-        """Return several new ids, ascending."""
-
-    async def commit_draft(
-        self,
-        txn: Transaction,
-        draft: CatalogDraft,
-        check: Callable[[Catalog], None],
-        *,
-        is_alone: bool,
-        committed: Callable[[], None],
-        deadline: Callable[[Catalog], Awaitable[Timestamp]],
-    ) -> None:
-        """Commit a transaction together with its schema changes.  `committed` is called after the commit."""
-
-    async def fence(self, tables: Sequence[TableDescriptor], owner: bytes) -> Timestamp:
-        """Close tables to all transactions except the owner's, until their next version.  A repetition extends the time limit."""
-
-    async def lift_fences(self, owner: bytes) -> None:
-        """Open the tables that a transaction has fenced."""
-
-    async def wait_in_use(self, version: int) -> None:
-        """Wait until no node uses an earlier version."""
-
-    async def wait_unfenced(self, table_id: int) -> None:
-        """Wait until no transaction fences the table."""
 
 
 class AuditSink(Protocol):
@@ -250,10 +179,7 @@ class Services:
         """Compiled routines (`routines.invoke`)."""
         self.is_stopping = False
         """Whether the node is about to end, so that others should continue its schema changes."""
-        self.temporary_schemas: set[int] = set()
-        """Ids of the schemas for temporary objects of this node's sessions, and of the databases that it is copying."""
-        self.failed_discards = 0
-        """Times that their rows could not be turned into garbage, which a job must do then."""
+        self.temporary_schemas = LiveSchemas()
 
     @cached_property
     def python(self) -> WorkerPool:

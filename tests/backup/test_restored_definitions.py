@@ -276,6 +276,7 @@ WITHOUT_IDS = {
     "Definitions": "format roles stored",
     "TableDescriptor": "version layout_id next_column_id next_index_id estimated_rows",
     "ColumnDescriptor": "column_id initial statistics_target",
+    "RowTtl": "batch_rows",
     "SqlType": "precision scale length",
     "EnumLabels": "values adding",
     "IndexDescriptor": "index_id stored buckets rows_id hashed other_nulls",

@@ -14,7 +14,7 @@ import trio
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.leases import FENCE_MS
 from dsdb.sql.errors import SqlError
-from dsdb.sql.execute.services import CatalogSource
+from dsdb.sql.execute.catalog_source import CatalogSource
 
 EXTEND_S = FENCE_MS / 1000 / 3
 """Time between two extensions of a fence."""

@@ -18,8 +18,8 @@ from typing import TypeVar
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.draft import check_used
+from dsdb.sql.execute.catalog_source import CatalogSource
 from dsdb.sql.execute.port_failures import FencedTableError, check_unfenced
-from dsdb.sql.execute.services import CatalogSource
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.sql.execute.transactions.open_transaction import OpenTransaction
 from dsdb.sql.ports import DeadlineExceededError, StatementRetryError
