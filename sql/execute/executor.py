@@ -177,7 +177,7 @@ class StatementExecutor:
                 catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
                 session.transaction_id = None
                 session.statement_txn, execution = txn, Execution(services, session, catalog, catalog, txn)
-                execution.calls = calls
+                execution.calls, execution.is_retry = calls, attempt > 0
                 try:
                     return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
                 except (TransactionRetryError, DeadlineExceededError):

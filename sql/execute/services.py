@@ -219,6 +219,8 @@ class Execution(msgspec.Struct, eq=False):
     """Whether the transaction goes on after the statement."""
     is_alone: bool = False
     """Whether a block was begun for the statement alone."""
+    is_retry: bool = False
+    """Whether an earlier attempt of the statement, outside a block, has met a conflict."""
     may_wait: bool = True
     """Whether it waits for rows that others have locked, or fails."""
     text: str = ""

@@ -8,8 +8,8 @@ the row it read has changed, and would have to start again.
 
 Invariants:
 - The returned rows were read, and recorded, at the transaction's read timestamp.
-- Locks only save retries.  A serializable transaction locks few rows, and only those of its first search.  A weaker one locks the rows of
-  each search until it has all, up to LOCKED_ROWS_MAX.
+- Locks only save retries.  A serializable transaction locks only the rows of its first search, and many only after a conflict.  A weaker
+  one locks the rows of each search until it has all.  Neither locks more than LOCKED_ROWS_MAX.
 - Many rows stay in Arrow form, in a file if they exceed the memory limit.
 """
 
@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
 import pyarrow as pa
+import trio
 
 from dsdb.sql.bind.bound import datum_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
@@ -28,7 +29,7 @@ from dsdb.sql.execute.operators.expressions import Compile
 from dsdb.sql.execute.operators.locks import unrecorded_run
 from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import Run, collect
-from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, table_of
+from dsdb.sql.execute.query.engine_runs import gathered, run_stages, table_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.services import LOCKED_ROWS_MAX
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate, Values
@@ -40,7 +41,7 @@ from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
 FOUND_ROWS_LOCKED_MAX = 64
-"""A serializable statement that finds more rows locks none."""
+"""A serializable statement that finds more rows locks none at its first attempt."""
 SEARCHES_MAX = 20
 """Searches whose rows a weaker statement locks.  Each one after the first can meet only rows that others have changed since."""
 
@@ -108,12 +109,13 @@ class SourceRows:
     async def _lock(self, found: Found, run: Run) -> bool:
         """Lock the table's rows among the found ones.  Return whether the read timestamp has moved."""
         write, execution = self._mutate.write, run.execution
-        if len(found) > (LOCKED_ROWS_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX):
+        if len(found) > (LOCKED_ROWS_MAX if execution.is_weak or execution.is_retry or execution.is_replay else FOUND_ROWS_LOCKED_MAX):
             return False
         rows, keys = write.target.rows, dict[bytes, None]()
         if isinstance(found, pa.Table):
-            async for part in row_parts(found.select(rows.key_positions), [self.columns[at] for at in rows.key_positions]):
-                keys |= dict.fromkeys([rows.key_of(key) for key in part if key[0] is not None])
+            for batch in found.select(rows.key_positions).to_batches(max_chunksize=CHECKED_KEYS_MAX):
+                keys |= dict.fromkeys(rows.keys_of(batch.filter(batch.column(0).is_valid()).columns))
+                await trio.lowlevel.checkpoint()
         else:
             keys = dict.fromkeys([rows.key(row) for row in found if row[rows.key_positions[0]] is not None])
         if not keys:
