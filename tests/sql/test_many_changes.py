@@ -1,13 +1,16 @@
 """UPDATE and DELETE on Arrow columns, with limits so low that some dozen rows take every way: blocks, runs in a file, joins."""
 
+import threading
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.execute.dml import bulk_limits
+from dsdb.sql.execute.dml import bulk_changes, bulk_limits
 from dsdb.sql.table.writer import TableWriter
 
 ROWS = 60
@@ -17,6 +20,7 @@ FILL = f"INSERT INTO t SELECT g, g, g % 3 FROM generate_series(1, {ROWS}) g"
 @pytest.fixture(scope="module")
 def connection() -> Iterator[Connection]:
     with dsdb.connect(autocommit=True) as opened:
+        opened.execute("SET isolation_mode = postgres; SET default_transaction_isolation = serializable")
         yield opened
 
 
@@ -92,7 +96,7 @@ def test_a_join_changes_each_row_once_and_returns_it(db: Connection) -> None:
 
 
 @pytest.mark.usefixtures("only_columns")
-@pytest.mark.parametrize("index", ["", "CREATE INDEX ON c (t DESC)"])
+@pytest.mark.parametrize("index", [pytest.param("", marks=pytest.mark.long), "CREATE INDEX ON c (t DESC)"])
 def test_actions_of_foreign_keys_write_columns_too(db: Connection, index: str) -> None:
     keys = "t int REFERENCES t ON DELETE CASCADE ON UPDATE CASCADE, u int REFERENCES t (u) ON DELETE SET NULL"
     db.execute(f"CREATE TABLE c (id int PRIMARY KEY, {keys}); {index}")
@@ -116,3 +120,36 @@ def test_foreign_keys_are_checked_in_both_directions(db: Connection, level: str)
     db.execute(f"BEGIN ISOLATION LEVEL {level}")
     db.execute("UPDATE t SET id = id + 20; DELETE FROM t WHERE id > 30; COMMIT")
     assert one(db, "SELECT count(*), min(id) FROM t") == (10, 21)
+
+
+def test_deleted_rows_are_inserted_again_as_blocks_under_read_committed(db: Connection) -> None:
+    db.execute("BEGIN ISOLATION LEVEL READ COMMITTED")
+    db.execute("SAVEPOINT s")
+    db.execute("DELETE FROM t")
+    with mock.patch.object(bulk_changes, "_write_singles", side_effect=AssertionError):
+        db.execute(FILL.replace("g % 3", "8"))
+    assert one(db, "SELECT count(*), min(a) FROM t") == (ROWS, 8)
+    db.execute("ROLLBACK TO s; COMMIT")
+    assert one(db, "SELECT count(*), max(a) FROM t") == (ROWS, 2)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("mode", ["strict", "postgres"])
+def test_a_large_update_locks_its_rows_after_a_conflict(tmp_path: Path, mode: str) -> None:
+    with dsdb.connect(str(tmp_path), autocommit=True) as large, dsdb.connect(str(tmp_path), autocommit=True) as small:
+        large.execute(f"SET isolation_mode = {mode}")
+        large.execute("CREATE TABLE t (id int PRIMARY KEY, a int, b int); INSERT INTO t SELECT g, 0, 0 FROM generate_series(1, 5000) g")
+        is_done, counts = threading.Event(), list[int]()
+
+        def write() -> None:
+            while not is_done.is_set():
+                counts.append(small.execute("UPDATE t SET b = b + 1 WHERE id = ?", (len(counts) * 997 % 5000 + 1,)).rowcount)
+
+        writer = threading.Thread(target=write)
+        writer.start()
+        try:
+            assert large.execute("UPDATE t SET a = a + 1").rowcount == 5000
+        finally:
+            is_done.set()
+            writer.join()
+        assert one(large, "SELECT sum(a), sum(b) FROM t") == (5000, sum(counts))

@@ -83,16 +83,23 @@ async def open_changes(
                 deletes=deletes or bool(index.moved_by(positions)),
             )
             indexes.append(_IndexChanges(index, await opened.enter_async_context(ingest), positions, statement))
-        yield TableChanges(writer, indexes, positions, statement)
+        yield TableChanges(writer, indexes, positions, statement, execution)
 
 
 class TableChanges:
     """The changes of one write to a table."""
 
     def __init__(
-        self, writer: TableWriter, indexes: Sequence["_IndexChanges"], positions: Collection[int], statement: WritingStatement
+        self,
+        writer: TableWriter,
+        indexes: Sequence["_IndexChanges"],
+        positions: Collection[int],
+        statement: WritingStatement,
+        execution: Execution,
     ) -> None:
+        self._table_id, self._execution = writer.table.table_id, execution
         self._references, self._indexes, self._positions, self._statement = writer.references, indexes, positions, statement
+        self._had_flushed = statement.txn.has_flushed
         self._count = 0
 
     async def write(self, olds: pa.RecordBatch | None, news: pa.RecordBatch | None) -> None:
@@ -106,11 +113,24 @@ class TableChanges:
         if not rows.num_rows:
             return
         self._count += rows.num_rows
+        if self._count > bulk_limits.ROWS_ONE_BY_ONE_MAX:
+            self._allow_replacing()
         for index in self._indexes:
             await index.write(olds, news)
             await trio.lowlevel.checkpoint()
         if self._references is not None:
             await self._references.note_columns(olds, news, self._positions, self._statement.changed_keys)
+
+    def _allow_replacing(self) -> None:
+        """Let the blocks replace rows of the transaction's earlier blocks, as after DELETE and INSERT of the same keys.
+
+        No savepoint may lie between the two, but under READ COMMITTED each statement has one.  Without it, a conflict in the rest of
+        the statement repeats the transaction.  Single rows would take some fifty times as long.
+        """
+        execution, session = self._execution, self._execution.session
+        transaction, is_outermost = session.transaction, execution.caller is None and not session.next_runs
+        if transaction is not None and is_outermost and self._table_id in transaction.written and self._had_flushed:
+            transaction.release_statement_mark()
 
     async def wait_for_blocks(self) -> None:
         """Wait until no block is in flight, so that the transaction may read.  Raises the same errors as `write`."""

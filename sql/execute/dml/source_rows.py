@@ -8,8 +8,8 @@ the row it read has changed, and would have to start again.
 
 Invariants:
 - The returned rows were read, and recorded, at the transaction's read timestamp.
-- Locks only save retries.  A serializable transaction locks only the rows of its first search, and many only after a conflict.  A weaker
-  one locks the rows of each search until it has all.  Neither locks more than LOCKED_ROWS_MAX.
+- Locks only save retries.  A serializable transaction locks the rows of its first search, and a weaker one those of each search until it
+  has all.  Many rows are locked only after a conflict, or in a weaker transaction block; and never more than LOCKED_ROWS_MAX.
 - Many rows stay in Arrow form, in a file if they exceed the memory limit.
 """
 
@@ -23,6 +23,7 @@ from dsdb.sql.bind.bound import datum_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.operators.engine import Trials
 from dsdb.sql.execute.operators.expressions import Compile
@@ -31,7 +32,7 @@ from dsdb.sql.execute.operators.next_values import with_numbers, without_numbers
 from dsdb.sql.execute.operators.run import Run, collect
 from dsdb.sql.execute.query.engine_runs import gathered, run_stages, table_of
 from dsdb.sql.execute.result import Result
-from dsdb.sql.execute.services import LOCKED_ROWS_MAX
+from dsdb.sql.execute.services import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate, Values
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.slices import pause, slices
@@ -109,7 +110,7 @@ class SourceRows:
     async def _lock(self, found: Found, run: Run) -> bool:
         """Lock the table's rows among the found ones.  Return whether the read timestamp has moved."""
         write, execution = self._mutate.write, run.execution
-        if len(found) > (LOCKED_ROWS_MAX if execution.is_weak or execution.is_retry or execution.is_replay else FOUND_ROWS_LOCKED_MAX):
+        if len(found) > _locked_rows_max(execution):
             return False
         rows, keys = write.target.rows, dict[bytes, None]()
         if isinstance(found, pa.Table):
@@ -124,6 +125,13 @@ class SourceRows:
         for begin in range(0, len(ordered), CHECKED_KEYS_MAX):
             await execution.lock(ordered[begin : begin + CHECKED_KEYS_MAX], strength=execution.write_strength(deletes=write.deletes))
         return await execution.txn.read_timestamp() != read_ts
+
+
+def _locked_rows_max(execution: Execution) -> int:
+    """Return the most rows that a write locks.  Many locks cost more than the write, and only a weak transaction block cannot try first."""
+    if execution.is_retry or execution.is_replay or (execution.is_weak and execution.is_in_block):
+        return LOCKED_ROWS_MAX
+    return bulk_limits.ROWS_ONE_BY_ONE_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX
 
 
 async def _converted(literals: Sequence[Row], columns: Sequence[ColumnDescriptor]) -> list[Row]:

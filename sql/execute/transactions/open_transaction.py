@@ -135,6 +135,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
     job: TransactionJob | None = None
     """The job whose work that statement is."""
     savepoints: list[Savepoint] = []
+    statement_mark: int | None = None
+    """Under READ COMMITTED: the savepoint from which the running statement can be repeated."""
     statements: list[ParsedStatement] = []
     """Some of its statements, to name their tables in errors."""
     imports: list[ImportJob] = []
@@ -185,6 +187,12 @@ class OpenTransaction(msgspec.Struct, eq=False):
         """Return to the attempt of a copy of this transaction, after a replay that has failed."""
         self.txn, self.used, self.written, self.deferred = earlier.txn, earlier.used, earlier.written, earlier.deferred
         self.catalog, self.version, self.rights_version = earlier.catalog, earlier.version, earlier.rights_version
+
+    def release_statement_mark(self) -> None:
+        """Give up repeating the running statement on its own.  It must have set no later savepoint."""
+        if self.statement_mark is not None:
+            self.txn.release(self.statement_mark)
+            self.statement_mark = None
 
     def fail(self) -> None:
         """Mark the transaction as failed.  Without a savepoint it can never continue, so others need not wait for its ROLLBACK."""

@@ -44,7 +44,7 @@ async def run_at_own_snapshot(
     txn, settings, runs = transaction.txn, session.settings, 0
     cursors, sequences = session.cursors.opened, (session.sequence_values.copy(), session.last_sequence)
     # A kept savepoint can also undo writes that were flushed.
-    mark = txn.savepoint()
+    mark = transaction.statement_mark = txn.savepoint()
     try:
         while True:
             runs += 1
@@ -54,7 +54,7 @@ async def run_at_own_snapshot(
                 txn.begin_statement()
                 return await run(catalog)
             except (StatementRetryError, DeadlineExceededError, FencedTableError) as error:
-                if runs == RUNS_MAX or session.inputs.is_spent:
+                if runs == RUNS_MAX or session.inputs.is_spent or transaction.statement_mark is None:
                     raise
                 txn.rollback_to(mark)
                 session.restore_settings(settings)
@@ -67,6 +67,7 @@ async def run_at_own_snapshot(
                     await catalogs.renew()
     finally:
         txn.release(mark)
+        transaction.statement_mark = None
 
 
 def _use_catalog(transaction: OpenTransaction, catalog: Catalog, catalogs: CatalogSource) -> None:
