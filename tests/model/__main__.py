@@ -6,7 +6,7 @@ import os
 import sys
 import time
 
-from tests.model import early_intents, lock_waits, replaying, scenarios
+from tests.model import block_changes, early_intents, lock_waits, replaying, scenarios
 from tests.model.campaign import campaign, rules_of
 from tests.model.history import history
 from tests.model.rules import RULES
@@ -28,6 +28,7 @@ def arguments(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--scenarios", action="store_true", help="print what the written scenarios come to")
     parser.add_argument("--early-intents", type=int, metavar="HISTORIES", help="the smaller model of intents laid early")
     parser.add_argument("--lock-waits", type=int, metavar="HISTORIES", help="the model of who waits for whom")
+    parser.add_argument("--block-changes", type=int, metavar="HISTORIES", help="the model of block intents among other rows")
     parser.add_argument("--replays", type=int, metavar="HISTORIES", help="gateways that replay transactions after conflicts")
     return parser.parse_args(argv)
 
@@ -58,6 +59,8 @@ def main(argv: list[str]) -> int:
         return 0 if early_intents.show(asked.early_intents) else 1
     if asked.lock_waits:
         return 0 if lock_waits.show(asked.lock_waits) else 1
+    if asked.block_changes:
+        return 0 if block_changes.show(asked.block_changes) else 1
     if asked.replays:
         return 0 if replaying.show(asked.replays) else 1
     if asked.seed is not None:

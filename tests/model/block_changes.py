@@ -14,6 +14,7 @@ chooses the steps.  At the end everything is resolved, and versions and reads ar
 """
 
 import random
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -432,3 +433,12 @@ def violation(steps: Sequence[str], off: frozenset[str]) -> str | None:
     except Broken as error:
         return str(error)
     return None
+
+
+def show(histories: int) -> bool:
+    """Print the violations with all clauses, and without each.  Return whether there is none with all."""
+    drawn = [random_steps(seed) for seed in range(histories)]
+    counts = {rule: Counter(filter(None, [violation(steps, frozenset({rule})) for steps in drawn])) for rule in ("all", *RULES)}
+    for rule, kinds in counts.items():
+        print(f"| `{rule}` | {', '.join(f'{kind} {count}' for kind, count in kinds.most_common()) or 0} |")
+    return not counts["all"]

@@ -13,6 +13,7 @@ from dsdb.kv.errors import KvError
 from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.columnar.point_reads import key_states
+from dsdb.storage.mvcc import get_intent
 from dsdb.store.replica.state_machine import StateMachine
 from dsdb.store.requests import evaluate
 from dsdb.store.transactions import block_changes, block_merging
@@ -150,11 +151,12 @@ class ChangeEvents:
 
 
 def _check_one_intent(machine: Any, laid: tuple[bytes, ...]) -> None:
-    """Raise Violation if a key has two intents in blocks, or one there and among the single intents that were just laid."""
+    """Raise Violation if a key has two intents in blocks, or one there and a single one.  laid: keys that have just got single intents."""
     keys = list(laid)
     for block in machine.provisional.overlapping(machine.descriptor.span):
         if not block.is_exclusive:
             rows = machine.provisional.rows_of(block)
             keys += rows.keys.keys(rows.live_rows())
-    if len(set(keys)) < len(keys):
+    in_blocks = [key for key in keys[len(laid) :] if key not in machine._unwritten]
+    if len(set(keys)) < len(keys) or any(get_intent(machine._engine, key) for key in in_blocks):
         raise Violation("a key has two intents")

@@ -37,6 +37,8 @@ AIMED_AT_CHANGES = ("stalls", "torn merge", "block echo") * 2
 """Seeds with ingests draw these faults in addition."""
 WAIT_S = 2.0
 """How long a fault waits for a merge."""
+ECHO_S = 2.0
+"""Longest time for which copies are held back."""
 PAUSES_S = ((0.0,), (0.0, 0.0, 0.002, 0.02), (0.002, 0.02, 0.1))
 """Each seed draws its pauses between steps from one of these."""
 
@@ -72,7 +74,7 @@ class ChangeFaults:
         self._resume_at: dict[Any, float] = {}
         """Merge → time of its next step."""
         self._on_step: Callable[[Host], float] | None = None
-        """Is told of a host between two steps of a merge, and returns the pause."""
+        """Is told of a host whose merge has written something, and returns the pause."""
         self._copied: set[tuple[Any, ...]] = set()
 
     def install(self) -> None:
@@ -114,7 +116,7 @@ class ChangeFaults:
             original(loop, replica, queue)
             host = self._simulation.hosts[replica.context.store_id - 1]
             if (merging := replica.machine.merging) is not None and (node := host.node) is not None:
-                pause_s = self._chance.choice(self._pauses_s) if self._on_step is None else self._on_step(host)
+                pause_s = self._chance.choice(self._pauses_s) if self._on_step is None or not merging.grown_bytes else self._on_step(host)
                 if pause_s:
                     self._resume_at[merging] = heap.now + pause_s
                     node.nursery.start_soon(_resume, loop, replica, pause_s)
@@ -127,7 +129,9 @@ class ChangeFaults:
         caught, found = trio.Event(), list["Host"]()
 
         def on_step(host: "Host") -> float:
-            if not found and chance.random() < 0.3:
+            if not found and chance.random() < 0.5:
+                if chance.random() < 0.7:
+                    host.engine.sync()
                 found.append(host)
                 caught.set()
                 return 1.0
@@ -181,7 +185,7 @@ class ChangeFaults:
         hooks.on_replaced = hooks.on_resolved = release_some
         network.keeps_back = self._is_kept_back
         self._simulation.clients.burst(0.2)
-        await trio.sleep(2.0)
+        await trio.sleep(ECHO_S)
         network.keeps_back = None
         hooks.on_replaced = hooks.on_resolved = lambda attempt: None
         network.release()

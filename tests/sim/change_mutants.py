@@ -2,6 +2,7 @@
 
 Not here, because seeds need more than minutes for them, or because no client could tell:
 - Reads during a write stall, and late copies beside released nodes: `tests/store/test_blocks_among_rows.py` finds them.
+- A resolution that runs out of time and forgets earlier spans: `tests/store/test_block_intents.py` finds it.
 - A block that overtakes a lock: `tests/txn/test_block_changes.py` finds it.
 """
 
@@ -218,13 +219,6 @@ def folds_run_during_merges(patch: Patch) -> None:
     rewrite(patch, Folding._may_fold, (" and replica.machine.merging is None", ""))
 
 
-def resolutions_forget_earlier_spans(patch: Patch) -> None:
-    """A resolution that runs out of time between block intents returns only the spans from there on."""
-    rewrite(
-        patch, IntentRequestServer._resolve_spans, ("SpansReply(request.spans)", "SpansReply(request.spans[request.spans.index(span) :])")
-    )
-
-
 def changes_are_laid_beside_released_nodes(patch: Patch) -> None:
     """Gateways and leaseholders use rule 48 while released nodes may return."""
     patch.setattr("dsdb.store.identity.ClusterFormat.can_change_blocks", lambda self: True)
@@ -240,22 +234,22 @@ def _mutant(plant: Any, *faults: str, seconds: float = 4.0, acts: tuple[str, ...
 MUTANTS = (
     _mutant(changes_are_laid_under_a_latch_of_one_key),
     _mutant(changes_are_laid_below_reads),
-    _mutant(changes_are_laid_below_versions, "block echo", acts=("repeat",)),
+    _mutant(changes_are_laid_below_versions, acts=("cross",)),
     _mutant(changes_overwrite_what_was_not_read, acts=("contend",)),
-    _mutant(changes_insert_rows_that_exist),
-    _mutant(changes_pass_by_single_intents),
+    _mutant(changes_insert_rows_that_exist, acts=("cross",)),
+    _mutant(changes_pass_by_single_intents, acts=("withdraw",)),
     _mutant(changes_pass_by_their_own_single_intents),
     _mutant(changes_pass_by_block_intents),
-    _mutant(changes_meet_block_intents_last, acts=("contend",)),
+    _mutant(changes_meet_block_intents_last, acts=("cross",)),
     _mutant(changes_pass_by_buffered_writes),
-    _mutant(changes_without_live_rows_are_not_laid, "block echo", acts=("regret",)),
+    _mutant(changes_without_live_rows_are_not_laid, "block echo", acts=("withdraw",)),
     _mutant(single_intents_leave_rows_in_blocks),
     _mutant(blocks_leave_rows_in_blocks),
     _mutant(single_intents_forget_rows_of_blocks, acts=("regret",)),
     _mutant(blocks_replace_rows_across_savepoints, acts=("regret",)),
     _mutant(late_blocks_replace_later_rows, "block echo", acts=("repeat",)),
     _mutant(rollbacks_pass_by_blocks, acts=("regret",)),
-    _mutant(rollbacks_remove_blocks, "block echo", acts=("regret",)),
+    _mutant(rollbacks_remove_blocks, "block echo", acts=("withdraw",)),
     _mutant(blocks_stay_exclusive),
     _mutant(transactions_miss_their_own_rows),
     _mutant(readers_miss_committed_rows, acts=("contend", "read", "read")),
@@ -263,13 +257,12 @@ MUTANTS = (
     _mutant(change_reads_pass_by_block_intents, acts=("contend", "follow")),
     _mutant(writers_pass_by_changes),
     _mutant(readers_pass_by_changes),
-    _mutant(resolved_spans_are_not_noted, "block echo", acts=("regret",)),
+    _mutant(resolved_spans_are_not_noted, "block echo", acts=("withdraw",)),
     _mutant(repeated_merges_write_rows_twice, "torn merge", acts=("repeat",)),
     _mutant(merges_put_rows_under_the_delta),
-    _mutant(merges_forget_replaced_rows),
-    _mutant(merges_forget_deletions),
+    _mutant(merges_forget_replaced_rows, acts=("repeat",)),
+    _mutant(merges_forget_deletions, acts=("repeat",)),
     _mutant(merged_blocks_are_not_read, acts=("repeat", "read")),
     _mutant(folds_run_during_merges, acts=("repeat", "write")),
-    _mutant(resolutions_forget_earlier_spans, "transfer", acts=("scatter",)),
     _mutant(changes_are_laid_beside_released_nodes, "released"),
 )

@@ -1,15 +1,21 @@
-"""Scripts for ingest clients that produce situations which random clients hardly reach.  `ingest_mutants` selects them.
+"""Scripts for ingest clients that produce situations which random clients hardly reach.  Mutants select them.
 
 | act | what happens |
 | --- | --- |
 | overtake | an ingest lays blocks where a transaction has read, and commits after it, so only a refresh of the read can find the blocks |
+| cross | another transaction writes the same rows between the timestamp of a change and its block, or commits during its lookup |
+| withdraw | a block is rolled back, perhaps with all rows left out, and its transaction waits for late copies or commits before them |
 | reuse | rows are folded, removed and collected; blocks are laid as soon as the leaseholder has room, while other replicas have old rows |
 """
 
+from contextlib import suppress
+
 import trio
 
+from dsdb.sql.ports import Isolation
 from dsdb.txn.transaction import KvTransaction
-from tests.sim.protocol_changes import ChangeClients
+from tests.sim.change_faults import ECHO_S
+from tests.sim.protocol_changes import ChangeClients, Statements
 from tests.sim.protocol_clients import GARBAGE_S
 from tests.sim.protocol_ingest import AREA_KEYS, AREAS, PATIENCE_S, GivenUp
 
@@ -26,7 +32,7 @@ class AimedIngests(ChangeClients):
 
     def aim(self, acts: tuple[str, ...]) -> None:
         """Select the scripts to run."""
-        self._acts |= {"overtake": self._overtake, "reuse": self._reuse}
+        self._acts |= {"overtake": self._overtake, "reuse": self._reuse, "cross": self._cross, "withdraw": self._withdraw}
         self._choice = acts
 
     # ---- Overtake ----
@@ -64,6 +70,70 @@ class AimedIngests(ChangeClients):
 
         await self._transact("ingests", client, record, act, PATIENCE_S)
         laid.set()
+
+    # ---- Changes that meet others ----
+
+    async def _cross(self, client: int) -> None:
+        chance, keys = self._chance, self._rows_of_own(client)
+        how = chance.choice(("put", "insert", "update", "update"))
+        record = self.records["ingests"].begin(client)
+
+        async def act(txn: KvTransaction) -> None:
+            statements, own = Statements(self, txn, record, client), keys[1:]
+            txn.isolation = Isolation.READ_COMMITTED if how == "update" else Isolation.SERIALIZABLE
+            await txn.read_timestamp()
+            found = await statements.read_for_writing(own) if how == "update" else dict.fromkeys(own) if how == "insert" else {}
+            laid, ended = self._intrude(nursery, keys[:2] if how == "update" else keys, chance.choice((0.0, 0.02)), as_block=True)
+            with trio.move_on_after(OVERTAKEN_S):
+                await (laid if how == "update" else ended).wait()
+            await statements.lay(statements.changes(own, found, may_guess=False))
+
+        async with trio.open_nursery() as nursery:
+            await self._transact("ingests", client, record, act, PATIENCE_S)
+
+    async def _withdraw(self, client: int) -> None:
+        chance, keys = self._chance, self._rows_of_own(client)[:2]
+        is_held, rest_s = chance.random() < 0.5, chance.choice((0.0, ECHO_S))
+        record = self.records["ingests"].begin(client)
+
+        async def act(txn: KvTransaction) -> None:
+            statements = Statements(self, txn, record, client)
+            await statements.run("savepoint")
+            if is_held:
+                laid, _ = self._intrude(nursery, keys, 0.2, as_block=False)
+                with trio.move_on_after(OVERTAKEN_S):
+                    await laid.wait()
+            await statements.lay(statements.changes(keys, {}, may_guess=False), may_flush=False)
+            await statements.run("undo")
+            await txn.flush()
+            await trio.sleep(rest_s)
+
+        async with trio.open_nursery() as nursery:
+            await self._transact("ingests", client, record, act, PATIENCE_S)
+
+    def _intrude(self, nursery: trio.Nursery, keys: list[bytes], rest_s: float, *, as_block: bool) -> tuple[trio.Event, trio.Event]:
+        """Start a transaction that writes keys.  Return events for the moment when it has laid its intents, and for its end."""
+        laid, ended, client = trio.Event(), trio.Event(), next(self._helpers)
+        record = self.records["ingests"].begin(client)
+
+        async def act(txn: KvTransaction) -> None:
+            statements = Statements(self, txn, record, 0)
+            changes = statements.changes(keys, {}, may_guess=False)
+            await statements.lay(changes) if as_block else statements.write_singly(changes)
+            await txn.flush()
+            laid.set()
+            await trio.sleep(rest_s)
+            if not as_block:
+                raise GivenUp
+
+        async def run() -> None:
+            await self._transact("ingests", client, record, act, PATIENCE_S)
+            ended.set()
+
+        # The nursery has ended if the client has given up.
+        with suppress(RuntimeError):
+            nursery.start_soon(run)
+        return laid, ended
 
     # ---- Reuse ----
 

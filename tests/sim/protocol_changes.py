@@ -44,9 +44,10 @@ from tests.sim.protocol_ingest import (
     key_of,
     number_in,
     number_of,
+    replicas_of,
     span_of,
 )
-from tests.sim.protocol_node import LAYOUT
+from tests.sim.protocol_node import LAYOUT, SimNode
 
 STEPS = ("update",) * 5 + ("blindly", "blindly", "singly", "singly", "savepoint", "savepoint", "undo", "undo", "mark", "read")
 SCRIPTS = {
@@ -125,18 +126,29 @@ class ChangeClients(IngestClients):
         span, back_ms = span_of(letter, area), self._chance.choice((100, 2_000, 8_000))
 
         async def act(txn: KvTransaction) -> None:
-            until = await txn.read_timestamp()
-            after, found = Timestamp(max(until - (back_ms << COUNTER_BITS), 1)), set[tuple[int, int, bytes | None]]()
+            after = Timestamp(max(await txn.read_timestamp() - (back_ms << COUNTER_BITS), 1))
             try:
-                async for batch in txn.changes(span, after, until):
-                    found |= set(zip(map(number_of, batch.keys), batch.timestamps, batch.values))
+                await self._read_changes(txn, span, after)
             except SqlError as error:
                 if isinstance(error, DataCorruptedError) or not self._is_collectable(after):
                     raise
                 raise GivenUp from error
-            self._followed.append(Followed([key for key in AREA_KEYS[area] if span.contains(key)], after, until, found))
 
         await self._transact("ingests", client, record, act, PATIENCE_S)
+
+    async def _read_changes(self, txn: KvTransaction, span: Span, after: Timestamp) -> None:
+        until, found = await txn.read_timestamp(), set[tuple[int, int, bytes | None]]()
+        async for batch in txn.changes(span, after, until):
+            found |= set(zip(map(number_of, batch.keys), batch.timestamps, batch.values))
+        self._followed.append(Followed([key for keys in AREA_KEYS for key in keys if span.contains(key)], after, until, found))
+
+    async def read_all(self, node: SimNode) -> None:
+        """Also read all versions that were not collected."""
+        await super().read_all(node)
+        for letter in range(RANGES):
+            after = max(replica.machine.state.threshold for host in self._hosts for replica in replicas_of(host))
+            span = Span(key_of(letter, 0, 0), key_of(letter, AREAS, 0))
+            await self._read_changes(node.transactions.begin(), span, Timestamp(max(after, 1)))
 
     async def _depend(self, client: int) -> None:
         chance, record = self._chance, self.records["ingests"].begin(client)
@@ -192,22 +204,27 @@ class Statements:
             txn.rollback_to(self._savepoints[-1][0])
             del ops[self._savepoints[-1][1] :]
         elif step == "singly":
-            self._write_singly(self._changes(self._some_keys()[:3], {}))
+            self.write_singly(self.changes(self._some_keys()[:3], {}))
             if self._chance.random() < 0.6:
                 await txn.flush()
         elif step in ("put", "apart"):
             self._area = (self._area + (step == "apart")) % AREAS
-            await self._lay(self._changes(self._some_keys(), {}, may_guess=False))
+            await self.lay(self.changes(self._some_keys(), {}, may_guess=False))
         elif step == "mark":
             await self._change_under_a_reader()
         elif step == "read":
             self._note_reads(await self._read(txn, self._some_keys()), (), len(ops))
         else:
             keys = self._some_keys()
-            found = await self._read(txn, keys) if step == "update" else {}
-            self._note_reads(found, keys, len(ops))
+            found = await self.read_for_writing(keys) if step == "update" else {}
             await trio.sleep(self._chance.choice((0, 0, 0.01, 0.1)))
-            await self._lay(self._changes(keys, found))
+            await self.lay(self.changes(keys, found))
+
+    async def read_for_writing(self, keys: list[bytes]) -> dict[bytes, bytes | None]:
+        """Read the keys that the statement is about to write."""
+        found = await self._read(self._txn, keys)
+        self._note_reads(found, keys, len(self._record.ops))
+        return found
 
     async def _change_under_a_reader(self) -> None:
         """Change rows while a reader at a mark reads them, as the source of a large statement does."""
@@ -228,7 +245,7 @@ class Statements:
                 if self._txn._services.can_change_blocks():
                     nursery.start_soon(read, reader, self._chance.choice((0.002, 0.01, 0.05)))
                 try:
-                    await self._lay(self._changes(keys, {}))
+                    await self.lay(self.changes(keys, {}))
                     await self._txn.flush()
                 except Exception as error:  # raised again below
                     results.insert(0, error)
@@ -275,7 +292,7 @@ class Statements:
         reads = [Read(number_of(key), number_in(value)) for key, value in found.items()]
         self._record.ops[place:place] = [read for read in reads if is_serializable or read.key in kept]
 
-    def _changes(self, keys: list[bytes], found: dict[bytes, bytes | None], *, may_guess: bool = True) -> Changes:
+    def changes(self, keys: list[bytes], found: dict[bytes, bytes | None], *, may_guess: bool = True) -> Changes:
         """Choose an action for each key, and record it.  found: the values that were read.  may_guess: insert rows that may exist."""
         chance, own, changes = self._chance, self._own(len(self._record.ops)), Changes()
         deleted_share, guesses = chance.choice((0, 0, 0.3, 1)), may_guess and chance.random() < 0.2
@@ -290,7 +307,7 @@ class Statements:
             self._record.ops.append((Insert if action is RowAction.INSERT else Write)(number, value))
         return changes
 
-    async def _lay(self, changes: Changes) -> None:
+    async def lay(self, changes: Changes, *, may_flush: bool = True) -> None:
         """Write changes as blocks, and the rows that these leave out singly."""
         chance, keys, writer = self._chance, sorted(changes), self._txn.block_writer(LAYOUT)
         left_out = keys
@@ -304,11 +321,12 @@ class Statements:
                 columns = [pa.array(values, pa.binary())] if any(values) else []
                 actions = np.array([changes[key][0] for key in part], np.uint8)
                 left_out += [part[place] for place in await writer.change(part, columns, actions)]
-        self._write_singly({key: changes[key] for key in left_out})
-        if chance.random() < 0.5:
+        self.write_singly({key: changes[key] for key in left_out})
+        if may_flush and chance.random() < 0.5:
             await self._txn.flush()
 
-    def _write_singly(self, changes: Changes) -> None:
+    def write_singly(self, changes: Changes) -> None:
+        """Buffer changes."""
         for key, (action, value) in changes.items():
             if value is None:
                 self._txn.delete(key)

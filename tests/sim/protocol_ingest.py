@@ -498,7 +498,7 @@ class IngestClients(Clients):
     async def check_rest(self) -> None:
         """Check that no block intents are left, and that all blocks are valid.  Raises Violation."""
         end = self._heap.now + REST_S
-        while any(replica.machine.provisional for host in self._hosts for replica in _replicas(host)):
+        while any(replica.machine.provisional for host in self._hosts for replica in replicas_of(host)):
             if self._heap.now > end:
                 raise Violation(f"block intents are left after {REST_S} s")
             await trio.sleep(0.5)
@@ -507,14 +507,15 @@ class IngestClients(Clients):
         self._events["at rest"] += 1
 
 
-def _replicas(host: Host) -> list[Replica]:
+def replicas_of(host: Host) -> list[Replica]:
+    """Return the replicas of a host that is up."""
     return [] if host.node is None else list(host.node.store._replicas.values())
 
 
 def _check_blocks(host: Host) -> None:
     """Check that the blocks of a host are valid, and that each chunk belongs to one.  Raises Violation."""
     blocks, named = Blocks(host.engine), set[bytes]()
-    for replica in _replicas(host):
+    for replica in replicas_of(host):
         if replica.is_written and replica.damage is None:
             verify(blocks, replica.descriptor.span)
         entries = list(blocks.entries(replica.descriptor.span))

@@ -93,6 +93,17 @@ def test_changes_of_the_catalogue_in_transactions() -> None:
 
 
 @pytest.mark.long
+def test_statements_that_change_many_rows_lose_none() -> None:
+    wanted = {
+        "bulk: large transaction": 20,
+        "rare: changes merged into a block": 20,
+        "rare: block intent rolled back": 3,
+        "fault: crash": 1,
+    }
+    simulate_until(wanted, 1, 4, ("crash", "transfer", "split"), ("bulk",))
+
+
+@pytest.mark.long
 def test_listeners_hear_everything_or_are_disconnected() -> None:
     wanted = {"notify: heard": 200, "notify: listeners at the end": 3, "rare: listener disconnected": 1, "split done": 1, "transferred": 1}
     simulate_until(wanted, 1, 6, ("gateway", "partition", "split", "storm"), ("notify",))

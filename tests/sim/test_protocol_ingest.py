@@ -9,16 +9,25 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.sim.change_events import RARE_CHANGES
 from tests.sim.ingest_events import RARE_INGESTS
+from tests.sim.protocol_ingest import KINDS
 from tests.sim.protocol_sim import simulate
 
 SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
     (12, 25.0, ("gateway", "transfer")),
-    (4, 25.0, ("gateway", "power")),
+    (4, 25.0, ("gateway", "power", "released")),
     (18, 15.0, ("storm", "late")),
     (14, 25.0, ("crash", "split")),
     (1, 10.0, ("relaid",)),
 )
+CHANGE_SEEDS: tuple[tuple[int, float, tuple[str, ...]], ...] = (
+    (2, 8.0, ("block echo", "stalls")),
+    (5, 8.0, ("torn merge",)),
+    (6, 8.0, ("upgrade", "relaid", "transfer")),
+)
+ROUNDS_MAX = 6
+"""If a change of the product has moved the rare events, so many rounds with other seeds may follow."""
 AT_LEAST = 3
 """Least count of each rare event over all seeds."""
 SELDOM = {
@@ -29,6 +38,8 @@ SELDOM = {
     "rare: block intent met by a split": 0,
     "rare: block of a fold parted again in one batch": 0,
     "rare: range split under rows that were being laid": 0,
+    "rare: block intent not read while writes stall": 0,
+    "rare: merge begun again": 1,
 }
 """Rare events with another least count, because they need a special moment or longer runs."""
 
@@ -42,12 +53,19 @@ def quiet() -> Iterator[None]:
 
 
 @pytest.mark.long
-def test_ingests_are_whole_or_not_there_and_rare_events_happen() -> None:
+@pytest.mark.parametrize(
+    ("seeds", "acts", "rare"), [(SEEDS, KINDS, RARE_INGESTS), (CHANGE_SEEDS, True, RARE_CHANGES)], ids=["new", "changed"]
+)
+def test_rows_in_blocks_are_whole_or_not_there_and_rare_events_happen(
+    seeds: tuple[tuple[int, float, tuple[str, ...]], ...], acts: bool | tuple[str, ...], rare: tuple[str, ...]
+) -> None:
     events: Counter[str] = Counter()
-    for seed, seconds, faults in SEEDS:
-        simulate(seed, seconds, faults, clients=("registers",), events=events, ingests=True)
-    too_few = {name: events[name] for name in RARE_INGESTS if events[name] < SELDOM.get(name, AT_LEAST)}
-    assert not too_few, too_few
+    for number in range(ROUNDS_MAX):
+        for seed, seconds, faults in seeds:
+            simulate(seed + 100 * number, seconds, faults, clients=("registers",), events=events, ingests=acts)
+            if not (too_few := {name: events[name] for name in rare if events[name] < SELDOM.get(name, AT_LEAST)}):
+                return
+    raise AssertionError(too_few)
 
 
 FAILED_ONCE: tuple[tuple[int, float, tuple[str, ...]], ...] = (
@@ -58,4 +76,4 @@ FAILED_ONCE: tuple[tuple[int, float, tuple[str, ...]], ...] = (
 
 @pytest.mark.parametrize(("seed", "seconds", "faults"), FAILED_ONCE)
 def test_what_failed_once_holds(seed: int, seconds: float, faults: tuple[str, ...]) -> None:
-    simulate(seed, seconds, faults, clients=("registers",), ingests=True)
+    simulate(seed, seconds, faults, clients=("registers",), ingests=KINDS)
