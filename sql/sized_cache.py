@@ -1,8 +1,14 @@
-"""A cache that is limited by the estimated size of its values, and evicts the oldest first."""
+"""A cache that is limited by the estimated size of its values, and evicts the oldest first.
+
+Large values, such as plans of statements that list many keys, are evicted before all others while they fill more than half of the cache.
+"""
 
 from typing import Generic, TypeVar
 
 V = TypeVar("V")
+
+LARGE_PART = 128
+"""A value is large if the cache has room for fewer than so many of its size."""
 
 
 class SizedCache(Generic[V]):
@@ -13,6 +19,8 @@ class SizedCache(Generic[V]):
         self._entries_max = entries_max
         self._values: dict[object, V] = {}
         self._sizes: dict[object, int] = {}
+        self._large: dict[object, int] = {}
+        """Sizes of the large values, the oldest first."""
         self.size = 0
         """Sum of the estimated sizes, in bytes."""
         self.get = self._values.get
@@ -26,10 +34,13 @@ class SizedCache(Generic[V]):
         if size > self._bytes_max // 4:
             return
         while len(self._values) >= self._entries_max or self.size + size > self._bytes_max:
-            self._drop(next(iter(self._values)))
+            self._drop(next(iter(self._large if sum(self._large.values()) > self._bytes_max // 2 else self._values)))
         self._values[key], self._sizes[key] = value, size
         self.size += size
+        if size > self._bytes_max // LARGE_PART:
+            self._large[key] = size
 
     def _drop(self, key: object) -> None:
         if self._values.pop(key, None) is not None:
             self.size -= self._sizes.pop(key)
+            self._large.pop(key, None)
