@@ -3,8 +3,8 @@
     Adaptive    by rows, within a budget ─┬─ it suffices      give the rows
                                           └─ it is used up    drop them, run the query in the engine, and do so at once for some runs
 
-So an estimate that is too low costs the budget, about one query in the engine, and less and less often.  One that is too high costs a run
-in the engine.
+So an estimate that is too low costs the budget, about one query in the engine, and less and less often.  One that is too high costs some
+runs in the engine, between which the row executor tries with a growing part of the budget.
 
 Invariants:
 - The row executor gives no row before it has all, so the engine can always take over.
@@ -18,11 +18,14 @@ from dsdb.sql.execute.operators.run import Consumer, Meter, OverBudgetError, Pro
 from dsdb.sql.execute.query.engine_runs import gathered, row_parts, run_stages, run_strategy, table_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep
+from dsdb.sql.plan.tree.engine_parts import ENGINE_COST
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.table.table_rows import Row
 
 ENGINE_RUNS_MAX = 64
 """The row executor tries a query again after so many runs in the engine, at the latest."""
+FULL_BUDGET_RUNS = 32
+"""A query that is expected to exceed its budget gets all of it only after so many runs in the engine, and a part after fewer."""
 
 
 class Trials:
@@ -42,13 +45,16 @@ class Trials:
         if self.engine_runs:
             self.engine_runs -= 1
             return None
-        trial = Run(run.execution, run.values, run.reader, Meter(self._budget, run.meter.is_heavy), run.shared, run.ctes)
+        budget = self._budget
+        if self._is_unlikely:
+            budget = min(max(budget * 2**self._failures // FULL_BUDGET_RUNS, ENGINE_COST), budget)
+        trial = Run(run.execution, run.values, run.reader, Meter(budget, run.meter.is_heavy), run.shared, run.ctes)
         try:
             rows = await collect(self.by_rows, trial)
         except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError):
             # The engine can use files, and copes with a joined value that is too wide for the key that it is looked up in.
-            self._failures += 1
-            self.engine_runs = ENGINE_RUNS_MAX if self._is_unlikely else min(2 ** min(self._failures, 8) - 2, ENGINE_RUNS_MAX)
+            self._failures = min(self._failures + 1, ENGINE_RUNS_MAX.bit_length())
+            self.engine_runs = min(2**self._failures - (0 if self._is_unlikely else 2), ENGINE_RUNS_MAX)
             return None
         self._failures, self._is_unlikely = 0, False
         run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
