@@ -5,7 +5,8 @@ differently than PostgreSQL.  sqlglot prints the query around them.
 
 Invariants:
 - In the engine a printed expression has the type that `engine_type` returns for its bound type (of a DECIMAL, only the scale).
-- A DECIMAL without precision ("plain") is text in the engine.  Comparisons, ORDER BY, GROUP BY and DISTINCT use its `numeric_key`.
+- A DECIMAL without precision ("plain") is text in the engine.  Comparisons, ORDER BY, GROUP BY and DISTINCT use its `numeric_key`,
+  except a comparison with a number of fixed scale (`engine_compared`).
 - A function that the engine lacks is computed here if all arguments are constants.  Otherwise it is rejected (0A000).
 """
 
@@ -36,7 +37,16 @@ from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import OVERLOADS, FunctionKind
-from dsdb.sql.functions.decimals import engine_distinct
+from dsdb.sql.functions.decimals import (
+    PRECISION_MAX,
+    decimal_of,
+    engine_compared,
+    engine_distinct,
+    engine_quotient,
+    engine_sum,
+    precision_and_scale,
+    sum_aggregate_type,
+)
 from dsdb.sql.functions.domains.checks import TESTED_ITEMS
 from dsdb.sql.functions.sort_keys import engine_sort_key
 from dsdb.sql.types.sql_type import DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
@@ -49,6 +59,8 @@ _OVERFLOWING = frozenset({"+", "-", "*", "/", "exp", "degrees", "power", "pow", 
 CHECKED_CHARS_MAX = 1_000
 """Longest float expression, in characters of SQL, that is checked for overflow.  The check contains the expression a second time, so
 nested checks would grow exponentially."""
+SUMMED_PRECISION_MAX = 26
+"""Sums of values with up to so many digits fit the engine's DECIMAL."""
 
 
 def quote_text(text: str) -> str:
@@ -106,8 +118,31 @@ def _comparable(*nodes: exp.Expr) -> list[str]:
     narrow = [_narrow_constant(node) for node in nodes]
     if type_of(nodes[0]).name in (TypeName.JSONB, TypeName.RECORD) or type_of(nodes[0]).is_array:
         return [engine_sort_key(render(node), type_of(node)) for node in nodes]
-    is_plain = any(type_of(node) == NUMERIC for node in narrow)
-    return [_comparison_key(render(node), type_of(node)) if is_plain else render(node) for node in narrow]
+    if all(type_of(node) != NUMERIC for node in narrow):
+        return [render(node) for node in narrow]
+    return _compared_as_numbers(narrow) or [_comparison_key(render(node), type_of(node)) for node in narrow]
+
+
+def _compared_as_numbers(nodes: Sequence[exp.Expr]) -> list[str] | None:
+    """Print a plain DECIMAL and a number of fixed scale so that the latter need not become text.  None for other operands."""
+    bare = [_uncast(node) for node in nodes]
+    fixed = [node for node in bare if type_of(node) != NUMERIC]
+    if len(bare) != 2 or len(fixed) != 1 or not _has_spare_digit(type_of(fixed[0])):
+        return None
+    return [render(node) if node is fixed[0] else engine_compared(render(node), type_of(fixed[0])) for node in bare]
+
+
+def _uncast(node: exp.Expr) -> exp.Expr:
+    """Return the number of fixed scale that a plain DECIMAL is cast from, or else the node itself."""
+    is_cast = isinstance(node, exp.Cast) and type_of(node) == NUMERIC and not is_constant(node)
+    return node.this if is_cast and _has_spare_digit(type_of(node.this)) else node
+
+
+def _has_spare_digit(type_: SqlType) -> bool:
+    """Return whether a type is an integer, or a DECIMAL(p, s) with fewer digits than the engine allows."""
+    if type_.name is TypeName.DECIMAL:
+        return type_.precision is not None and type_.precision < PRECISION_MAX
+    return type_.name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)
 
 
 def _narrow_constant(node: exp.Expr) -> exp.Expr:
@@ -252,6 +287,11 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         return render_constant(compile_scalar(node, {})((), ()), type_of(node))
     if overload.engine is None:
         return _render_folded(node, nodes)
+    if overload.name in ("sum", "avg") and types == [NUMERIC] and (fixed := _with_fixed_scale(nodes[0])) is not None:
+        distinct = "DISTINCT " if node.meta.get("distinct") else ""
+        total = engine_sum(f"{distinct}{render(fixed)}", type_of(fixed), clause)
+        total = engine_cast(total, sum_aggregate_type([type_of(fixed)], ()), NUMERIC)
+        return total if overload.name == "sum" else engine_quotient(total, f"count({distinct}{render(fixed)}){clause}")
     arguments = _render_arguments(overload.name, nodes, is_template=isinstance(overload.engine, str))
     if node.meta.get("distinct") and types[0].has_spellings:
         if overload.name in ("sum", "avg"):
@@ -278,6 +318,26 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         fields |= {"d": distinct, "o": "" if order is None else f" ORDER BY {_render_order(order)}", "c": clause}
         fields["t"] = engine_type(type_of(node))
     return template.format(*arguments, **fields)
+
+
+def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
+    """Return a plain CASE as a DECIMAL(p, s), if only a NULL has made it plain.  The engine sums these some thirty times as fast."""
+    while isinstance(node, exp.Paren):
+        node = node.this
+    if not isinstance(node, exp.Case) or is_constant(node):
+        return None
+    values = [*(branch.args["true"] for branch in node.args["ifs"]), node.args["default"]]
+    bare = [None if is_constant(value) and constant_of(value) is None else _uncast(_narrow_constant(value)) for value in values]
+    types = [type_of(value) for value in bare if value is not None]
+    if not types or not all(map(_has_spare_digit, types)):
+        return None
+    precisions, scales = zip(*map(precision_and_scale, types))
+    if len(set(scales)) > 1 or max(precisions) > SUMMED_PRECISION_MAX:
+        return None
+    fixed = decimal_of(max(precisions), scales[0])
+    *results, default = [f"CAST({'NULL' if value is None else render(value)} AS {engine_type(fixed)})" for value in bare]
+    branches = " ".join(f"WHEN {render(branch.this)} THEN {result}" for branch, result in zip(node.args["ifs"], results))
+    return mark(exp.Var(this=f"(CASE {branches} ELSE {default} END)"), fixed)
 
 
 def _render_arguments(name: str, nodes: Sequence[exp.Expr], *, is_template: bool) -> list[str]:

@@ -51,9 +51,17 @@ ENGINE_MACROS = (
     f"numeric_magnitude(p) AS {_MAGNITUDE}",
     # The first letter orders -Infinity (A), negative numbers (a), zero (b), positive numbers (c), Infinity (y) and NaN (z).  The length of
     # the whole part follows, then the digits, all complemented for a negative number.
-    """numeric_key(a) AS CASE WHEN a IS NULL THEN NULL WHEN a = 'NaN' THEN 'z' WHEN a = 'Infinity' THEN 'y' WHEN a = '-Infinity' THEN 'A'
+    """numeric_text_key(a) AS CASE WHEN a IS NULL THEN NULL WHEN a = 'NaN' THEN 'z' WHEN a = 'Infinity' THEN 'y'
+        WHEN a = '-Infinity' THEN 'A'
         WHEN a[1] = '-' THEN 'a' || translate(numeric_magnitude(a[2:]), '0123456789', '9876543210') || 'z'
         WHEN ltrim(a, '0.') = '' THEN 'b' ELSE 'c' || numeric_magnitude(a) END""",
+    # A macro repeats its argument, which may be a sub-query or call Python.  A lambda evaluates it once.
+    "numeric_key(a) AS list_transform([a], lambda plain_value: numeric_text_key(plain_value))[1]",
+    # `w` digits before the point and `s` after it, then a 5 if anything was cut off.  Larger values become the largest such number.
+    """numeric_cut(a, w, s) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') OR length(ltrim(split_part(a, '.', 1), '-0')) > w
+        THEN (CASE WHEN a[1] = '-' THEN '-0' ELSE '0' END) || repeat('9', w) || '.' || repeat('9', s) || '5'
+        ELSE split_part(a, '.', 1) || '.' || rpad(split_part(a, '.', 2), s, '0')
+            || (CASE WHEN length(rtrim(split_part(a, '.', 2), '0')) > s THEN '5' ELSE '0' END) END""",
     "numeric_canonical(a) AS CASE WHEN strpos(a, '.') = 0 THEN a ELSE rtrim(rtrim(a, '0'), '.') END",
     "numeric_scale(a) AS CASE WHEN strpos(a, '.') = 0 THEN 0 ELSE length(a) - strpos(a, '.') END",
     # sum() adds the digits before and after the point separately, and values that are not finite as doubles.
@@ -175,6 +183,16 @@ def engine_sum(argument: str, type_: SqlType, clause: str = "") -> str:
     whole, fraction, scale = (f"{part}{clause}" for part in parts)
     total = f"{_SUM_UDF}(CAST({whole} AS VARCHAR), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
     return f"numeric_total(sum(numeric_special({argument})){clause}, {total})"
+
+
+def engine_compared(plain: str, other: SqlType) -> str:
+    """Print a plain DECIMAL as a number that compares with all values of an integer or DECIMAL(p, s) type as it does.
+
+    The other values then need not become text.  p must be below PRECISION_MAX.
+    """
+    precision, scale = precision_and_scale(other)
+    cut = f"list_transform([{plain}], lambda plain_value: numeric_cut(plain_value, {precision - scale}, {scale}))[1]"
+    return f"CAST({cut} AS DECIMAL({precision + 1},{scale + 1}))"
 
 
 def engine_quotient(total: str, count: str) -> str:

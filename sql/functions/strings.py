@@ -99,6 +99,12 @@ def _like_escape(pattern: str, escape: str) -> str:
     return re.sub(special, lambda found: "\\" + (found[1] if found.lastindex else "\\"), pattern, flags=re.DOTALL)
 
 
+def _engine_like(operator: str, arguments: Sequence[str], _: Sequence[SqlType], __: SqlType) -> str:
+    """Print LIKE or ILIKE.  Only without ESCAPE does the engine search for the parts of a constant pattern, which is much faster."""
+    escape = "" if re.fullmatch(r"'[^'\\]*'", arguments[1]) else " ESCAPE '\\'"
+    return f"({arguments[0]} {operator} {arguments[1]}{escape})"
+
+
 def _split_part(text: str, delimiter: str, field: int) -> str:
     if field == 0:
         raise InvalidParameterError("field position must not be zero")
@@ -324,7 +330,7 @@ def _define_joins() -> None:
 
 def _define_patterns() -> None:
     for name, engine, ignore in (("~~", "LIKE", False), ("~~*", "ILIKE", True)):
-        define(f"{name}(text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE '\\')", evaluate=like(ignore))
+        define(f"{name}(text, text) -> bool", engine=functools.partial(_engine_like, engine), evaluate=like(ignore))
         define(f"{name}(text, text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
     # PostgreSQL prints SIMILAR TO and ESCAPE with these functions.
     define("like_escape(text, text) -> text", engine="{udf}", evaluate=_like_escape)
