@@ -1,7 +1,7 @@
 """`make bench-tpch`: how long do the 22 queries of TPC-H take, compared with DuckDB and PostgreSQL?
 
-    tpchgen-cli ─▶ Parquet ─▶ three nodes with three replicas, folded ─▶ before each pass: update the rows of 1 % of the orders
-                                                                    └─▶ after it: read all tables back ─▶ DuckDB, PostgreSQL, DataFusion
+    tpchgen-cli ─▶ Parquet ─▶ three nodes with three replicas, analysed ─▶ before each pass: update the rows of 1 % of the orders
+                                                                      └─▶ after it: read all tables back ─▶ DuckDB, PostgreSQL, DataFusion
 
 Every result must equal DuckDB's over the same rows, in values and order; in the first pass DataFusion's too.  A figure is the median of the
 passes.  After the last pass all queries run and are compared twice more: just after splits of the largest tables, and after a node was
@@ -9,7 +9,7 @@ killed.  The exit code is 1 if a result is wrong.
 
 With --no-updates the peers load the files, so that no process holds all rows: `--sf 10 --no-updates --rounds 1`.
 
-Goals: the sum at most 2 times DuckDB's, no query above 4 times.
+Goals: the sum at most 1.5 times DuckDB's, no query above 4 times.
 """
 
 import contextlib
@@ -163,6 +163,8 @@ def differ(found: Sequence[tuple[Any, ...]], expected: Sequence[tuple[Any, ...]]
 def _is_same(ours: Any, theirs: Any) -> bool:
     if isinstance(ours, str) and isinstance(theirs, str):
         return ours.rstrip() == theirs.rstrip()
+    if isinstance(ours, str) and isinstance(theirs, int | float | Decimal):
+        ours = Decimal(ours)  # a DECIMAL without precision is text in Arrow
     if isinstance(ours, int | float | Decimal) and isinstance(theirs, int | float | Decimal):
         allowed = max(TOLERANCE * max(abs(float(ours)), abs(float(theirs))), _last_digit(ours), _last_digit(theirs))
         return ours == theirs or abs(float(ours) - float(theirs)) <= allowed
@@ -333,6 +335,7 @@ def main(scale: float, nodes: int, rounds: int, chosen: str, peers: str, updates
             bench.run("SELECT 1")  # a client's first Arrow table takes half a second, as pyarrow then imports pandas
             bench.load(data)
             wait_folded(cluster)
+            connection.execute("ANALYZE")
             files: Source | None = None if updates else lambda name: reader_of(data / f"{name}.parquet")
             answers = measure(bench, wanted, rounds=rounds, peers=peers.split(","), directory=directory, files=files)
             for node in cluster.nodes:
