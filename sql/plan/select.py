@@ -28,7 +28,7 @@ from sqlglot import exp
 from dsdb.sql.bind.queries.change_functions import ChangesSource
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.rewriting import column_names, is_volatile
 from dsdb.sql.bind.scalars.calls import catalog_calls, contains_aggregate
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.system_tables import is_virtual
@@ -76,6 +76,11 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The index that it reads in place of a table."""
     positions: Mapping[str, int] = {}
     """Position of each column of the table, by engine name, also of those that it does not read."""
+
+    @property
+    def has_volatile_filter(self) -> bool:
+        """Whether its conditions may choose other rows each time."""
+        return any(is_volatile(node) for condition in self.filters for node in condition.walk())
 
     def is_numeric(self, position: int) -> bool:
         """Return whether a column is a DECIMAL without precision, which is stored as text."""

@@ -22,6 +22,7 @@ from dsdb.node import parts
 from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.engine import query_engine
 from dsdb.sql.execute.operators import scans
+from dsdb.sql.execute.query import local_semi_joins
 from dsdb.sql.plan import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.plan.select import BroadcastPlans, SelectPlan
 from dsdb.sql.ports import TableScan
@@ -119,6 +120,8 @@ def small_sizes() -> Iterator[None]:
             (local_scan.LocalReader, "has", _run_locally_sometimes),
             (BroadcastPlans, "by", _broadcast_sometimes),
             (query_engine, "STEPS_ROWS_MIN", 4),
+            (local_semi_joins, "LARGE_ROWS_MIN", 1),
+            (local_semi_joins, "PASSING_SHARE_MAX", 1),
             (text_codes, "CODED_ROWS_MIN", 1),
             (distributed_joins, "DRIVER_ROWS_MIN", 1),
             (distributed_joins, "DRIVER_ROWS_PART", 0),

@@ -133,6 +133,11 @@ class QueryEngine:
         """Most bytes of a query's inputs together, and of its result."""
         return self._limits.exchange_bytes_max
 
+    @property
+    def threads(self) -> int:
+        """Threads of the engine, for all queries together."""
+        return self._limits.threads
+
     def close(self) -> None:
         """Close all connections and delete the spilled files.  No query may be running."""
         self.python.close()

@@ -1,7 +1,7 @@
 """Runs planned queries by the strategy that the planner chooses (`dsdb.sql.plan.strategy`).
 
     StreamLeaf     leaf ══ batches ══▶ result
-    RunLocally     scans ══ tables t1_rows, … ══▶ engine ══▶ result      the leaves' queries stand within the gateway's
+    RunLocally     scans ══ semi-joins ══ tables t1_rows, … ══▶ engine ══▶ result      the leaves' queries stand within the gateway's
     GatherLeaves   leaves ══ tables t1, t2, … ══▶ engine ══▶ result
 
 Virtual tables, and tables that the client sent with the statement, are further inputs of the engine's query.
@@ -25,6 +25,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.execute.query.leaves import gather
+from dsdb.sql.execute.query.local_semi_joins import reduce_scans
 from dsdb.sql.execute.query.stream import as_result, stream_leaf
 from dsdb.sql.execute.result import Result
 from dsdb.sql.memory_budget import tied
@@ -114,7 +115,8 @@ class QueryRun:
             if scanned is None:
                 strategy = await self._fallback(strategy, None, plan)
             else:
-                encoded = await _encode_groups(strategy.plan, scanned)
+                reduced = await reduce_scans(strategy.plan, self._parameters, scanned, self._engine)
+                encoded = await _encode_groups(strategy.plan, reduced)
                 inputs |= encoded.tables
                 printed = partial(local_sql, strategy.plan, self._parameters, encoded.tables, SELECTED, encoded=tuple(encoded.texts))
         if isinstance(strategy, GatherLeaves):
