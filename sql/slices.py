@@ -26,7 +26,7 @@ class WorkPace(Protocol):
     """Paces the steps of one statement."""
 
     def step(self) -> AbstractAsyncContextManager[None]:
-        """Run a step, and pause after it if small statements need the node.  Steps may be concurrent, and may contain paced work."""
+        """Run a step, after a pause if small statements need the node.  Steps may be concurrent, and may contain paced work."""
 
 
 class WorkPacer(Protocol):

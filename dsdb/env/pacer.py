@@ -184,7 +184,8 @@ class Pace:
         self.pacer = pacer
         self._holder = holder
         self._one_at_a_time = trio.Semaphore(1)
-        self._worked_s = 0.0
+        self._worked_s = self._last_s = 0.0
+        """Duration of all steps, and of the last one."""
         self.began = 0.0
         """When the current step began, or when paced work within it last rested."""
 
@@ -194,17 +195,21 @@ class Pace:
 
     @asynccontextmanager
     async def step(self) -> AsyncIterator[None]:
-        """Run a step, and pause after it.  While the pacer yields, concurrent steps take turns."""
+        """Pause for the previous step, then run one.  While the pacer yields, concurrent steps take turns.
+
+        No pause follows the last step, because the statement may hold locks until it commits.
+        """
         pacer = self.pacer
         if not pacer.is_yielding or _ENCLOSING.get() is self:
             yield
             return
         async with self._one_at_a_time:
+            if self._worked_s > FREE_S:
+                await pacer.rest(pacer.now() - self._last_s, holder=self._holder)
             self.began, token = pacer.now(), _ENCLOSING.set(self)
             try:
                 yield
             finally:
                 _ENCLOSING.reset(token)
-            self._worked_s += pacer.now() - self.began
-            if self._worked_s > FREE_S:
-                await pacer.rest(self.began, holder=self._holder)
+            self._last_s = pacer.now() - self.began
+            self._worked_s += self._last_s

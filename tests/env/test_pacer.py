@@ -104,8 +104,8 @@ def test_concurrent_steps_take_turns_and_a_step_around_them_adds_no_pause() -> N
         async with pacer.pace().step(), trio.open_nursery() as nursery:
             for _ in range(3):
                 nursery.start_soon(step)
-        # The first step is free.
-        assert trio.current_time() - began == pytest.approx(0.6 * FREE_S * (1 + 2 / SHARE_FIRST), rel=0.01)
+        # The first step is free, and no pause follows the last.
+        assert trio.current_time() - began == pytest.approx(0.6 * FREE_S * (2 + 1 / SHARE_FIRST), rel=0.01)
 
     run_in_simulated_time(main)
 

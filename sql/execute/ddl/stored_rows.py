@@ -44,9 +44,13 @@ async def read_span(
     read = sorted(set(positions)) or [0]
     scan = rows.scan(read, [f"c{at}" for at in read], spans=(span,))
     columns = {f"c{at}": arrow_type(column) for at, column in enumerate(rows.layout.columns)}
-    stage = LeafStage(scan=scan, ordered=ordered)
+    stage, pace = LeafStage(scan=scan, ordered=ordered), services.pacer.pace()
     async with aclosing(services.runner.run(stage, txn)) as batches:  # type: ignore[type-var]  # an async generator, always
-        async for batch in batches:
+        while True:
+            async with pace.step():
+                batch = await anext(batches, None)
+            if batch is None:
+                return
             found = dict(zip(scan.names, batch.columns))
             yield pa.record_batch({name: found[name] if name in found else pa.nulls(len(batch), type_) for name, type_ in columns.items()})
 
