@@ -23,6 +23,8 @@ SAMPLED_RUNS, SAMPLED_RUN_ROWS = 32, 128
 """A share is estimated from so many runs of so many rows, at equal distances."""
 STEP_ROWS = 1 << 18
 """Rows that are filtered at a time.  Their places fit into the processor's cache."""
+COPIED_SHARE_MAX = 0.02
+"""Up to this share of the rows, copying them costs less than testing all rows with the next filter."""
 BATCH_ROWS = 16_384
 """Rows of a batch of a filtered table.  Small batches slow the engine down, and its threads cannot share one."""
 
@@ -59,10 +61,17 @@ class KeyFilter:
 
 def filtered(table: pa.Table, filters: Sequence[tuple[str, KeyFilter]]) -> pa.Table:
     """Return the rows that pass all filters, in their order.  filters: each with the name of its column; the strictest should be first."""
-    parts = [table.slice(0, 0)]
-    for begin in range(0, table.num_rows, STEP_ROWS):
-        part = table.slice(begin, STEP_ROWS)
-        for name, keys in filters:
-            part = part.filter(keys.passing(part.column(name))) if part.num_rows else part
-        parts.append(part)
+    parts = [_passing_rows(table.slice(begin, STEP_ROWS), filters) for begin in range(0, max(table.num_rows, 1), STEP_ROWS)]
     return pa.Table.from_batches(pa.concat_tables(parts).combine_chunks().to_batches(BATCH_ROWS), table.schema)
+
+
+def _passing_rows(table: pa.Table, filters: Sequence[tuple[str, KeyFilter]]) -> pa.Table:
+    chosen: pa.ChunkedArray | None = None
+    for name, keys in filters:
+        if chosen is not None and pc.sum(chosen, min_count=0).as_py() < table.num_rows * COPIED_SHARE_MAX:
+            table, chosen = table.filter(chosen), None
+        if not table.num_rows:
+            return table
+        passing = keys.passing(table.column(name))
+        chosen = passing if chosen is None else pc.and_(chosen, passing)
+    return table if chosen is None else table.filter(chosen)

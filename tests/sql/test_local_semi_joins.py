@@ -57,3 +57,12 @@ def test_a_filter_keeps_equal_keys_of_any_width_and_sign(monkeypatch: pytest.Mon
     table = pa.table({"k": pa.chunked_array([[7, -7, None], [0, 300]], type_), "text": texts})
     assert filtered(table, [("k", keys)]).to_pydict() == {"k": [-7, 300], "text": ["b", "e"]}
     assert keys.share(table.column("k")) == 0.4
+
+
+@pytest.mark.parametrize("copied_share_max", [0, 1])
+def test_a_row_must_pass_all_filters(monkeypatch: pytest.MonkeyPatch, copied_share_max: int) -> None:
+    monkeypatch.setattr(key_filters, "COPIED_SHARE_MAX", copied_share_max)
+    table = pa.table({"a": [1, 1, 2, 1, None], "b": [5, 6, 5, None, 5]})
+    one, five, nine = (KeyFilter(pa.chunked_array([[key]])) for key in (1, 5, 9))
+    assert filtered(table, [("a", one), ("b", five)]).to_pydict() == {"a": [1], "b": [5]}
+    assert filtered(table, [("a", nine), ("b", five)]).num_rows == 0

@@ -39,8 +39,10 @@ LARGE_ROWS_MIN = 400_000
 """The engine joins fewer rows in about the time that it takes to find the keys."""
 PASSING_SHARE_MAX = 0.4
 """If more rows pass a filter, copying them costs more than it saves."""
+CONDITIONS_SHARE = 0.5
+"""The share of its rows that a table's own conditions are taken to leave.  It decides only the order of the tables."""
 THREADS_MAX = 4
-"""More threads would wait for the interpreter."""
+"""Threads that filter one table."""
 
 
 class _Filter(NamedTuple):
@@ -63,7 +65,8 @@ async def reduce_scans(
     waiting: dict[str, list[_Filter]] = {name: [] for name in leaves}
 
     def expected_rows(name: str) -> float:
-        return float(tables[name].num_rows * math.prod(each.share for each in waiting[name]))
+        own_share = CONDITIONS_SHARE if leaves[name].filters else 1.0
+        return float(tables[name].num_rows * own_share * math.prod(each.share for each in waiting[name]))
 
     while waiting:
         name = min(waiting, key=expected_rows)
