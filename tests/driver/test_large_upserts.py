@@ -47,7 +47,7 @@ def test_proposed_rows_count_in_their_order(sessions: tuple[Connection, Connecti
     assert upsert("(4, 0, 0), (3, 3, 3), (4, 5, 5)", "(k) DO UPDATE SET k = 40") == [(40, 4, 1), (3, 3, 3), (4, 5, 5)]
 
 
-@pytest.mark.parametrize("last", [3, 9], ids=["looked up", "scanned"])
+@pytest.mark.parametrize("last", [pytest.param(3, marks=pytest.mark.long), 9], ids=["looked up", "scanned"])
 @pytest.mark.parametrize(
     ("change", "inserted"),
     [("DELETE FROM {0} WHERE k = 2 AND", [1, 2, 3]), ("INSERT INTO {0} SELECT 3 WHERE", [1])],
@@ -67,8 +67,8 @@ def test_keys_count_as_read(sessions: tuple[Connection, Connection], t: str, las
         assert [key for (key,) in found if key <= 3] == inserted
 
 
-@pytest.mark.parametrize("target", ["k", "u"])
-@pytest.mark.parametrize("level", ["READ COMMITTED", "SERIALIZABLE"])
+@pytest.mark.parametrize("target", ["k", pytest.param("u", marks=pytest.mark.long)])
+@pytest.mark.parametrize("level", ["READ COMMITTED", pytest.param("SERIALIZABLE", marks=pytest.mark.long)])
 def test_upserts_of_the_same_keys_add_up(sessions: tuple[Connection, Connection], t: str, level: str, target: str) -> None:
     one, other = sessions
     upsert = f"INSERT INTO {t} AS t SELECT i, i FROM generate_series(1, 20) AS s (i) ON CONFLICT ({target}) DO UPDATE SET n = t.n + 1"

@@ -31,7 +31,7 @@ def connection(directory: Path) -> Iterator[Connection]:
         yield opened
 
 
-@pytest.fixture(params=[contextlib.nullcontext, small_bulk_limits], ids=["by rows", "by blocks"])
+@pytest.fixture(params=[pytest.param(contextlib.nullcontext, marks=pytest.mark.long), small_bulk_limits], ids=["by rows", "by blocks"])
 def name(connection: Connection, request: pytest.FixtureRequest) -> Iterator[str]:
     name = f"t{next(_numbers)}"
     connection.execute(f'CREATE TABLE {name} (id int PRIMARY KEY, "A word" text NOT NULL UNIQUE, n int DEFAULT 7 CHECK (n > 0))')
@@ -79,6 +79,7 @@ def test_a_table_needs_a_primary_key(connection: Connection) -> None:
         connection.cursor().adbc_ingest("keyless", pa.table({"id": [1]}), "upsert")
 
 
+@pytest.mark.long
 def test_an_upsert_belongs_to_the_open_transaction(connection: Connection, name: str) -> None:
     with contextlib.suppress(ZeroDivisionError), connection.transaction():
         connection.cursor().adbc_ingest(name, pa.table({"id": [2, 3], "A word": ["b", "c"]}), "upsert")
@@ -89,6 +90,7 @@ def test_an_upsert_belongs_to_the_open_transaction(connection: Connection, name:
     assert rows(connection, name) == FIRST
 
 
+@pytest.mark.long
 def test_triggers_and_rights_hold(connection: Connection, name: str) -> None:
     connection.execute(f"""
         CREATE FUNCTION {name}_doubled() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.n = old.n * 2; RETURN new; END';

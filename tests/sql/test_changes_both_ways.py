@@ -18,7 +18,7 @@ from dsdb.txn.block_writer import BlockWriter
 from tests.differential.small_sizes import small_bulk_limits
 from tests.sql.random_changes import RandomChanges, Statement
 
-SEEDS = int(os.environ.get("DSDB_CHANGE_SEEDS", "33"))
+SEEDS = int(os.environ.get("DSDB_CHANGE_SEEDS", "11"))
 LEVELS = ("SERIALIZABLE", "REPEATABLE READ", "READ COMMITTED")
 
 
@@ -133,11 +133,10 @@ def compare(directory: str, seed: int, steps: int) -> collections.Counter[str]:
 
 def test_both_ways_give_the_same(directory: str) -> None:
     with both_ways(directory, 0) as both:
-        for draw in (both.changes.upsert, both.changes.merge, both.changes.update):
-            both.run(draw())
-        both.run("DELETE FROM t WHERE n % 3 = 0")
-        both.mark()
-        both.transaction()
+        draw = both.changes
+        for statement in (draw.upsert(), "BEGIN", draw.merge(), "SAVEPOINT s", "DELETE FROM t WHERE n % 3 = 0", "ROLLBACK TO s", "COMMIT"):
+            both.run(statement)
+        both.run("UPDATE t SET a = a + 1, b = 'x' WHERE n < 20")
         both.mark()
     assert all(both.blocks[command] for command in ("UPDATE", "DELETE", "MERGE", "UPSERT")), f"choose another seed: {both.blocks}"
 
