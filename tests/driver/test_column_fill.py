@@ -70,6 +70,7 @@ def test_a_row_that_moves_behind_a_fill_gets_its_value(connection: Connection, m
     assert connection.execute("SELECT count(DISTINCT number), min(id) FROM t").fetchall() == [(ROWS, -2000)]
 
 
+@pytest.mark.long
 def test_large_values_are_filled_in_smaller_parts(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     counts = count_block_rows(monkeypatch)
     connection.execute("ALTER TABLE t ADD b TEXT GENERATED ALWAYS AS (repeat('x', 5000 + a)) STORED")
@@ -77,6 +78,7 @@ def test_large_values_are_filled_in_smaller_parts(connection: Connection, monkey
     assert 0 < max(counts) * 5000 < bulk_limits.BLOCK_BYTES_MAX
 
 
+@pytest.mark.long
 def test_an_index_is_sorted_by_runs_and_corrected_by_blocks(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     connection.execute(f"INSERT INTO t SELECT i, -i FROM generate_series({ROWS + 1}, {2 * ROWS}) s(i)")
     with connection.clone() as other:

@@ -126,19 +126,18 @@ def test_other_tasks_run_between_two_reads(monkeypatch: pytest.MonkeyPatch) -> N
         turns_at_reads.append(turns)
         return await scan(txn, span, limit=limit, reverse=reverse)
 
-    async def count_turns() -> None:
-        nonlocal turns
-        while True:
+    class CountTurns(trio.abc.Instrument):
+        """Counts the turns of the event loop.  A task could not, because trio shuffles the tasks of each turn."""
+
+        def before_io_wait(self, timeout: float) -> None:
+            nonlocal turns
             turns += 1
-            await trio.lowlevel.checkpoint()
 
     async def scenario(database: LocalDatabase, session: SessionState) -> None:
         await database.run(session, "INSERT INTO t SELECT i, i, 'C' || i, i FROM generate_series(1001, 2500) s(i)")
         monkeypatch.setattr(LocalTransaction, "scan", noted)
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(count_turns)
-            assert await problems(database, session) == []
-            nursery.cancel_scope.cancel()
+        trio.lowlevel.add_instrument(CountTurns())
+        assert await problems(database, session) == []
         assert len(turns_at_reads) >= 3 * 1800 // PAGE_ROWS
         assert len({*turns_at_reads}) == len(turns_at_reads)
 
