@@ -357,13 +357,15 @@ class RowWriter:
 
     def _all_quoted(self, texts: pa.Array, is_forced: bool) -> pa.Array:
         form, inner = self._form, texts
+        needs_quotes = pc.is_in(texts, pa.array([form.null, "\\."] if len(self._columns) == 1 else [form.null]))
+        if any(_has_sign(texts, sign) for sign in ("\r", "\n", form.quote, form.delimiter)):
+            needs_quotes = pc.or_(needs_quotes, pc.match_substring_regex(texts, self._special.pattern))
+        if not is_forced and not needs_quotes.true_count:
+            return texts
         for sign in dict.fromkeys((form.escape, form.quote)):
             inner = pc.replace_substring(inner, sign, form.escape + sign) if _has_sign(inner, sign) else inner
         quoted = pc.binary_join_element_wise(form.quote, inner, form.quote, "")
-        if is_forced:
-            return quoted
-        reserved = pa.array([form.null, "\\."] if len(self._columns) == 1 else [form.null])
-        return pc.if_else(pc.or_(pc.match_substring_regex(texts, self._special.pattern), pc.is_in(texts, reserved)), quoted, texts)
+        return quoted if is_forced else pc.if_else(needs_quotes, quoted, texts)
 
     def _line(self, row: Sequence[str | None], forced: Sequence[bool]) -> bytes:
         form = self._form
