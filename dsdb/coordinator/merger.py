@@ -3,7 +3,7 @@
     `ColdRanges` ─▶ left neighbour, from the addressing entries ─▶ do they fit? ─▶ `RangeMerges` ─▶ event
 
 So a table that shrank, and what DROP and TRUNCATE leave, ends with few ranges.  The cluster setting `merge_after` says how long ranges rest
-before; 0, the default, switches merging off.
+before; 0 switches merging off.
 
 Invariants:
 - A merged range stays far below the size at which it would be split, and its left part has little load.  So ranges are not merged and split

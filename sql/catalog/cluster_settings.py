@@ -166,7 +166,7 @@ CLUSTER_SETTINGS = {
         ClusterSetting(
             name="merge_after",
             kind=SettingKind.DURATION,
-            default=0.0,
+            default=3600.0,
             least=10.0,
             most=365 * 86_400.0,
             is_off_at_zero=True,

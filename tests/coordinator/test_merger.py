@@ -36,7 +36,7 @@ def test_the_ranges_that_dropped_tables_leave_become_one_but_for_a_placed_table(
         txn.put(system_key("ranges", PLACED), msgspec.msgpack.encode(StoredSettings(database_id=1, replicas=1)))
         await txn.commit()
         await trio.sleep(60)
-        assert len(parts.store.descriptors()) == len(TABLES) + 2, "merging is off by default"
+        assert len(parts.store.descriptors()) == len(TABLES) + 2, "by default ranges rest for longer"
 
         assert host.node is not None
         await execute(host.node, "SET CLUSTER SETTING merge_after = '20s'")

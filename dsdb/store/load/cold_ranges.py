@@ -14,7 +14,7 @@ from dsdb.store.context import StoreContext
 from dsdb.store.replica.merge import CONTENTS_BYTES_MAX
 from dsdb.store.replica.replica import Replica
 
-REST_S = 0.0
+REST_S = 3600.0
 """How long a range must be at rest; 0: none is ever found."""
 LOOKED_AT_ONCE = 256
 """Ranges looked at between two checkpoints: less than a millisecond."""
