@@ -166,7 +166,7 @@ class StatementExecutor:
         past = None if statement.as_of is None else await self._past(session, statement.as_of)
         start_ts: Timestamp | None = None
         calls = CallRecord()
-        services, attempt, spent_s, needs_block = self._services, 0, 0.0, False
+        services, attempt, spent_s, needs_block, has_conflicted = self._services, 0, 0.0, False, False
         while attempt < ATTEMPTS_MAX and spent_s < RETRY_SECONDS_MAX:
             began = services.clock()
             # All attempts have the start timestamp of the first one, and so its place in the queues for locks.
@@ -177,7 +177,7 @@ class StatementExecutor:
                 catalog = session.temporary.shown_in(services.catalogs.acquire_nowait() or await services.catalogs.acquire())
                 session.transaction_id = None
                 session.statement_txn, execution = txn, Execution(services, session, catalog, catalog, txn)
-                execution.calls, execution.is_retry = calls, attempt > 0
+                execution.calls, execution.is_retry = calls, has_conflicted
                 try:
                     return (await run_attempt(self._planner, execution, statement, parameters, services.now(), _commit))[1]
                 except (TransactionRetryError, DeadlineExceededError):
@@ -195,6 +195,7 @@ class StatementExecutor:
                 elif isinstance(error, DeadlineExceededError):
                     await self._services.catalogs.renew()
                 else:
+                    has_conflicted = True
                     await trio.sleep(min(_PAUSE_SECONDS * 2**attempt, _PAUSE_SECONDS_MAX))
                 attempt += not isinstance(error, FencedTableError)
             session.locks.undo_attempt()
