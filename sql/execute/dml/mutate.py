@@ -13,7 +13,7 @@ Invariants:
   a trigger's statements must see them earlier.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from functools import cache, partial
 
@@ -91,7 +91,9 @@ class _Mutation:
         """Whether many rows may be written as Arrow columns."""
         many = ManyMerges if write.command == MERGE else ManyChanges if write.command != INSERT else None
         of_many = partial(ManyUpserts, by_rows=self._conflict) if self._conflict is not None and ManyUpserts.can_run(mutate) else many
-        self._many = of_many and cache(partial(of_many, mutate, self._source.columns, self._positions, compile_))
+        self._many: Callable[[], ManyChanges | ManyMerges | ManyUpserts] | None = (
+            None if of_many is None else cache(partial(of_many, mutate, self._source.columns, self._positions, compile_))
+        )
         """Compiles the write for Arrow columns, once its rows turn out to be many."""
 
     async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
@@ -132,7 +134,7 @@ class _Mutation:
         is_bulk = len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX and self._is_bulk and not changes.rows.is_disturbed
         if is_bulk and self._many is not None and may_write_columns(write.writer, execution, changes.statement):
             if not isinstance(found, pa.Table):
-                found = await table_of(Result("", columns=self._source.columns, rows=found), execution)
+                found = await table_of(Result("", columns=self._source.columns, rows=list(found)), execution)
             try:
                 changes.rows.count = await self._many().write(found, run, changes.returned.take)
             except MovedKeyError as moved:
