@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from tests.sim.protocol_node import Host, SimNode
     from tests.sim.protocol_sim import Simulation
 
+Strike = Callable[["Host"], Awaitable[None]]
+
 RELEASED, UPGRADE = "released", "upgrade"
 AIMED_AT_CHANGES = ("stalls", "torn merge", "block echo") * 2
 """Seeds with ingests draw these faults in addition."""
@@ -92,13 +94,11 @@ class ChangeFaults:
     async def _pause(self) -> None:
         await trio.sleep(self._chance.choice(self._pauses_s))
 
-    def faults(
-        self, crash: "Callable[[Host], Awaitable[None]]", storm: "Callable[[Host], Awaitable[None]]"
-    ) -> "dict[str, Callable[[Host], Awaitable[None]]]":
+    def faults(self, crash: Strike, storm: Strike) -> dict[str, Strike]:
         """Return the faults by name.  crash: restarts a host.  storm: moves leases."""
         return {
             "stalls": self._stall,
-            "torn merge": lambda _: self._tear_merge(crash, storm),
+            "torn merge": lambda _: self._tear_merges(crash, storm),
             "block echo": self._echo,
             RELEASED: self._let_work,
             UPGRADE: self._upgrade,
@@ -123,18 +123,24 @@ class ChangeFaults:
 
         return wrapped
 
-    async def _tear_merge(self, crash: "Callable[[Host], Awaitable[None]]", storm: "Callable[[Host], Awaitable[None]]") -> None:
+    async def _tear_merges(self, crash: Strike, storm: Strike) -> None:
+        for how in self._chance.sample(("crash", "crash", "leases", "snapshot"), 3):
+            if (host := await self._catch_merge(how)) is not None and how != "snapshot":
+                await (crash if how == "crash" else storm)(host)
+
+    async def _catch_merge(self, how: str) -> "Host | None":
+        """Wait for a host in the middle of a merge, and let that pause.  For a snapshot, cut a host off until then."""
         simulation, chance = self._simulation, self._chance
-        how, behind = chance.choice(("crash", "crash", "leases", "snapshot")), chance.choice(simulation.hosts)
+        behind = chance.choice(simulation.hosts[:3])
         caught, found = trio.Event(), list["Host"]()
 
         def on_step(host: "Host") -> float:
-            if not found and chance.random() < 0.5:
+            if not found and chance.random() < 0.8:
                 if chance.random() < 0.7:
                     host.engine.sync()
                 found.append(host)
                 caught.set()
-                return 1.0
+                return 1.0 if how != "snapshot" else 1.5
             return 0.5 if found and how == "snapshot" else 0.0
 
         if how == "snapshot":
@@ -155,8 +161,7 @@ class ChangeFaults:
             simulation.network.heal()
             await trio.sleep(1.0)
         self._on_step = None
-        if found and how != "snapshot":
-            await (crash if how == "crash" else storm)(found[0])
+        return found[0] if found else None
 
     # ---- Write stalls ----
 

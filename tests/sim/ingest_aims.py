@@ -75,7 +75,7 @@ class AimedIngests(ChangeClients):
 
     async def _cross(self, client: int) -> None:
         chance, keys = self._chance, self._rows_of_own(client)
-        how = chance.choice(("put", "insert", "update", "update"))
+        how = chance.choice(("put", "put", "insert", "update", "update"))
         record = self.records["ingests"].begin(client)
 
         async def act(txn: KvTransaction) -> None:
@@ -83,7 +83,13 @@ class AimedIngests(ChangeClients):
             txn.isolation = Isolation.READ_COMMITTED if how == "update" else Isolation.SERIALIZABLE
             await txn.read_timestamp()
             found = await statements.read_for_writing(own) if how == "update" else dict.fromkeys(own) if how == "insert" else {}
-            laid, ended = self._intrude(nursery, keys[:2] if how == "update" else keys, chance.choice((0.0, 0.02)), as_block=True)
+            laid = ended = trio.Event()
+            if how == "put":
+                # An exclusive block leaves nothing in the timestamp cache, so only its versions can bump the change.
+                laid.set()
+                await self._lay_and_wait(next(self._helpers), keys, laid, ended)
+            else:
+                laid, ended = self._intrude(nursery, keys[:2] if how == "update" else keys, chance.choice((0.0, 0.02)), as_block=True)
             with trio.move_on_after(OVERTAKEN_S):
                 await (laid if how == "update" else ended).wait()
             await statements.lay(statements.changes(own, found, may_guess=False))
