@@ -43,6 +43,8 @@ def test_proposed_rows_count_in_their_order(sessions: tuple[Connection, Connecti
     assert upsert("(9, 9, 9), (2, 0, 0), (2, 0, 5)", larger) == [(9, 9, 9), (2, 2, 5)]
     with pytest.raises(dsdb.DatabaseError, match="cannot affect row a second time"):
         upsert("(4, 0, 5), (2, 0, 0), (4, 0, 0)", larger)
+    with pytest.raises(dsdb.IntegrityError, match="_pkey"):
+        upsert("(4, 50, 0), (51, 4, 0)", "(u) DO UPDATE SET n = 0")
     # The first row frees the key of the last.
     assert upsert("(4, 0, 0), (3, 3, 3), (4, 5, 5)", "(k) DO UPDATE SET k = 40") == [(40, 4, 1), (3, 3, 3), (4, 5, 5)]
 

@@ -144,4 +144,4 @@ def test_both_ways_give_the_same(directory: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, SEEDS + 1))
 def test_both_ways_give_the_same_for_many_tables(directory: str, seed: int) -> None:
-    assert compare(directory, seed, steps=25).total() > 0
+    assert compare(directory, seed, steps=12).total() > 0

@@ -11,7 +11,7 @@ It has the steps of `mutate` that `many_changes` has.  The outcome is that of `o
 
 Invariants:
 - All rows are decided before the first is written.  Until then they wait in a spool.
-- If DO UPDATE changes a key of the arbiter, the order of the rows matters.  Then nothing is written here, and the caller takes the rows.
+- If DO UPDATE changes a primary key or one of the arbiter, the order of the rows matters.  Then the caller writes all rows instead.
 - Below SERIALIZABLE, keys and rows are locked as by `on_conflict`, in key order.  So writers of the same keys wait for each other.
 """
 
@@ -45,7 +45,7 @@ from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries
 
 
 class MovedKeyError(Exception):
-    """DO UPDATE changes a key of its arbiter.  parts: all proposed rows, complete and checked, in the order of the source."""
+    """DO UPDATE changes a key that finds rows.  parts: all proposed rows, complete and checked, in the order of the source."""
 
     def __init__(self, parts: AsyncGenerator[list[Row], None]) -> None:
         super().__init__()
@@ -205,18 +205,17 @@ class ManyUpserts:
         updating = updating[np.diff(owners[updating], prepend=-1) > 0]
         both, numbers, places, owners = both.take(updating), numbers.take(updating), places[updating], owners[updating]
         olds, news = table_batch(self._rows, both.columns[: len(self._columns)]), await self._update.made(both, run)
-        if await self._moves_keys(olds, news):
+        if await self._moves_keys(self._arbiters[0], olds, news) or await self._moves_keys(self._write.writer.primary, olds, news):
             raise MovedKeyError(row_parts(updates.proposed, self._columns))
         names = [*self._schema.names * 2, "number"]
         await updates.spool.add(pa.RecordBatch.from_arrays([*olds.columns, *news.columns, numbers], names=names))
         return [int(place) for place in places[places + 1 < groups.starts[stored.places[owners] + 1]][:1]]
 
-    async def _moves_keys(self, olds: pa.RecordBatch, news: pa.RecordBatch) -> bool:
-        arbiter = self._arbiters[0]
-        moving = arbiter.moved_by(self._positions)
+    async def _moves_keys(self, index: IndexEntries, olds: pa.RecordBatch, news: pa.RecordBatch) -> bool:
+        moving = index.moved_by(self._positions)
         if not moving or not (differs := differing(olds, news, moving)).true_count:
             return False
-        return (await _checked_keys(arbiter, olds.filter(differs)))[1] != (await _checked_keys(arbiter, news.filter(differs)))[1]
+        return (await _checked_keys(index, olds.filter(differs)))[1] != (await _checked_keys(index, news.filter(differs)))[1]
 
     # ---- Writing ----
 

@@ -82,6 +82,7 @@ class OnConflict:
         owners, existing = await self.existing(keys, statement)
         written: list[Row] = []
         new: list[Row] = []
+        updated: set[bytes] = set()
         for number, (row, own_keys) in enumerate(zip(rows, keys)):
             if number % SLICE_ROWS_MAX == SLICE_ROWS_MAX - 1:
                 await trio.lowlevel.checkpoint()
@@ -97,11 +98,14 @@ class OnConflict:
             if self._update is None:
                 continue
             if owner in touched:
+                if owner in existing and owner not in updated:
+                    await writes.store()  # raises 23505 if an earlier row has taken the primary key of this one
                 raise RepeatedKeyError(self._target.rows, row)
             old = existing[owner]
             changed = await _changed(self._update, old, row, writes, run)
             if changed is None:
                 continue
+            updated.add(owner)
             if self._moves_keys:
                 owners.update({index.rows.key(entry): None for index, entry in self._entries(old)})
                 owner = self._target.rows.key(changed)
