@@ -30,6 +30,8 @@ class CatalogEditor:
 
     def __init__(self, catalog: Catalog, new_id: Callable[[], Awaitable[int]]) -> None:
         self.catalog = catalog
+        self.least_format = catalog.format
+        """A higher one raises the cluster's version.  The caller must check that all nodes know it."""
         self.new_id = new_id
         self.changes: dict[tuple[str, int], tuple[AnyDescriptor | None, AnyDescriptor | None]] = {}
         self.discarded: list[IndexGarbage] = []
@@ -46,7 +48,7 @@ class CatalogEditor:
     @property
     def is_changed(self) -> bool:
         """Whether there is a new version; if not, nothing is written."""
-        return bool(self.changes or self.fences or self.watches)
+        return bool(self.changes or self.fences or self.watches) or self.least_format > self.catalog.format
 
     def clear(self) -> None:
         """Forget the changes of descriptors and sequences so far."""
@@ -223,7 +225,7 @@ class CatalogEditor:
                 txn.delete(system_key(*place))
             else:
                 txn.put(system_key(*place), msgspec.msgpack.encode(mark))
-        return write_changes(txn, self.catalog, self.changes, self.discarded, marks=marks)
+        return write_changes(txn, self.catalog, self.changes, self.discarded, marks=marks, least_format=self.least_format)
 
     def _discard_indexes(self, old: TableDescriptor, new: TableDescriptor | None) -> None:
         """Record the indexes of a table that its next version lacks as garbage."""

@@ -186,7 +186,13 @@ async def take_id(txn: Transaction) -> int:
 
 
 def write_changes(
-    txn: Transaction, catalog: Catalog, changes: Changes, discarded: Iterable[IndexGarbage], *, marks: Iterable[tuple[str, int]] = ()
+    txn: Transaction,
+    catalog: Catalog,
+    changes: Changes,
+    discarded: Iterable[IndexGarbage],
+    *,
+    marks: Iterable[tuple[str, int]] = (),
+    least_format: int = FIRST_FORMAT,
 ) -> int:
     """Write changes, and the next version, to the transaction that has read the catalogue.  Return that version.
 
@@ -216,7 +222,7 @@ def write_changes(
     for garbage in discarded:
         txn.put(garbage_key(garbage), _encode(garbage))
     version = catalog.version + 1
-    format = max(catalog.format, needed_format(changes))
+    format = max(catalog.format, least_format, needed_format(changes))
     txn.put(VERSION_KEY, _encode(version if format == FIRST_FORMAT else (version, format)))
     txn.put(CHANGES_KEY, _encode(_latest([*catalog.recent, VersionChange(version, tuple(changed))])))
     return version

@@ -45,7 +45,7 @@ _HINTS = {
 class ClusterSetting(msgspec.Struct, frozen=True, kw_only=True):
     """A setting.  default, least, most: in seconds, bytes or units; is_off_at_zero: 0 is allowed, too, and switches it off.
 
-    is_read_only: the cluster sets it by itself; words: the values of a WORD.
+    words: the values of a WORD.
     """
 
     name: str
@@ -55,7 +55,6 @@ class ClusterSetting(msgspec.Struct, frozen=True, kw_only=True):
     most: float
     description: str
     is_off_at_zero: bool = False
-    is_read_only: bool = False
     words: tuple[str, ...] = ()
 
     def read(self, text: str) -> float:
@@ -237,8 +236,7 @@ CLUSTER_SETTINGS = {
             default=formats.CLUSTER,
             least=1,
             most=formats.CLUSTER,
-            description="The version that all nodes must know. It rises by itself, with the first schema change that needs it.",
-            is_read_only=True,
+            description="The version that all nodes must know. It can only rise, as it does with the first schema change that needs it.",
         ),
     )
 }

@@ -67,10 +67,8 @@ class SessionState:
         """The most that the memory settings may be, in kB."""
         self.caller = Caller()
         """Lets the engine's functions read the catalogue for this session."""
-        self.statement_began = 0
-        """The value of statement_timestamp()."""
-        self.now = 0
-        """The value of now() in the running statement, for literals such as 'today' in what it stores."""
+        self.now = self.statement_began = 0
+        """The values of now() and statement_timestamp() in the running statement, also for literals such as 'today' in what it stores."""
         self.reads_past = False
         """Whether the running statement reads AS OF SYSTEM TIME."""
         self.defaults = {**DEFAULT_SETTINGS, "session_authorization": user, "is_superuser": "on" if user == "root" else "off"}

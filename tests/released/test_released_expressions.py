@@ -54,3 +54,12 @@ def test_released_expressions_migrate(tmp_path: Path) -> None:
         assert rows("SHOW CONSISTENCY FROM INDEXES") == []
         connection.execute("SET ROLE ann")
         assert rows("SELECT id FROM b.calm ORDER BY id") == [(1,), (3,), (5,)]
+
+
+def test_an_operator_ends_the_upgrade_without_a_schema_change(tmp_path: Path) -> None:
+    subprocess.run(["tar", "-xf", str(STORE), "-C", str(tmp_path)], check=True)
+    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
+        for text in ("SET CLUSTER SETTING version = 2", "SET CLUSTER SETTING version = 3"):
+            assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("2",)]
+            connection.execute(text)
+        assert connection.execute("SHOW CLUSTER SETTING version").fetchall() == [("3",)]

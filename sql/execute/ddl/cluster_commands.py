@@ -5,7 +5,8 @@ from typing import TypeVar
 
 from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table
-from dsdb.sql.catalog.cluster_settings import cluster_setting
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.cluster_settings import ClusterSetting, cluster_setting
 from dsdb.sql.cluster_ports import RefusedError
 from dsdb.sql.errors import InvalidParameterError, UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.execute.result import Notice, Result
@@ -67,9 +68,10 @@ class ClusterCommandPlan:
                 return Result("SCATTER", columns=columns, rows=[(done.begun, done.left)], row_count=1)
             case SetClusterStatement(name=name, value=text):
                 setting = cluster_setting(name)
-                if setting.is_read_only:
-                    raise UnchangeableSettingError(f'cluster setting "{setting.name}" cannot be changed', hint=setting.description)
-                await _translate_refusal(steering.change_setting(setting.name, None if text is None else setting.read(text)))
+                if setting.name == "version":
+                    await _raise_version(setting, text, execution)
+                else:
+                    await _translate_refusal(steering.change_setting(setting.name, None if text is None else setting.read(text)))
                 return Result("SET CLUSTER SETTING" if text is not None else "RESET CLUSTER SETTING", row_count=None)
             case ShowClusterStatement(name=None):
                 rows = await cluster_setting_rows(execution)
@@ -101,6 +103,20 @@ class ConfigurePlan:
         """Store the rules.  Warn about those that the present nodes cannot fulfil.  Raises PortError."""
         warnings = await _translate_refusal(execution.services.cluster.configure_ranges(*self._ids, self._changes))
         return Result(self._tag, row_count=None, notices=tuple(Notice(warning, "01000", "WARNING") for warning in warnings))
+
+
+async def _raise_version(setting: ClusterSetting, text: str | None, execution: Execution) -> None:
+    """End an upgrade: older versions cannot return afterwards.  Raises UnchangeableSettingError, FeatureNotSupportedError."""
+    version, catalogs = 0 if text is None else int(setting.read(text)), execution.services.catalogs
+    if version < execution.catalog.format:
+        raise UnchangeableSettingError(f'cluster setting "{setting.name}" cannot be lowered or reset', hint=setting.description)
+
+    async def edit(editor: CatalogEditor) -> None:
+        editor.least_format = version
+
+    execution.release_catalog()
+    await catalogs.check_versions(f"version {version} of the cluster is", version)
+    await catalogs.change(edit, committed=execution.session.note_commit)
 
 
 async def _translate_refusal(command: Awaitable[T]) -> T:

@@ -18,7 +18,7 @@ async def cluster_setting_rows(execution: Execution) -> list[Row]:
     for name, setting in sorted(CLUSTER_SETTINGS.items()):
         value = setting.spelled(values.get(name, setting.default))
         # Programs list the changed settings by `value <> default_value`, and nobody can change a read-only one.
-        default = value if setting.is_read_only else setting.spelled(setting.default)
+        default = value if setting.name == "version" else setting.spelled(setting.default)
         rows.append((name, value, default, setting.description))
     return rows
 
