@@ -17,7 +17,8 @@ type in a message, a log or a row.  So a new request gets a method of its own (`
     PROTOCOL   messages between a client and a node              `dsdb.protocol.frames`
 
 The first release has version 1 of each.  Since version 2 of STORE and CLUSTER, tables have indexes and rows of several layouts.  Since
-version 2 of DUMP, a dump has all objects of a database.  Version 3 of STORE and CLUSTER adds fields to descriptors (`catalog_format`).
+version 2 of DUMP, a dump has all objects of a database.  Version 3 of STORE and CLUSTER adds fields to descriptors (`catalog_format`),
+block intents among other rows, and histories of blocks in several parts.
 Since version 2 of BACKUP, a backup has descriptors in place of SQL statements.
 """
 

@@ -128,9 +128,9 @@ class ChangeEvents:
         return wrapped
 
     def _replace_block(self, original: Any) -> Any:
-        def wrapped(entry: Any, *args: Any) -> Any:
+        def wrapped(blocks: Any, entry: Any, *args: Any) -> Any:
             self._count("changes merged into a new block" if entry is None else "changes merged into a block")
-            return original(entry, *args)
+            return original(blocks, entry, *args)
 
         return wrapped
 

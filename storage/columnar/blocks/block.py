@@ -8,11 +8,9 @@ Invariants:
 A block's entry and chunks must come from one state.  So a reader that pauses, or runs in another thread, takes `SnapshotBlocks`.
 """
 
-import struct
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, cast
 
-import msgspec
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
@@ -29,6 +27,7 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     chunk_key,
     decode_entry,
 )
+from dsdb.storage.columnar.blocks.history import History, decode_history
 from dsdb.storage.columnar.blocks.key_run import KeyRun
 from dsdb.storage.columnar.blocks.row_builder import RowBuilder
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
@@ -46,9 +45,6 @@ FEW_ROWS = 512
 """Up to this number of rows, reading each value is cheaper than decoding whole columns."""
 _SCANNED_SHARE = 2
 """If at least one in this many chunks is needed, one scan of all chunks is cheaper than reading each."""
-
-History = tuple[list[bytes], list[bytes]]
-"""Engine keys and stored versions, in the form and order of DELTA."""
 
 
 class Blocks:
@@ -133,11 +129,15 @@ class Blocks:
             return [], []
         found: History | None = None if self._cache is None else self._cache.chunk(entry, HISTORY_SLOT)
         if found is None:
-            found = decode_history(self._stored(entry, HISTORY_SLOT))
+            found = decode_history(self.stored_history(entry))
             if self._cache is not None:
                 size_bytes = sum(map(len, found[0])) + sum(map(len, found[1])) + len(found[0]) * _HISTORY_ROW_BYTES
                 self._cache.keep_chunk(entry, HISTORY_SLOT, found, size_bytes)
         return found
+
+    def stored_history(self, entry: BlockEntry) -> bytes:
+        """Return the encoded history of a block that has one."""
+        return self._stored(entry, HISTORY_SLOT)
 
     def chunks(self, entry: BlockEntry, slots: Sequence[int]) -> dict[int, Chunk]:
         """Return the chunks of columns, by slot."""
@@ -297,29 +297,3 @@ def replaced(array: pa.Array, patch: Patch) -> pa.Array:
     chosen = np.arange(len(array), dtype=np.int64)
     chosen[patch.places] = len(array) + np.arange(len(patch.places))
     return pa.concat_arrays([array, patch.values]).take(pa.array(chosen))
-
-
-# ---- History ------------------------------------------------------------------------------------------------------------------------
-
-_codec = pa.Codec("lz4_raw")
-_size = struct.Struct("<Q")
-_history_encoder = msgspec.msgpack.Encoder()
-_history_decoder = msgspec.msgpack.Decoder(tuple[list[bytes], list[bytes]])
-
-
-def encode_history(history: History) -> bytes:
-    """Encode a history."""
-    plain = _history_encoder.encode(history)
-    return _size.pack(len(plain)) + bytes(_codec.compress(plain, asbytes=True))
-
-
-def decode_history(stored: bytes) -> History:
-    """Decode a history.  Raises CorruptionError."""
-    try:
-        (size,) = _size.unpack_from(stored)
-        keys, values = _history_decoder.decode(_codec.decompress(memoryview(stored)[_size.size :], size))
-    except (struct.error, pa.ArrowException, OSError, msgspec.DecodeError) as error:
-        raise CorruptionError(f"the history of a block cannot be read: {error}") from error
-    if len(keys) != len(values):
-        raise CorruptionError("the history of a block has not one version a key")
-    return keys, values

@@ -14,11 +14,12 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+import msgspec
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks, History, encode_history
+from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
 from dsdb.storage.columnar.blocks.chunk import Chunk, Encoding, encode_chunk, encode_numbers
 from dsdb.storage.columnar.blocks.directory_entry import (
     FIRST_COLUMN_SLOT,
@@ -35,6 +36,7 @@ from dsdb.storage.columnar.blocks.directory_entry import (
     rows_crc_of,
     zone_of,
 )
+from dsdb.storage.columnar.blocks.history import History, appended, decode_history, encode_history, joined, plain_bytes
 from dsdb.storage.columnar.blocks.key_run import encode_keys
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type
@@ -76,9 +78,9 @@ class FreshRow(NamedTuple):
 EMPTY = Content([], np.zeros(0, np.uint64), (), np.zeros(0, np.uint64), {}, ([], []))
 
 
-def read_content(blocks: Blocks, entry: BlockEntry) -> Content:
+def read_content(blocks: Blocks, entry: BlockEntry, *, with_history: bool = True) -> Content:
     """Read a whole block."""
-    history = blocks.history(entry)
+    history = blocks.history(entry) if with_history else EMPTY.history
     if not entry.rows:
         return EMPTY._replace(history=history)
     chunks = blocks.chunks(entry, [zone.slot for zone in entry.zones])
@@ -209,9 +211,7 @@ def write_contents(batch: WriteBatch, content: Content, generation: int, *, rows
             halves = cut_content(content, deleted[len(deleted) // 2])
             return [entry for half in halves for entry in write_contents(batch, half, generation, rows_max=rows_max)]
     rows = len(content.keys)
-    size = sum(array.nbytes for array in content.columns.values())
-    size = max(size, sum(map(len, content.history[1])) // HISTORY_TIMES)
-    count = max(min(max(-(-rows // rows_max), -(-size // BLOCK_BYTES_MAX)), rows), 1)
+    count = _blocks_needed(content, rows_max)
     entries, done = [], 0
     keys, values = content.history
     for number in range(count):
@@ -221,8 +221,34 @@ def write_contents(batch: WriteBatch, content: Content, generation: int, *, rows
         piece = part_of(content, start, end, (keys[done:at], values[done:at]))
         done = at
         if piece.keys or piece.history[0]:
-            entries.append(_write_block(batch, piece, generation))
+            entries.append(_put_block(batch, *encode_block(piece, generation)))
     return entries
+
+
+def _blocks_needed(content: Content, rows_max: int, more_history_bytes: int = 0) -> int:
+    rows, history_bytes = len(content.keys), sum(map(len, content.history[1])) + more_history_bytes
+    size = max(sum(array.nbytes for array in content.columns.values()), history_bytes // HISTORY_TIMES)
+    return max(min(max(-(-rows // rows_max), -(-size // BLOCK_BYTES_MAX)), rows), 1)
+
+
+def replace_block(blocks: Blocks, batch: WriteBatch, old: BlockEntry, content: Content, rows_max: int) -> list[BlockEntry]:
+    """Replace a block's rows by those of a content, and add the content's history to its own.  Returns the new entries."""
+    earlier = blocks.stored_history(old) if old.history_rows else None
+    remove_block(batch, old)
+    if earlier is None or _blocks_needed(content, rows_max, plain_bytes(earlier)) > 1:
+        history = content.history if earlier is None else joined([decode_history(earlier), content.history])
+        return write_contents(batch, content._replace(history=history), old.generation + 1, rows_max=rows_max)
+    new, chunks = encode_block(content, old.generation + 1)
+    chunks[HISTORY_SLOT] = appended(earlier, chunks[HISTORY_SLOT]) if new.history_rows else earlier
+    entry = msgspec.structs.replace(
+        new,
+        first_key=min(old.first_key, new.first_key),
+        last_key=max(old.last_key, new.last_key),
+        history_rows=old.history_rows + new.history_rows,
+        max_ts=max(old.max_ts, new.max_ts),
+        chunks=dict(sorted({**new.chunks, HISTORY_SLOT: mark_of(chunks[HISTORY_SLOT])}.items())),
+    )
+    return [_put_block(batch, entry, chunks)]
 
 
 def encode_block(content: Content, generation: int) -> tuple[BlockEntry, dict[int, bytes]]:
@@ -263,8 +289,7 @@ def encode_block(content: Content, generation: int) -> tuple[BlockEntry, dict[in
     return entry, chunks
 
 
-def _write_block(batch: WriteBatch, content: Content, generation: int) -> BlockEntry:
-    entry, chunks = encode_block(content, generation)
+def _put_block(batch: WriteBatch, entry: BlockEntry, chunks: Mapping[int, bytes]) -> BlockEntry:
     for slot in sorted(chunks):
         batch.put(BLOCK, chunk_key(entry.last_key, slot), chunks[slot])
     batch.put(INDEX, entry.last_key, encode_entry(entry))

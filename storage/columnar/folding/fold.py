@@ -22,7 +22,7 @@ import msgspec
 import numpy as np
 
 from dsdb.storage import mvcc
-from dsdb.storage.columnar.blocks.block import INDEX, Blocks, History
+from dsdb.storage.columnar.blocks.block import INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import (
     BLOCK_ROWS_MAX,
     EMPTY,
@@ -35,6 +35,7 @@ from dsdb.storage.columnar.blocks.block_rows import (
     write_contents,
 )
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry, decode_entry
+from dsdb.storage.columnar.blocks.history import History
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES
 from dsdb.storage.engine.port import WriteBatch

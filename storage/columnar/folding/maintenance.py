@@ -13,9 +13,10 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.storage import mvcc
-from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks, encode_history
+from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import Content, cut_content, newest_of, read_content, remove_block, write_contents
 from dsdb.storage.columnar.blocks.directory_entry import HISTORY_SLOT, BlockEntry, chunk_key, chunk_span, encode_entry, mark_of, zone_of
+from dsdb.storage.columnar.blocks.history import encode_history
 from dsdb.storage.columnar.folding.fold import retained
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError

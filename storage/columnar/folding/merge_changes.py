@@ -20,9 +20,10 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.storage import mvcc
-from dsdb.storage.columnar.blocks.block import Blocks, History
-from dsdb.storage.columnar.blocks.block_rows import EMPTY, Content, Places, read_content, remove_block, with_rows, write_contents
+from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block_rows import EMPTY, Content, Places, read_content, replace_block, with_rows, write_contents
 from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
+from dsdb.storage.columnar.blocks.history import History, joined
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction
 from dsdb.storage.columnar.point_reads import newest_in_blocks
 from dsdb.storage.engine.port import WriteBatch
@@ -75,14 +76,14 @@ def merge_steps(blocks: Blocks, intent: IntentRows, ts: Timestamp, end: bytes, l
         entry, count = _next_block(blocks, rest.keys, end, limits)
         changes, rest = rest.part(0, count), rest.part(count, len(rest.keys))
         if entry is not None and entry.max_ts >= ts:
-            changes = changes.where(newest_in_blocks(blocks, changes.keys, ts)[0] != np.uint64(ts))
+            changes = _not_merged(blocks, changes, ts)
         least = limits.rows_min if entry is None else min(max(entry.rows, entry.history_rows) // DENSE_PART + 1, limits.rows_min)
         if len(changes.keys) >= least:
             in_delta = mvcc.stored_keys(blocks.reader, changes.keys)
             is_single = np.fromiter(map(in_delta.__contains__, changes.keys), np.bool_, len(changes.keys))
             if len(changes.keys) - len(in_delta) >= least:
                 content = yield from _merged(blocks, entry, intent, changes.where(~is_single), ts)
-                yield partial(_replace_block, entry, content, limits.rows_max)
+                yield partial(_replace_block, blocks, entry, content, limits.rows_max)
                 changes = changes.where(is_single)
         for begin in range(0, len(changes.keys), VERSIONS_AT_ONCE):
             part = changes.part(begin, begin + VERSIONS_AT_ONCE)
@@ -98,6 +99,14 @@ def _next_block(blocks: Blocks, keys: list[bytes], end: bytes, limits: BlockLimi
     return (None, below) if below >= limits.rows_min else (entry, bisect_right(keys, entry.last_key))
 
 
+def _not_merged(blocks: Blocks, changes: _Changes, ts: Timestamp) -> _Changes:
+    """Return the changes that no block has yet.  Only a deletion of a key without a current row needs a look at the history."""
+    newest, is_there = newest_in_blocks(blocks, changes.keys, MAX_TIMESTAMP)
+    if (may_be_merged := changes.is_deleted & ~is_there).any():
+        newest[may_be_merged] = newest_in_blocks(blocks, changes.where(may_be_merged).keys, ts)[0]
+    return changes.where(newest != np.uint64(ts))
+
+
 def _put_versions(keys: list[bytes], values: list[bytes | None], ts: Timestamp, batch: WriteBatch) -> int:
     before = batch.size_bytes
     for key, value in zip(keys, values):
@@ -105,18 +114,16 @@ def _put_versions(keys: list[bytes], values: list[bytes | None], ts: Timestamp, 
     return batch.size_bytes - before
 
 
-def _replace_block(entry: BlockEntry | None, content: Content, rows_max: int, batch: WriteBatch) -> int:
-    if entry is not None:
-        remove_block(batch, entry)
-    made = write_contents(batch, content, 0 if entry is None else entry.generation + 1, rows_max=rows_max)
+def _replace_block(blocks: Blocks, entry: BlockEntry | None, content: Content, rows_max: int, batch: WriteBatch) -> int:
+    made = write_contents(batch, content, 0, rows_max=rows_max) if entry is None else replace_block(blocks, batch, entry, content, rows_max)
     return sum(block.stored_bytes for block in made) - (0 if entry is None else entry.stored_bytes)
 
 
 def _merged(
     blocks: Blocks, entry: BlockEntry | None, intent: IntentRows, changes: _Changes, ts: Timestamp
 ) -> Generator[None, None, Content]:
-    """Return the content of a block with changes, and yield between the parts of that work."""
-    content = EMPTY if entry is None else read_content(blocks, entry)
+    """Return the rows of a block with changes, and the history that these add.  Yield between the parts of that work."""
+    content = EMPTY if entry is None else read_content(blocks, entry, with_history=False)
     places, found = np.zeros(len(changes.keys), np.int64), np.zeros(len(changes.keys), np.bool_)
     replaced: History = ([], [])
     if entry is not None and entry.rows:
@@ -128,24 +135,13 @@ def _merged(
         yield None
     suffix = version_suffix(ts)
     deleted = [key + suffix for key in changes.where(changes.is_deleted).keys]
-    history = _joined([content.history, (deleted, [TOMBSTONE] * len(deleted)), replaced])
+    history = joined([(deleted, [TOMBSTONE] * len(deleted)), replaced])
     is_kept = np.ones(len(content.keys), np.bool_)
     is_kept[places[found]] = False
     fresh = _content_of(blocks, intent.entry, changes.where(~changes.is_deleted), ts)
     merged = with_rows(content, np.flatnonzero(is_kept), fresh, places[~changes.is_deleted])
     yield None
     return merged._replace(history=history)
-
-
-def _joined(histories: list[History]) -> History:
-    """Merge histories that have no version in common."""
-    histories = [history for history in histories if history[0]]
-    if len(histories) <= 1:
-        return histories[0] if histories else ([], [])
-    keys = [key for history in histories for key in history[0]]
-    values = [value for history in histories for value in history[1]]
-    order = sorted(range(len(keys)), key=keys.__getitem__)
-    return list(map(keys.__getitem__, order)), list(map(values.__getitem__, order))
 
 
 def _content_of(blocks: Blocks, entry: BlockEntry, changes: _Changes, ts: Timestamp) -> Content:
