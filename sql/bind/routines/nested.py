@@ -38,7 +38,7 @@ class KnownScalar(msgspec.Struct, frozen=True):
     context: tuple[object, ...]
     type: SqlType
     compute: Compiled | None
-    values: Callable[[Sequence[Any], int, int], tuple[Datum, ...]]
+    values: Callable[[Sequence[Any], tuple[Datum, ...]], tuple[Datum, ...]]
 
 
 class NestedStatement(msgspec.Struct, eq=False):

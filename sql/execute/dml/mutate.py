@@ -16,6 +16,7 @@ Invariants:
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from functools import cache, partial
+from typing import TypeAlias
 
 import pyarrow as pa
 
@@ -46,6 +47,8 @@ from dsdb.sql.types.sql_type import stored_type
 
 TRIGGER_COST = 50
 """Work of one row's triggers, for `Meter`."""
+
+_Many: TypeAlias = ManyChanges | ManyMerges | ManyUpserts
 
 
 class _Changes:
@@ -91,9 +94,7 @@ class _Mutation:
         """Whether many rows may be written as Arrow columns."""
         many = ManyMerges if write.command == MERGE else ManyChanges if write.command != INSERT else None
         of_many = partial(ManyUpserts, by_rows=self._conflict) if self._conflict is not None and ManyUpserts.can_run(mutate) else many
-        self._many: Callable[[], ManyChanges | ManyMerges | ManyUpserts] | None = (
-            None if of_many is None else cache(partial(of_many, mutate, self._source.columns, self._positions, compile_))
-        )
+        self._many = None if of_many is None else _compiled_once(of_many, mutate, self._source.columns, self._positions, compile_)
         """Compiles the write for Arrow columns, once its rows turn out to be many."""
 
     async def produce(self, run: Run, consume: Consumer, wanted: int) -> int:
@@ -241,6 +242,10 @@ class _Mutation:
         whole = WholeRows(write.target, write.given, types, write.bulk_binder, sequences.__getitem__)
         await execution.check_and_release_catalog()
         return await write_many(found, whole, write.writer, execution)
+
+
+def _compiled_once(kind: Callable[..., _Many], *arguments: object) -> Callable[[], _Many]:
+    return cache(lambda: kind(*arguments))
 
 
 def _assigned(actions: Sequence[Action]) -> list[int]:
