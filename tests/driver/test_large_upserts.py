@@ -83,3 +83,11 @@ def test_upserts_of_the_same_keys_add_up(sessions: tuple[Connection, Connection]
         one.execute("COMMIT")
         waiting.result()
     assert one.execute(f"SELECT n, count(*) FROM {t} GROUP BY n ORDER BY n").fetchall() == [(2, 18), (3, 2)]
+
+
+def test_values_keep_their_own_digits_and_lengths(sessions: tuple[Connection, Connection]) -> None:
+    sessions[0].execute("CREATE TABLE mixed (k bigint PRIMARY KEY, x numeric, s text, a numeric[])")
+    rows = "(1, 0.125, NULL, NULL), (5000000000, -2.25, 'a'::varchar(1), ARRAY[1.5]), (3, 1 + 1, 'bcd', ARRAY[20.25])"
+    sessions[0].execute(f"INSERT INTO mixed VALUES {rows} ON CONFLICT DO NOTHING")
+    found = sessions[0].execute("SELECT k, x::text, s, a::text FROM mixed ORDER BY k").fetchall()
+    assert found == [(1, "0.125", None, None), (3, "2", "bcd", "{20.25}"), (5000000000, "-2.25", "a", "{1.5}")]

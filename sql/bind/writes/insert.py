@@ -147,7 +147,10 @@ def _rows(write: WriteBinder, rows: Sequence[Sequence[exp.Expr]], positions: Seq
     """Return bound VALUES for the columns at some positions, and its column for each of these."""
     columns = {at: column(write.state.engine_name(), write.table.columns[at].type, nullable=True, ordinal=0) for at in positions}
     alias = exp.TableAlias(columns=[each.this.copy() for each in columns.values()])
-    return exp.Values(expressions=[exp.Tuple(expressions=list(row)) for row in rows], alias=alias), columns
+    values = exp.Values(expressions=[exp.Tuple(expressions=list(row)) for row in rows], alias=alias)
+    # A value that its column can hold needs no cast, so the rows may differ in their types.
+    values.meta["column_types"] = tuple([write.table.columns[at].type for at in positions])
+    return values, columns
 
 
 def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: Environment) -> _Source:

@@ -139,7 +139,8 @@ class Planning:
             self.write_count += 1
             self.written_tables.append(write_of(node).table.table_id)
         elif isinstance(node, exp.Values):
-            self.types.update(zip(node.alias_column_names, map(type_of, node.expressions[0].expressions)))
+            types = node.meta.get("column_types") or map(type_of, node.expressions[0].expressions)
+            self.types.update(zip(node.alias_column_names, types))
         elif reads_session(node) or (call_of(node) is not None and is_effect(node) and node.name != NEXT_VALUE):
             self.only_numbers = False
 
