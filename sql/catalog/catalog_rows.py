@@ -26,6 +26,7 @@ import msgspec
 
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, VersionChange, schema_of
 from dsdb.sql.catalog.catalog_format import FIRST_FORMAT, check_format, needed_format
+from dsdb.sql.catalog.cluster_settings import NEW_CLUSTER_VALUES, SETTINGS_KEY
 from dsdb.sql.catalog.descriptors import (
     DEFAULT_DATABASE,
     FIRST_DATABASE_ID,
@@ -162,12 +163,13 @@ def _decoded(decode: Callable[[bytes], Any], stored: bytes, what: str) -> Any:
 
 
 async def bootstrap(txn: Transaction) -> bool:
-    """Write the first catalogue, which has only the default database.  Return False if there is a catalogue already."""
+    """Write the first catalogue, which has only the default database, and the first settings.  Return False if there is one already."""
     if await read_version(txn) > 0:
         return False
     database = DatabaseDescriptor(database_id=FIRST_DATABASE_ID, name=DEFAULT_DATABASE)
     txn.put(VERSION_KEY, _encode((1, formats.CLUSTER)))
     txn.put(NEXT_ID_KEY, _encode(FIRST_FREE_ID))
+    txn.put(SETTINGS_KEY, _encode(NEW_CLUSTER_VALUES))
     txn.put(system_key("database", database.database_id), _encode(database))
     txn.put(_name_key(_NO_PARENT, database.name), _encode(database.database_id))
     return True

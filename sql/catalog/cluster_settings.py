@@ -17,9 +17,14 @@ import msgspec
 
 from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
 from dsdb.storage import formats
+from dsdb.storage.keys import system_key
 
 ISOLATION_MODES = ("strict", "postgres")
 """Values of isolation_mode.  Their positions are stored."""
+SETTINGS_KEY = system_key("settings")
+"""Holds the values that were set, by name."""
+NEW_CLUSTER_VALUES = {"merge_after": 3600.0}
+"""What a new cluster sets.  Released defaults never change, so that an upgrade does not change how a cluster behaves."""
 
 _DURATION_UNITS = {"ms": 0.001, "s": 1.0, "min": 60.0, "h": 3600.0, "d": 86_400.0}
 _BYTE_UNITS = {"b": 1.0, "kib": 2.0**10, "mib": 2.0**20, "gib": 2.0**30, "kb": 1e3, "mb": 1e6, "gb": 1e9}
@@ -165,7 +170,7 @@ CLUSTER_SETTINGS = {
         ClusterSetting(
             name="merge_after",
             kind=SettingKind.DURATION,
-            default=3600.0,
+            default=0.0,
             least=10.0,
             most=365 * 86_400.0,
             is_off_at_zero=True,

@@ -10,7 +10,7 @@ from dsdb.env import Address
 from dsdb.jobs import cleanup, garbage_collection, table_statistics, version_holds
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
-from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, SettingKind
+from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SettingKind
 from dsdb.sql.execute.roles.passwords import PASSWORD_CHARS_MIN
 from dsdb.sql.execute.session_state import SessionState
 from dsdb.storage import formats
@@ -27,7 +27,7 @@ def test_defaults_match_the_modules_that_use_them() -> None:
         "closed_lag": StoreConfig().closed_lag_s,
         "dead_after": DEAD_AFTER_S,
         "fold_percent": 100 * StoreConfig().fold_share,
-        "merge_after": cold_ranges.REST_S,
+        "merge_after": 0,
         "password_chars_min": PASSWORD_CHARS_MIN,
         "rebalance_moves_max": Settings().moves_max,
         "idle_in_transaction_session_timeout": 0,
@@ -40,6 +40,7 @@ def test_defaults_match_the_modules_that_use_them() -> None:
         "version_hold": version_holds.HOLD_S,
     }
     assert {name: setting.default for name, setting in CLUSTER_SETTINGS.items()} == parts
+    assert NEW_CLUSTER_VALUES["merge_after"] == cold_ranges.REST_S
     assert cleanup.AGE_S == garbage_collection.AGE_S
     assert all(setting.read(setting.spelled(setting.default)) == setting.default for setting in CLUSTER_SETTINGS.values())
 

@@ -52,7 +52,14 @@ TABLES = """
     CREATE TABLE jobs (id INT PRIMARY KEY, state TEXT);
     CREATE TABLE t (id INT PRIMARY KEY, name TEXT);
 """
-FILES = {"rows.csv": (1, 2), "more.csv": (3, 4), "rows.parquet": (5, 6), "part-1.parquet": (7, 8), "new-1.parquet": (9, 10)}
+FILES = {
+    "rows.csv": (1, 2),
+    "more.csv": (3, 4),
+    "changed.csv": (1, 3),
+    "rows.parquet": (5, 6),
+    "part-1.parquet": (7, 8),
+    "new-1.parquet": (9, 10),
+}
 """Files that the examples read, with the keys of their rows."""
 
 

@@ -119,7 +119,7 @@ def test_a_row_that_violates_a_rule_is_named_and_nothing_is_written(
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        ({"mode": "upsert"}, "create, append, replace, create_append"),
+        ({"mode": "merge"}, "create, append, replace, create_append"),
         ({"catalog_name": "other"}, "other"),
         ({"db_schema_name": "other"}, "other"),
         ({"primary_key": ["nope"]}, "nope"),

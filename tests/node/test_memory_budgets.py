@@ -31,7 +31,7 @@ LARGE = numbers(6 << 20)
 REFUSED: dict[str, Callable[[Connection], Any]] = {
     "the tables given with the statement need": lambda client: client.execute(COUNT, [LARGE]),
     "writing many rows needs": lambda client: client.execute("INSERT INTO t SELECT n, 1 FROM generate_series(10000, 50000) AS g(n)"),
-    "the rows to change need": lambda client: client.execute("UPDATE t SET id = -id"),
+    "the rows to change need": lambda client: client.execute("WITH d AS (DELETE FROM t WHERE id = 0) UPDATE t SET id = -id"),
     "the written rows need": lambda client: client.execute("INSERT INTO t SELECT -id, a FROM t RETURNING *"),
     "the rows that wait for the client need": lambda client: client.execute(WIDE),
     "the prepared statements of the session need": lambda client: [

@@ -21,9 +21,9 @@ from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import Router
 from dsdb.session import SessionServer
-from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS
+from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SETTINGS_KEY
 from dsdb.sql.ports import RangeUnavailableError, TransactionRetryError
-from dsdb.storage.keys import KEY_MIN, point_span, system_key
+from dsdb.storage.keys import KEY_MIN, point_span
 from dsdb.store.store import Store
 from dsdb.txn import TransactionFactory
 
@@ -35,7 +35,6 @@ CHANGE_TRIES = 20
 SESSION_TIMEOUTS = ("idle_in_transaction_session_timeout", "statement_timeout")
 """Session settings in milliseconds whose defaults are cluster settings."""
 
-_KEY = system_key("settings")
 _ENCODE = msgspec.msgpack.Encoder().encode
 _DECODE = msgspec.msgpack.Decoder(dict[str, float]).decode
 
@@ -67,7 +66,8 @@ class ClusterSettings:
         self._statistics = statistics
         self._sessions = sessions
         self._audit = audit
-        self._applied: dict[str, float] = {}
+        self._applied = NEW_CLUSTER_VALUES
+        """The parts begin with these values."""
         self._wakeup = trio.Event()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -97,12 +97,12 @@ class ClusterSettings:
         """Store a setting.  None restores the default.  Raises PortError."""
         for attempt in range(1, CHANGE_TRIES + 1):
             txn = self._transactions.begin()
-            (stored,) = await txn.get([_KEY])
+            (stored,) = await txn.get([SETTINGS_KEY])
             values = {} if stored is None else _DECODE(stored)
             values.pop(name, None)
             if value is not None:
                 values[name] = value
-            txn.put(_KEY, _ENCODE(values))
+            txn.put(SETTINGS_KEY, _ENCODE(values))
             try:
                 await txn.commit()
             except TransactionRetryError:
@@ -114,7 +114,7 @@ class ClusterSettings:
         self._wakeup.set()
 
     async def _read(self) -> dict[str, float]:
-        reply = await self._router.send(KEY_MIN, lambda _: ScanRequest(SYSTEM_RANGE, point_span(_KEY), None, 1, 1 << 20))
+        reply = await self._router.send(KEY_MIN, lambda _: ScanRequest(SYSTEM_RANGE, point_span(SETTINGS_KEY), None, 1, 1 << 20))
         assert isinstance(reply, ScanReply), reply
         return _DECODE(reply.values[0]) if reply.values else {}
 

@@ -71,12 +71,13 @@ class DiskReclaim:
 
     async def run(self) -> NoReturn:
         """Look and compact, until cancelled."""
+        await sleep_to_beat(LOOK_S)
         self._load()
         while True:
-            await sleep_to_beat(LOOK_S)
             if self._context.clock.now() - self._applied_at >= LOG_AGE_S:
                 await self._context.tasks.attempt("disk space", "logs", self._truncate_logs)
             await self._context.tasks.attempt("disk space", "files", self._look)
+            await sleep_to_beat(LOOK_S)
 
     def _load(self) -> None:
         engine = self._context.engine

@@ -9,7 +9,7 @@ dead_after | 300s | 300s | A store that does not answer for so long is dead: its
 fold_percent | 10 | 10 | Part of the time for which a busy store folds old rows into columnar blocks, at most; 0: never.
 idle_in_transaction_session_timeout | 0s | 0s | Default of the session setting of this name, for sessions that begin later; 0: no limit.
 isolation_mode | strict | strict | Default of the session setting of this name, for sessions that begin later: strict or postgres.
-merge_after | 3600s | 3600s | Small ranges that have been idle for so long are merged with their neighbours; 0: never.
+merge_after | 0s | 0s | Small ranges that have been idle for so long are merged with their neighbours; 0: never.
 password_chars_min | 8 | 8 | Characters that a new password has at least.
 rebalance_moves_max | 64 | 64 | Ranges of the cluster whose replicas are being moved at a time.
 snapshot_bytes_per_s | 32MiB | 32MiB | What a store sends, and what it takes, at most, in a second, of whole replicas for other stores.
