@@ -15,6 +15,10 @@ from dsdb.storage.datum import Datum, Kind
 
 REAL_MAX = 3.4028235677973366e38
 """The smallest double that overflows when it is rounded to REAL."""
+REAL_BITS, DOUBLE_BITS = 24, 53
+"""Bits of a mantissa."""
+DIGITS_MAX = 17
+"""So many digits identify any double."""
 
 
 class _Float(TypeDefinition):
@@ -110,18 +114,41 @@ def _format_float(value: float, digits: str, exponent_max: int) -> str:
 
 def _format_double(value: Datum) -> str:
     assert isinstance(value, float | int)
-    return _format_float(value, repr(float(value)), 15) if math.isfinite(value) else _format_float(value, "", 15)
+    if not math.isfinite(value):
+        return _format_float(value, "", 15)
+    text = repr(float(value))
+    if abs(value) >= 2.0**DOUBLE_BITS and _is_halfway(text, value, DOUBLE_BITS):
+        text = _shortest(value, DOUBLE_BITS, float)
+    return _format_float(value, text, 15)
 
 
 def _format_real(value: Datum) -> str:
     assert isinstance(value, float | int)
-    if not math.isfinite(value):
-        return _format_float(value, "", 6)
-    for digits in range(1, 10):
-        text = f"{value:.{digits - 1}e}"
-        if abs(float(text)) < REAL_MAX and round_real(float(text)) == value:
+    return _format_float(value, _shortest(value, REAL_BITS, _parse_real) if math.isfinite(value) else "", 6)
+
+
+def _parse_real(text: str) -> float:
+    return round_real(float(text)) if abs(float(text)) < REAL_MAX else math.inf
+
+
+def _shortest(value: float, bits: int, parse: Callable[[str], float]) -> str:
+    """Return the fewest digits that parse to a finite value.  bits: of its type's mantissa."""
+    for digits in range(DIGITS_MAX):
+        text = f"{value:.{digits}e}"
+        if parse(text) == value and not (abs(value) >= 2.0**bits and _is_halfway(text, value, bits)):
             break
-    return _format_float(value, text, 6)
+    return text
+
+
+def _is_halfway(text: str, value: float, bits: int) -> bool:
+    """Say whether digits lie exactly between a value of at least 2^bits and its neighbour.
+
+    Such digits, as 1e23, parse to the value only because ties round to even.  PostgreSQL never prints them.
+    """
+    mantissa, exponent = math.frexp(abs(value))
+    excess = abs(int(Decimal(text))) - abs(int(value))
+    # Below a power of two, the values are twice as dense.
+    return abs(excess) * (4 if mantissa == 0.5 and excess < 0 else 2) == 1 << (exponent - bits)
 
 
 def _float_key(value: float) -> tuple[bool, float]:
@@ -149,7 +176,7 @@ def _to_float(source: SqlType, target: SqlType) -> Conversion | None:
 
 
 define_types(
-    _Float(TypeName.REAL, "real", "float4 700 1021 4 N f i p 0 200 201 2424 2425", "FLOAT", ">f", 24),
-    _Float(TypeName.DOUBLE, "double precision", "float8 701 1022 8 N t d p 0 214 215 2426 2427", "DOUBLE", ">d", 53),
+    _Float(TypeName.REAL, "real", "float4 700 1021 4 N f i p 0 200 201 2424 2425", "FLOAT", ">f", REAL_BITS),
+    _Float(TypeName.DOUBLE, "double precision", "float8 701 1022 8 N t d p 0 214 215 2426 2427", "DOUBLE", ">d", DOUBLE_BITS),
 )
 define_casts(*casts_of_numbers(TypeName.REAL, _to_float), *casts_of_numbers(TypeName.DOUBLE, _to_float))
