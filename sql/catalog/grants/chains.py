@@ -49,3 +49,17 @@ def in_order_of_granting(grants: Sequence[Grant]) -> list[Grant]:
         ordered += ready
         rest = [grant for grant in rest if grant not in ready] if len(ready) < len(rest) else []
     return ordered
+
+
+def with_new_owner(grants: tuple[Grant, ...], old_id: int | None, new_id: int) -> tuple[Grant, ...]:
+    """Return the grants of an object after a change of its owner.  As in PostgreSQL, the new one takes the old one's place in each."""
+    if old_id == new_id:
+        return grants
+    merged: dict[tuple[int, int, int], Grant] = {}
+    for grant in grants:
+        role_id = new_id if grant.role_id == old_id else grant.role_id
+        grantor_id = OWNER_ID if grant.grantor_id in (old_id, new_id) else grant.grantor_id
+        key = (grant.column_id, role_id, grantor_id)
+        known = merged.get(key, grant)
+        merged[key] = Grant(role_id, grant.rights | known.rights, grant.grantable | known.grantable, grant.column_id, grantor_id)
+    return tuple([merged[key] for key in sorted(merged)])

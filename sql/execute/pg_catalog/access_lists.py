@@ -60,9 +60,13 @@ def shown_list(
     if not kept and not is_always:
         return None
     owner = shown.role_text(owner_id)
-    own = () if column_id else (f"{owner}={_DEFAULTS[kind][1]}/{owner}",)
-    others = [grant for grant in kept if grant.role_id != owner_id]
-    return (*own, *[f"{shown.role_text(grant.role_id)}={_letters(grant)}/{_grantor(shown, grant, owner_id)}" for grant in others])
+    # The owner has all rights on the object, so a grant to itself adds only options.  A column's list has no such first item.
+    own = [] if column_id else [grant for grant in kept if grant.role_id == owner_id and grant.grantor_id in (OWNER_ID, owner_id)]
+    options = {letter for grant in own for right, letter in _LETTERS.items() if grant.grantable & right}
+    letters = "".join([letter + "*" * (letter in options) for letter in _DEFAULTS[kind][1]])
+    others = [grant for grant in kept if grant not in own]
+    items = [f"{shown.role_text(grant.role_id)}={_letters(grant)}/{_grantor(shown, grant, owner_id)}" for grant in others]
+    return tuple(items) if column_id else (f"{owner}={letters}/{owner}", *items)
 
 
 def object_list(shown: Shown, kind: str, held: CatalogObject) -> tuple[str, ...] | None:

@@ -18,10 +18,11 @@ from dsdb.sql.bind.statements.session import Session
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
+from dsdb.sql.catalog.grants.chains import with_new_owner
 from dsdb.sql.catalog.kinds.named_types import id_of_type
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.rights import Access, Owned
-from dsdb.sql.catalog.roles import OWNER_ID, Grant, Right
+from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.names import quoted_name, quoted_text
@@ -212,15 +213,8 @@ class CatalogObject:
 
     def give(self, editor: CatalogEditor, owner_id: int) -> None:
         """Change its owner.  As in PostgreSQL, the old one keeps no right, even if it had one before it was the owner."""
-        if owner_id == self.owner_id:
-            return
-        grants: dict[tuple[int, int, int], Grant] = {}
-        for grant in [grant for grant in self.grants if grant.role_id != self.owner_id]:
-            grantor_id = OWNER_ID if grant.grantor_id == self.owner_id else grant.grantor_id
-            key = (grant.column_id, grant.role_id, grantor_id)
-            known = grants.get(key, grant)
-            grants[key] = Grant(grant.role_id, grant.rights | known.rights, grant.grantable | known.grantable, grant.column_id, grantor_id)
-        self.change(editor, owner_id=owner_id, grants=tuple([grants[key] for key in sorted(grants)]))
+        if owner_id != self.owner_id:
+            self.change(editor, owner_id=owner_id, grants=with_new_owner(self.grants, self.owner_id, owner_id))
 
     @property
     def is_owned_alone(self) -> bool:
