@@ -142,10 +142,10 @@ class ChangeEvents:
         return wrapped
 
     def _merge(self, original: Any) -> Any:
-        def wrapped(blocks: Any, intent: Any, ts: Any, *args: Any) -> Any:
-            states = key_states(blocks, intent.keys.keys(intent.live_rows()))
+        def wrapped(blocks: Any, intents: Any, ts: Any, *args: Any) -> Any:
+            states = key_states(blocks, [key for intent in intents for key in intent.keys.keys(intent.live_rows())])
             self._count("merge begun again", any(state.ts == ts for state in states))
-            return original(blocks, intent, ts, *args)
+            return original(blocks, intents, ts, *args)
 
         return wrapped
 

@@ -1,6 +1,7 @@
 """Merging a block intent, and reading through one, give the same as single versions and single intents (rule 48)."""
 
 import random
+from itertools import pairwise
 
 import pyarrow as pa
 import pytest
@@ -15,7 +16,7 @@ from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.folding.maintenance import verify
-from dsdb.storage.columnar.folding.merge_changes import BlockLimits, merge_steps
+from dsdb.storage.columnar.folding.merge_changes import BlockLimits, continues, merge_steps
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.with_intents import WithIntents
@@ -68,9 +69,17 @@ class Twins:
         fold(self.blocks, batch, SPAN, resolved, Timestamp(0), LAYOUTS, start=start, rows_max=rows_max)
         self.engine.write(batch)
 
-    def lay(self, sequence: int, taken: set[bytes]) -> tuple[IntentRows, dict[bytes, bytes | None]]:
+    def lay_several(self, sequence: int) -> tuple[list[IntentRows], dict[bytes, bytes | None]]:
+        """Lay block intents that continue each other."""
+        keys, seed = self.some_keys(), self.chance.random()
+        size = self.chance.choice((1, 4, len(keys)))
+        laid = [self.lay(sequence, set(), keys[at : at + size], random.Random(seed)) for at in range(0, len(keys), size)]
+        assert all(continues(first, second) for (first, _), (second, _) in pairwise(laid))
+        return [intent for intent, _ in laid], {key: value for _, values in laid for key, value in values.items()}
+
+    def lay(self, sequence: int, taken: set[bytes], keys=None, chance=None) -> tuple[IntentRows, dict[bytes, bytes | None]]:
         """Store the chunks of a block intent that leaves some keys out.  Return it, and the values of its live rows."""
-        chance, keys = self.chance, self.some_keys()
+        chance, keys = chance or self.chance, keys or self.some_keys()
         layout, kinds = chance.choice(list(LAYOUTS.values())), chance.choice(([RowAction.PUT], [RowAction.DELETE], list(RowAction)))
         actions, rows = [RowAction.NOTHING if key in taken else chance.choice(kinds) for key in keys], [self.some_row(layout) for _ in keys]
         types = [pa.int64() if column is NUMBER else pa.binary() for column in layout.columns if kinds != [RowAction.DELETE]]
@@ -87,10 +96,10 @@ class Twins:
         }
         return IntentRows(entry, keys[-1], KeyRun(chunks[0]), bytes(actions), intent), values
 
-    def merge(self, intent: IntentRows, *, is_cut: bool) -> None:
+    def merge(self, intents: list[IntentRows], *, is_cut: bool) -> None:
         """Take the steps of a merge, or only the first ones."""
         limits = BlockLimits(self.chance.choice((1, 3, 100)), self.chance.choice((2, 8, 50)))
-        for step in merge_steps(self.blocks, intent, self.ts, SPAN.end, limits):
+        for step in merge_steps(self.blocks, intents, self.ts, SPAN.end, limits):
             if step is not None:
                 step(batch := self.engine.new_batch())
                 self.engine.write(batch)
@@ -120,15 +129,16 @@ def test_a_merge_that_is_cut_and_repeated_writes_the_versions_of_single_puts(see
             twins.write_singly()
         for _ in range(chance.choice((0, 1, 4))):
             twins.fold(twins.ts)
-        intent, values = twins.lay(number, set())
+        intents, values = twins.lay_several(number)
         twins.ts = Timestamp(twins.ts + 1)
         for _ in range(chance.choice((0, 1, 3))):
-            twins.merge(intent, is_cut=True)
+            twins.merge(intents, is_cut=True)
             # After a restart, the replica folds below the block intent until it merges again.
             twins.fold(Timestamp(twins.ts - 1))
-        twins.merge(intent, is_cut=False)
-        remove_chunks(batch := twins.engine.new_batch(), intent.entry)
-        twins.engine.write(batch)
+        twins.merge(intents, is_cut=False)
+        for intent in intents:
+            remove_chunks(batch := twins.engine.new_batch(), intent.entry)
+            twins.engine.write(batch)
         put_all(twins.plain, values, twins.ts)
         verify(twins.blocks, SPAN)
         assert flat(plain_entries(twins.blocks, SPAN, chunk_rows=7)) == flat(twins.plain.scan(Family.DELTA, *SPAN))

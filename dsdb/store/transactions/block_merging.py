@@ -11,7 +11,8 @@ from collections.abc import Iterator, Sequence
 
 from dsdb.kv.intent_requests import ResolveItem
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.folding.merge_changes import BlockLimits, Step, merge_steps
+from dsdb.storage.columnar.blocks.provisional import IntentRows
+from dsdb.storage.columnar.folding.merge_changes import BlockLimits, Step, continues, merge_steps
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import Timestamp
@@ -41,10 +42,17 @@ class BlockMerging:
     def _all_steps(
         self, blocks: Blocks, provisional: ProvisionalBlocks, items: Sequence[ResolveItem], range_end: bytes, limits: BlockLimits
     ) -> Iterator[Step]:
+        runs: list[tuple[list[IntentRows], Timestamp]] = []
         for block, commit_ts in to_merge(provisional, items):
             self.rows += len(block.actions)
-            end = min(index_span_of(block.first_key).end, range_end)
-            yield from merge_steps(blocks, provisional.rows_of(block), commit_ts, end, limits)
+            intent = provisional.rows_of(block)
+            if runs and runs[-1][1] == commit_ts and continues(runs[-1][0][-1], intent):
+                runs[-1][0].append(intent)
+            else:
+                runs.append(([intent], commit_ts))
+            yield None
+        for intents, commit_ts in runs:
+            yield from merge_steps(blocks, intents, commit_ts, min(index_span_of(intents[0].last_key).end, range_end), limits)
 
     def take_step(self, batch: WriteBatch) -> bool:
         """Put the next step into a batch; return False if none is left.  Earlier steps must be written.  Raises CorruptionError."""

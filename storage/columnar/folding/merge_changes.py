@@ -10,7 +10,7 @@ Invariants:
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
 from itertools import compress
 from typing import NamedTuple, TypeAlias
@@ -26,7 +26,9 @@ from dsdb.storage.columnar.blocks.directory_entry import BlockEntry
 from dsdb.storage.columnar.blocks.history import History, joined
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction
 from dsdb.storage.columnar.point_reads import newest_in_blocks
+from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.storage.versions import SUFFIX_BYTES, TOMBSTONE, VALUE, version_suffix
 
@@ -49,32 +51,46 @@ class BlockLimits(NamedTuple):
 
 
 class _Changes(NamedTuple):
-    """Some rows of a block intent."""
+    """Some rows of block intents, in key order."""
 
     keys: list[bytes]
+    intents: Places
+    """The number of the block intent of each."""
     rows: Places
-    """Their positions in the block intent."""
+    """Their positions in these."""
     is_deleted: npt.NDArray[np.bool_]
 
     def part(self, begin: int, end: int) -> "_Changes":
-        return _Changes(self.keys[begin:end], self.rows[begin:end], self.is_deleted[begin:end])
+        return _Changes(self.keys[begin:end], self.intents[begin:end], self.rows[begin:end], self.is_deleted[begin:end])
+
+    def followed_by(self, more: "_Changes") -> "_Changes":
+        intents, rows = np.concatenate([self.intents, more.intents]), np.concatenate([self.rows, more.rows])
+        return _Changes(self.keys + more.keys, intents, rows, np.concatenate([self.is_deleted, more.is_deleted]))
+
+    def by_intent(self, intents: Sequence[IntentRows]) -> list[tuple[IntentRows, Places]]:
+        return [(intents[number], self.rows[self.intents == number]) for number in range(self.intents[0], self.intents[-1] + 1)]
 
     def where(self, is_chosen: npt.NDArray[np.bool_]) -> "_Changes":
         if is_chosen.all():
             return self
-        return _Changes(list(compress(self.keys, is_chosen.tolist())), self.rows[is_chosen], self.is_deleted[is_chosen])
+        keys = list(compress(self.keys, is_chosen.tolist()))
+        return _Changes(keys, self.intents[is_chosen], self.rows[is_chosen], self.is_deleted[is_chosen])
 
 
-def merge_steps(blocks: Blocks, intent: IntentRows, ts: Timestamp, end: bytes, limits: BlockLimits) -> Iterator[Step]:
-    """Yield the steps that write the rows of a block intent as versions at `ts`.  end: of the part of their index in their range.
+def continues(first: IntentRows, second: IntentRows) -> bool:
+    """Tell whether a block intent can be merged together with another, which it follows."""
+    is_after = first.keys.key(first.keys.rows - 1) < second.keys.key(0) and index_span_of(first.last_key).contains(second.last_key)
+    return is_after and first.entry.layouts == second.entry.layouts
 
+
+def merge_steps(blocks: Blocks, intents: Sequence[IntentRows], ts: Timestamp, end: bytes, limits: BlockLimits) -> Iterator[Step]:
+    """Yield the steps that write the rows of block intents as versions at `ts`.  end: of the part of their index in their range.
+
+    Each intent `continues` the one before.  So a block that two of them change is rewritten only once.
     Write the batch of each step before taking the next.  Nothing else may write to the range meanwhile.  Raises CorruptionError.
     """
-    rows = intent.live_rows()
-    rest = _Changes(intent.keys.keys(rows), rows, intent.actions_of(rows) == RowAction.DELETE)
-    while rest.keys:
-        entry, count = _next_block(blocks, rest.keys, end, limits)
-        changes, rest = rest.part(0, count), rest.part(count, len(rest.keys))
+    for entry, of_block in _by_block(blocks, intents, end, limits):
+        changes = of_block
         if entry is not None and entry.max_ts >= ts:
             changes = _not_merged(blocks, changes, ts)
         least = limits.rows_min if entry is None else min(max(entry.rows, entry.history_rows) // DENSE_PART + 1, limits.rows_min)
@@ -82,12 +98,30 @@ def merge_steps(blocks: Blocks, intent: IntentRows, ts: Timestamp, end: bytes, l
             in_delta = mvcc.stored_keys(blocks.reader, changes.keys)
             is_single = np.fromiter(map(in_delta.__contains__, changes.keys), np.bool_, len(changes.keys))
             if len(changes.keys) - len(in_delta) >= least:
-                content = yield from _merged(blocks, entry, intent, changes.where(~is_single), ts)
+                content = yield from _merged(blocks, entry, intents, changes.where(~is_single), ts)
                 yield partial(_replace_block, blocks, entry, content, limits.rows_max)
                 changes = changes.where(is_single)
         for begin in range(0, len(changes.keys), VERSIONS_AT_ONCE):
             part = changes.part(begin, begin + VERSIONS_AT_ONCE)
-            yield partial(_put_versions, part.keys, intent.values(blocks, part.rows), ts)
+            values = [value for intent, rows in part.by_intent(intents) for value in intent.values(blocks, rows)]
+            yield partial(_put_versions, part.keys, values, ts)
+
+
+def _by_block(
+    blocks: Blocks, intents: Sequence[IntentRows], end: bytes, limits: BlockLimits
+) -> Iterator[tuple[BlockEntry | None, _Changes]]:
+    """Yield the changes for each block, or with None those for a new one."""
+    rest: _Changes | None = None
+    for number, intent in enumerate(intents):
+        rows = intent.live_rows()
+        more = _Changes(intent.keys.keys(rows), np.full(len(rows), number), rows, intent.actions_of(rows) == RowAction.DELETE)
+        rest = more if rest is None else rest.followed_by(more)
+        while rest.keys:
+            entry, count = _next_block(blocks, rest.keys, end, limits)
+            if entry is not None and count == len(rest.keys) < limits.rows_max and number + 1 < len(intents):
+                break  # the next intent may have more changes for this block
+            yield entry, rest.part(0, count)
+            rest = rest.part(count, len(rest.keys))
 
 
 def _next_block(blocks: Blocks, keys: list[bytes], end: bytes, limits: BlockLimits) -> tuple[BlockEntry | None, int]:
@@ -120,7 +154,7 @@ def _replace_block(blocks: Blocks, entry: BlockEntry | None, content: Content, r
 
 
 def _merged(
-    blocks: Blocks, entry: BlockEntry | None, intent: IntentRows, changes: _Changes, ts: Timestamp
+    blocks: Blocks, entry: BlockEntry | None, intents: Sequence[IntentRows], changes: _Changes, ts: Timestamp
 ) -> Generator[None, None, Content]:
     """Return the rows of a block with changes, and the history that these add.  Yield between the parts of that work."""
     content = EMPTY if entry is None else read_content(blocks, entry, with_history=False)
@@ -138,17 +172,21 @@ def _merged(
     history = joined([(deleted, [TOMBSTONE] * len(deleted)), replaced])
     is_kept = np.ones(len(content.keys), np.bool_)
     is_kept[places[found]] = False
-    fresh = _content_of(blocks, intent.entry, changes.where(~changes.is_deleted), ts)
+    fresh = _content_of(blocks, intents, changes.where(~changes.is_deleted), ts)
     merged = with_rows(content, np.flatnonzero(is_kept), fresh, places[~changes.is_deleted])
     yield None
     return merged._replace(history=history)
 
 
-def _content_of(blocks: Blocks, entry: BlockEntry, changes: _Changes, ts: Timestamp) -> Content:
-    """Return new rows of a block intent, with the timestamp of their commit."""
+def _content_of(blocks: Blocks, intents: Sequence[IntentRows], changes: _Changes, ts: Timestamp) -> Content:
+    """Return new rows of block intents, with the timestamp of their commit."""
     count = len(changes.keys)
     if not count:
         return EMPTY
-    chunks, rows = blocks.chunks(entry, [zone.slot for zone in entry.zones]), pa.array(changes.rows)
-    columns = {zone.column: chunks[zone.slot].array().take(rows) for zone in entry.zones}
-    return Content(changes.keys, np.full(count, ts, np.uint64), entry.layouts, np.zeros(count, np.uint64), columns, ([], []))
+    parts: dict[LayoutColumn, list[pa.Array]] = {}
+    for intent, rows in changes.by_intent(intents):
+        chunks = blocks.chunks(intent.entry, [zone.slot for zone in intent.entry.zones])
+        for zone in intent.entry.zones:
+            parts.setdefault(zone.column, []).append(chunks[zone.slot].array().take(pa.array(rows)))
+    columns = {column: pa.concat_arrays(arrays) for column, arrays in parts.items()}
+    return Content(changes.keys, np.full(count, ts, np.uint64), intents[0].entry.layouts, np.zeros(count, np.uint64), columns, ([], []))
