@@ -14,7 +14,7 @@ Each kind has one Python type.  None is NULL in all of them:
     TIMESTAMP     int                                             microseconds since 1970-01-01 00:00 (UTC for TIMESTAMPTZ)
     INTERVAL      (months, days, microseconds): tuple of 3 ints   compared with 1 month = 30 days, 1 day = 24 h
     UUID          bytes of length 16
-    ARRAY         tuple of datums                                 one dimension, whose first subscript is 1
+    ARRAY         tuple of datums, or ShapedArray                 see `arrays`
     ROW           tuple of datums                                 one for each field
 
 Not here: which SQL type has which kind (`dsdb.sql.types.sql_type`), and the Python values that the driver returns to users (`dsdb.driver`).
@@ -22,10 +22,11 @@ Not here: which SQL type has which kind (`dsdb.sql.types.sql_type`), and the Pyt
 
 import decimal
 import enum
-from typing import Any, TypeAlias
+from typing import TypeAlias
+
+from dsdb.storage.arrays import Array as Array
 
 Interval: TypeAlias = tuple[int, int, int]
-Array: TypeAlias = tuple[Any, ...]
 Datum: TypeAlias = bool | int | float | decimal.Decimal | str | bytes | Interval | Array | None
 
 

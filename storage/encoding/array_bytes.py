@@ -9,7 +9,7 @@ Invariants:
 - An array has exactly one encoding, because a NULL is stored as zeros or as no bytes.
 - Sizes are checked against the length of their value before they are used.
 
-Not here: single arrays (`row_codec`).
+Not here: single arrays (`array_codec`); dimensions and bounds, which are among the items (`array_header`).
 """
 
 from typing import Any

@@ -5,8 +5,10 @@ from collections.abc import Callable
 from itertools import accumulate, pairwise
 from typing import Any
 
+from dsdb.storage.arrays import Array, ShapedArray
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.array_bytes import COUNT_BYTES
+from dsdb.storage.encoding.array_header import FILLERS, listed, unlisted
 from dsdb.storage.encoding.datum_terms import DECODER_SCOPE, ENCODER_SCOPE, fixed_terms, fixed_value, tail_term, tail_value
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.encoding.row_head import struct_letters
@@ -30,9 +32,10 @@ def parts_of(items):
     )
     parts_of: Callable[[tuple[Datum, ...]], list[Any]] = scope["parts_of"]
 
-    def encode(items: Any) -> bytes:
-        if type(items) is not tuple:
+    def encode(array: Any) -> bytes:
+        if type(array) not in (tuple, ShapedArray):
             raise TypeError("not an array")
+        items = listed(array, FILLERS[element.kind])
         nulls = bytes([item is None for item in items])
         has_nulls = 1 in nulls
         fixed, tails = parts_of(items), b""
@@ -44,7 +47,7 @@ def parts_of(items):
     return encode
 
 
-def array_decoder(element: LayoutColumn) -> Callable[[bytes], tuple[Datum, ...]]:
+def array_decoder(element: LayoutColumn) -> Callable[[bytes], Array]:
     """Return the function that decodes arrays of some items.  It raises ValueError or struct.error for other bytes."""
     letters = struct_letters(element)
     names = "item_months, item_days, item_nanoseconds" if element.kind is Kind.INTERVAL else "item,"
@@ -53,7 +56,7 @@ def array_decoder(element: LayoutColumn) -> Callable[[bytes], tuple[Datum, ...]]
     items_of: Callable[[bytes, Any], tuple[Datum, ...]] = eval(source, dict(DECODER_SCOPE))
     fixed = struct.Struct("<" + (letters or "I"))
 
-    def decode(stored: bytes) -> tuple[Datum, ...]:
+    def decode(stored: bytes) -> Array:
         count, has_nulls = divmod(int.from_bytes(stored[:COUNT_BYTES], "little"), 2)
         begin = COUNT_BYTES + count * has_nulls
         end = begin + count * fixed.size
@@ -64,6 +67,6 @@ def array_decoder(element: LayoutColumn) -> Callable[[bytes], tuple[Datum, ...]]
             parts, end = [(stored[low:high],) for low, high in pairwise(ends)], ends[-1]
         if len(stored) != end:
             raise ValueError(f"an array of {len(stored)} bytes instead of {end}")
-        return items_of(nulls, parts)
+        return unlisted(items_of(nulls, parts)) if has_nulls else items_of(nulls, parts)
 
     return decode

@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Interval, Kind
 
 
@@ -40,6 +41,7 @@ _CLASSES: dict[Kind, Any] = {
     Kind.INTERVAL: Interval,
     **dict.fromkeys((Kind.INT, Kind.DATE, Kind.TIME, Kind.TIMESTAMP), int),
 }
+_SHAPED: Any = ShapedArray
 _DECODERS_MAX = 1_024
 
 
@@ -61,11 +63,13 @@ def _annotation(shape: ValueShape) -> Any:
     parts = [_annotation(part) | None for part in shape.parts]
     if shape.kind is Kind.ROW:
         return types.GenericAlias(tuple, tuple(parts))
-    return types.GenericAlias(tuple, (parts[0], ...)) if shape.kind is Kind.ARRAY else _CLASSES[shape.kind]
+    return types.GenericAlias(tuple, (parts[0], ...)) | _SHAPED[parts[0]] if shape.kind is Kind.ARRAY else _CLASSES[shape.kind]
 
 
 def _padded(value: Any, shape: ValueShape) -> Any:
     """Append NULL to each row that has fewer fields than its shape."""
+    if type(value) is dict and shape.kind is Kind.ARRAY:
+        return {**value, "items": _padded(value.get("items"), shape)}
     if type(value) is not list or shape.kind not in (Kind.ROW, Kind.ARRAY):
         return value
     if shape.kind is Kind.ARRAY:

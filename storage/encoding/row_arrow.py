@@ -12,7 +12,7 @@
     TIMESTAMP   timestamp[us], or timestamp[us, UTC]
     INTERVAL    month_day_nano_interval
     UUID        fixed_size_binary[16]
-    ARRAY       list of the type of its items
+    ARRAY       list of the type of its items, see `array_header`
     ROW         binary, see `composite_codec`
 
 Invariants:
@@ -33,7 +33,9 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import DAY_MICROSECONDS, INT32_MAX, Datum, Kind
+from dsdb.storage.encoding.array_header import FILLERS, listed, unlisted
 from dsdb.storage.encoding.composite_codec import ValueShape, composite_decoder, encode_composite
 from dsdb.storage.errors import ValueRangeError
 
@@ -192,7 +194,7 @@ _PYTHON_TYPES: Final[dict[Kind, frozenset[type]]] = {
     Kind.BYTES: frozenset({bytes, _NULL}),
     Kind.INTERVAL: frozenset({tuple, _NULL}),
     Kind.UUID: frozenset({bytes, _NULL}),
-    Kind.ARRAY: frozenset({tuple, _NULL}),
+    Kind.ARRAY: frozenset({tuple, ShapedArray, _NULL}),
     Kind.ROW: frozenset({tuple, _NULL}),
     **dict.fromkeys((Kind.INT, Kind.DATE, Kind.TIME, Kind.TIMESTAMP), frozenset({int, _NULL})),
 }
@@ -208,6 +210,8 @@ def _to_singles(values: Sequence[Datum]) -> pa.Array:
 
 def _to_lists(column: LayoutColumn, values: Sequence[Any]) -> pa.Array:
     assert column.element is not None, column
+    filler = FILLERS[column.element.kind]
+    values = [None if value is None else listed(value, filler) for value in values]
     ends = np.cumsum([0, *(0 if value is None else len(value) for value in values)])
     if ends[-1] > INT32_MAX:
         raise ValueError(f"{ends[-1]} items in one column of a record batch")
@@ -272,8 +276,10 @@ def array_to_datums(column: LayoutColumn, array: pa.Array) -> list[Datum]:
         return plain_datums(column.kind, array)
     check_type(column.kind, array)
     assert column.element is not None, column
-    items = iter(array_to_datums(column.element, array.flatten()))
-    return [None if length is None else tuple(islice(items, length)) for length in array.value_lengths().to_pylist()]
+    flat = array.flatten()
+    items = iter(array_to_datums(column.element, flat))
+    lists: list[Any] = [None if length is None else tuple(islice(items, length)) for length in array.value_lengths().to_pylist()]
+    return [each and unlisted(each) for each in lists] if flat.null_count else lists
 
 
 def _decoded_rows(shape: ValueShape, array: pa.Array) -> list[Datum]:
