@@ -142,7 +142,7 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     parameters: tuple[str, ...] = ()
     """As of `TableDescriptor`."""
     operator_classes: tuple[str, ...] = ()
-    """Name for each column of the key, "" for its type's default; none if all have the default.  They have no effect."""
+    """Name for each column of the key, "" for its type's default; none if all have the default."""
     is_clustered: bool = False
     """Whether CLUSTER ON names it, which has no effect."""
     is_replica_identity: bool = False
@@ -159,6 +159,8 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """As of `ForeignKeyDescriptor`."""
     is_key: bool = False
     """Whether that constraint is the PRIMARY KEY.  The rows are then stored by a hidden row id, because their keys may repeat."""
+    method: str = ""
+    """Its access method (`options.access_methods`), unless that is an ordered one."""
 
     @property
     def refuses_duplicates(self) -> bool:

@@ -9,7 +9,7 @@ from dsdb.sql.types.sql_type import SqlType
 def check_key_types(table: TableDescriptor) -> None:
     """Check the columns of all keys of a table.  Raises UndefinedObjectError for JSON, FeatureNotSupportedError for JSONB and arrays."""
     for index in (table.primary, *table.indexes):
-        for type_ in (each for own in _key_types(table, index) for each in types_within(own)):
+        for type_ in () if index.method else (each for own in _key_types(table, index) for each in types_within(own)):
             check_key_type(type_)
             if not type_.definition.has_equality:
                 raise UndefinedObjectError(f'data type {type_} has no default operator class for access method "btree"')

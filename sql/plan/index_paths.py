@@ -106,7 +106,7 @@ def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names
 def _path(
     table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None
 ) -> IndexPath | None:
-    if index.state is not IndexState.PUBLIC or is_outdated(index):
+    if index.state is not IndexState.PUBLIC or is_outdated(index) or index.method:
         return None
     conditions: Sequence[exp.Expr] = conjuncts
     implied: Sequence[exp.Expr] = ()

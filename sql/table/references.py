@@ -159,7 +159,7 @@ def _access(child: TableDescriptor, column_ids: Sequence[int]) -> tuple[TableRow
     """Return the child's index whose key begins with most of some columns, and the positions of these columns in the list."""
     best: tuple[TableRows, tuple[int, ...]] | None = None
     for index in (child.primary, *child.indexes):
-        if index.state is not IndexState.PUBLIC or index.predicate is not None or index.buckets:
+        if index.state is not IndexState.PUBLIC or index.predicate is not None or index.buckets or index.method:
             continue
         rows = rows_of(child) if index is child.primary else rows_of(index_table(child, index))
         order: list[int] = []

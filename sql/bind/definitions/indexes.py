@@ -21,6 +21,7 @@ from dsdb.sql.bind.statements.binder import StatementBinder
 from dsdb.sql.bind.statements.session import find_table
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, IndexExpression, IndexState, TableDescriptor
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import checked_class, key_types, method_of
 from dsdb.sql.catalog.options.storage_parameters import OF_INDEXES, with_parameters
 from dsdb.sql.catalog.stored.corrected_functions import newly_filled
@@ -42,10 +43,6 @@ BUCKETS_DEFAULT = 8
 
 _BRIN = "brin"
 """PostgreSQL's small indexes of block ranges.  A B-tree serves the same queries."""
-_METHOD_HINTS = {
-    "gin": "Leave the index out: all queries work without it. Values in a document or an array can be indexed one by one, as in "
-    "CREATE INDEX ON t ((doc->>'id')).",
-}
 
 
 class IndexKey(msgspec.Struct, frozen=True, kw_only=True):
@@ -103,9 +100,10 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
             nulls_distinct=self.nulls_distinct,
             parameters=self.parameters,
             other_nulls=tuple([at for at, key in enumerate(self.keys) if key.has_other_nulls]),
+            method="" if self.method == _BRIN or ACCESS_METHODS[self.method].is_ordered else self.method,
         )
         types = key_types(table, new)
-        classes = [key.operator_class and checked_class(key.operator_class, method_of(new), type_) for key, type_ in zip(self.keys, types)]
+        classes = [checked_class(key.operator_class, method_of(new), type_) for key, type_ in zip(self.keys, types)]
         new = newly_filled(msgspec.structs.replace(new, operator_classes=tuple(classes) if any(classes) else ()))
         return msgspec.structs.replace(
             table,
@@ -124,7 +122,7 @@ def bind_create_index(node: exp.Create, binder: StatementBinder) -> CreateIndex:
     buckets, stored_parameters = read_storage(parameters, parameters_of(node))
     parts, method, where = table_parts(index.args["table"]), _method(parameters), parameters.args.get("where")
     find_table(parts, binder.catalog, binder.session, position=position_of(index.args["table"]))
-    return CreateIndex(
+    bound = CreateIndex(
         name=index.name,
         table=parts,
         keys=tuple([_read_key(part, method) for part in parameters.args["columns"]]),
@@ -137,6 +135,8 @@ def bind_create_index(node: exp.Create, binder: StatementBinder) -> CreateIndex:
         nulls_distinct=_null_treatment(parameters),
         if_not_exists=bool(node.args.get("exists")),
     )
+    _check_features(bound)
+    return bound
 
 
 def _method(parameters: exp.IndexParameters) -> str:
@@ -144,9 +144,25 @@ def _method(parameters: exp.IndexParameters) -> str:
     using = parameters.args.get("using")
     method: str = "btree" if using is None else using.name.lower()
     if method not in OF_INDEXES:
-        hint = _METHOD_HINTS.get(method)
-        raise FeatureNotSupportedError(f'access method "{method}" is not supported', hint=hint, position=position_of(using))
+        raise FeatureNotSupportedError(f'access method "{method}" is not supported', position=position_of(using))
     return method
+
+
+def _check_features(index: CreateIndex) -> None:
+    """Raise FeatureNotSupportedError for a clause that the access method lacks."""
+    method = ACCESS_METHODS.get(index.method)
+    if method is None or method.is_ordered:
+        return
+    features = {
+        "unique indexes": index.is_unique,
+        "included columns": bool(index.included) and not method.can_include,
+        "multicolumn indexes": len(index.keys) > 1 and method.has_one_column,
+        "ASC/DESC options": any(key.is_descending for key in index.keys),
+        "NULLS FIRST/LAST options": any(key.has_other_nulls for key in index.keys),
+    }
+    for feature, is_used in features.items():
+        if is_used:
+            raise FeatureNotSupportedError(f'access method "{index.method}" does not support {feature}')
 
 
 def read_storage(parameters: exp.IndexParameters, given: Sequence[StorageParameter]) -> tuple[int, tuple[str, ...]]:

@@ -162,8 +162,8 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Cata
 
 def create_index_text(table: TableDescriptor, index: IndexDescriptor, catalog: Catalog) -> str:
     """Return the CREATE INDEX statement for an equal index."""
-    display = display_for_dumps(catalog, table)
-    return index_text(table, index, f"{relation_name(table, catalog)}{' USING HASH' if index.buckets else ''}", display)
+    using = f" USING {index.method}" if index.method else " USING HASH" if index.buckets else ""
+    return index_text(table, index, relation_name(table, catalog) + using, display_for_dumps(catalog, table))
 
 
 def index_text(table: TableDescriptor, index: IndexDescriptor, place: str, display: Display) -> str:

@@ -343,7 +343,7 @@ def _storage_of(node: exp.Expr) -> tuple[int, tuple[str, ...]]:
     """Read USING HASH and WITH of a PRIMARY KEY, and refuse other options.  The parser leaves empty nodes for options that are absent."""
     refuse_clauses(node, "include", "expressions", "this", "options")
     parameters = node.args.get("include") or exp.IndexParameters()
-    if any(value and name != "using" for name, value in parameters.args.items()):
+    if any(value and (name != "using" or value.name.lower() not in ("hash", "btree")) for name, value in parameters.args.items()):
         raise FeatureNotSupportedError("PRIMARY KEY takes no other options than USING HASH and WITH", position=position_of(node))
     return read_storage(parameters, parameters_of(node))
 

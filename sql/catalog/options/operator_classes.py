@@ -1,18 +1,23 @@
-"""PostgreSQL's operator classes for dsdb's types.  An index keeps the ones that it names, and they have no effect.
+"""PostgreSQL's operator classes for dsdb's types.  An index keeps the ones that it names.
 
-All texts are ordered by code point, so every index serves LIKE as one with `text_pattern_ops` does.
+Those of ordered indexes have no effect.  All texts are ordered by code point, so every such index serves LIKE as one with
+`text_pattern_ops` does.
+
+Not here: what the classes of inverted indexes do (`dsdb.sql.table.inverted`).
 """
 
+from itertools import repeat
 from typing import NamedTuple
 
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.errors import DatatypeMismatchError, UndefinedObjectError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.type_ids import entry_of
 
 
 class OperatorClass(NamedTuple):
-    """A row of pg_opclass.  method: "btree" or "hash"; type_oid: of the type that it is for."""
+    """A row of pg_opclass.  method: the name of its access method; type_oid: of the type that it is for."""
 
     oid: int
     method: str
@@ -86,7 +91,6 @@ OPERATOR_CLASSES = {
     for oid, method, name, type_oid, is_default in map(str.split, _CLASSES.strip().splitlines())
 }
 """By access method and name."""
-METHOD_OIDS = {"btree": 403, "hash": 405}
 _TEXTS = frozenset({"text", "varchar"})
 
 
@@ -96,25 +100,36 @@ def _default_name(type_: SqlType) -> str:
 
 
 def checked_class(name: str, method: str, type_: SqlType) -> str:
-    """Return an operator class as `IndexDescriptor` has it.  Raises UndefinedObjectError, DatatypeMismatchError."""
+    """Return an operator class as `IndexDescriptor` has it.  name: empty for the default one.
+
+    Raises UndefinedObjectError, DatatypeMismatchError.
+    """
     found, default = OPERATOR_CLASSES.get((method, name)), OPERATOR_CLASSES.get((method, _default_name(type_)))
+    if not name:
+        if default is None and not ACCESS_METHODS[method].is_ordered:
+            raise UndefinedObjectError(
+                f'data type {type_.plain} has no default operator class for access method "{method}"',
+                hint="You must specify an operator class for the index or define a default operator class for the data type.",
+            )
+        return ""
     if found is None:
         raise UndefinedObjectError(f'operator class "{name}" does not exist for access method "{method}"')
-    is_alike = name.startswith("bpchar") and entry_of(type_).name in _TEXTS
-    if not is_alike and (default is None or found.type_oid != default.type_oid):
+    ordering = OPERATOR_CLASSES.get(("btree", _default_name(type_)))
+    is_alike = entry_of(type_).name in _TEXTS and (name.startswith("bpchar") or name == "varchar_ops")
+    if not is_alike and found.type_oid not in (entry_of(type_).oid, ordering and ordering.type_oid, default and default.type_oid):
         raise DatatypeMismatchError(f'operator class "{name}" does not accept data type {type_.plain}')
     return "" if found is default else name
 
 
 def method_of(index: IndexDescriptor) -> str:
     """Return the access method of an index."""
-    return "hash" if index.buckets else "btree"
+    return index.method or ("hash" if index.buckets else "btree")
 
 
 def shown_method(table: TableDescriptor, index: IndexDescriptor) -> str:
     """Return the method of PostgreSQL's nearest index.  Its hash indexes have one ascending key, and no other features."""
     if not index.buckets or index is table.primary or index.unique or index.stored or index.other_nulls or len(index.columns) > 1:
-        return "btree"
+        return index.method or "btree"
     can_hash = ("hash", _default_name(key_types(table, index)[0])) in OPERATOR_CLASSES
     return "hash" if can_hash and not index.columns[0].descending else "btree"
 
@@ -128,14 +143,16 @@ def key_types(table: TableDescriptor, index: IndexDescriptor) -> list[SqlType]:
 def check_classes(table: TableDescriptor) -> None:
     """Check that the operator classes of a table's indexes accept the types of their columns.  Raises DatatypeMismatchError."""
     for index in table.indexes:
-        for name, type_ in zip(index.operator_classes, key_types(table, index)):
-            if name:
-                checked_class(name, method_of(index), type_)
+        for name, type_ in zip(index.operator_classes or repeat(""), key_types(table, index)):
+            checked_class(name, method_of(index), type_)
+
+
+def class_names(table: TableDescriptor, index: IndexDescriptor) -> list[str]:
+    """Return the name of the operator class for each column of an index's key, also of a default one."""
+    return [name or _default_name(type_) for name, type_ in zip(index.operator_classes or repeat(""), key_types(table, index))]
 
 
 def class_oids(table: TableDescriptor, index: IndexDescriptor) -> tuple[int, ...]:
     """Return pg_index.indclass; 0 for a type that PostgreSQL could not index so."""
-    names = index.operator_classes or [""] * len(index.columns)
-    method = shown_method(table, index)
-    found = [OPERATOR_CLASSES.get((method, name or _default_name(type_))) for name, type_ in zip(names, key_types(table, index))]
+    found = [OPERATOR_CLASSES.get((shown_method(table, index), name)) for name in class_names(table, index)]
     return tuple([0 if each is None else each.oid for each in found])

@@ -27,7 +27,8 @@ from dsdb.sql.catalog.object_ids import (
     trigger_oid,
     type_oid,
 )
-from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, class_oids, shown_method
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.options.operator_classes import class_oids, shown_method
 from dsdb.sql.catalog.options.storage_parameters import TOAST_PREFIX
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES, sequence_table
 from dsdb.sql.catalog.system_tables import is_virtual
@@ -85,7 +86,7 @@ def class_rows(shown: Shown, wanted: Wanted) -> Rows:
             "relname": found.index.name,
             "relnamespace": shown.schema_oid(found.table),
             "relowner": role_oid(found.table.owner_id),
-            "relam": METHOD_OIDS[shown_method(found.table, found.index)],
+            "relam": ACCESS_METHODS[shown_method(found.table, found.index)].oid,
             "reloptions": found.index.parameters or None,
             "relpersistence": persistence(shown, found.table),
             "relkind": "i",

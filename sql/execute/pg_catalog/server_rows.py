@@ -6,6 +6,7 @@ import zoneinfo
 
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, ROOT_OID, object_oid, role_oid
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA
@@ -25,7 +26,7 @@ _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _UTF8 = 6
 TABLESPACE = "pg_default"
 _TABLESPACE_ID = 1_663
-_ACCESS_METHODS = (("heap", 2, "t"), ("btree", 403, "i"), ("hash", 405, "i"))
+_ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method in ACCESS_METHODS.items()])
 _COLLATIONS = (("default", 100, "d"), ("C", 950, "c"), ("POSIX", 951, "c"))
 
 _OPERATORS_FROM = 12_400

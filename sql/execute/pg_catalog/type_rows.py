@@ -3,7 +3,8 @@
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import ROOT_OID, label_oid, object_oid, role_oid, schema_oid, type_id_of, type_oid
-from dsdb.sql.catalog.options.operator_classes import METHOD_OIDS, OPERATOR_CLASSES
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.system_tables import is_virtual
 from dsdb.sql.execute.objects.kinds.composites import Composite
@@ -125,5 +126,5 @@ def cast_rows(_: Shown, __: Wanted) -> Rows:
 def operator_class_rows(_: Shown, __: Wanted) -> Rows:
     """Yield pg_opclass."""
     for found in OPERATOR_CLASSES.values():
-        place: Fields = {"opcmethod": METHOD_OIDS[found.method], "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
+        place: Fields = {"opcmethod": ACCESS_METHODS[found.method].oid, "opcnamespace": _CATALOG_ID, "opcowner": ROOT_OID}
         yield place | {"oid": found.oid, "opcname": found.name, "opcintype": found.type_oid, "opcdefault": found.is_default}

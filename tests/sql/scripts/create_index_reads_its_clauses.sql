@@ -62,10 +62,9 @@ CREATE INDEX ON t (b) WITH (buckets = 70);
 22023 unrecognized parameter "buckets"
 hint: Hash indexes have the parameter buckets.
 
-CREATE INDEX ON t USING gin (b);
+CREATE INDEX ON t USING spgist (b);
 ---
-0A000 access method "gin" is not supported
-hint: Leave the index out: all queries work without it. Values in a document or an array can be indexed one by one, as in CREATE INDEX ON t ((doc->>'id')).
+0A000 access method "spgist" is not supported
 
 CREATE INDEX ON t (nothing);
 ---

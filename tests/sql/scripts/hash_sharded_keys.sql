@@ -158,10 +158,9 @@ CREATE INDEX ON events USING HASH (at) WITH (fillfactor = 3);
 22023 value 3 out of bounds for option "fillfactor"
 detail: Valid values are between "10" and "100".
 
-CREATE INDEX ON events USING gin (at);
+CREATE INDEX ON events USING spgist (at);
 ---
-0A000 access method "gin" is not supported
-hint: Leave the index out: all queries work without it. Values in a document or an array can be indexed one by one, as in CREATE INDEX ON t ((doc->>'id')).
+0A000 access method "spgist" is not supported
 
 CREATE TABLE short (id BIGSERIAL PRIMARY KEY USING HASH WITH (buckets = 2), a TEXT);
 ---

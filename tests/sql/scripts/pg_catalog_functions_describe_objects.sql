@@ -119,7 +119,7 @@ SELECT has_table_privilege('eve', 'p', 'SELECT');
 ---
 42704 role "eve" does not exist
 
-SELECT tableoid::regclass, relname FROM pg_class WHERE oid = 'p'::regclass; SELECT * FROM pg_am;
+SELECT tableoid::regclass, relname FROM pg_class WHERE oid = 'p'::regclass; SELECT * FROM pg_am WHERE oid < 3000;
 ---
 tableoid | relname
 pg_class | p
@@ -128,7 +128,9 @@ oid | amname | amhandler | amtype
 2 | heap | - | t
 403 | btree | - | i
 405 | hash | - | i
-SELECT 3
+783 | gist | - | i
+2742 | gin | - | i
+SELECT 5
 
 SELECT refobjid::regclass, refobjsubid, deptype FROM pg_depend WHERE classid = 'pg_rewrite'::regclass ORDER BY 2, 3; SELECT relname FROM pg_class WHERE relname OPERATOR(pg_catalog.~) '^(p|v)$' COLLATE pg_catalog.default ORDER BY 1;
 ---

@@ -1,0 +1,24 @@
+"""The access methods of indexes, as in CREATE INDEX … USING gin."""
+
+from typing import NamedTuple
+
+
+class AccessMethod(NamedTuple):
+    """A row of pg_am."""
+
+    oid: int
+    is_ordered: bool = False
+    """Whether its entries are the values of its columns, in order.  Only such an index can be unique, or have DESC."""
+    is_inverted: bool = False
+    """Whether a row has an entry for each part of its values (`dsdb.sql.table.inverted`)."""
+    can_include: bool = False
+    has_one_column: bool = False
+
+
+ACCESS_METHODS = {
+    "btree": AccessMethod(403, is_ordered=True, can_include=True),
+    "hash": AccessMethod(405, is_ordered=True, can_include=True),
+    "gist": AccessMethod(783, is_inverted=True, can_include=True),
+    "gin": AccessMethod(2742, is_inverted=True),
+}
+"""By name."""
