@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from decimal import ROUND_HALF_UP, Context, Decimal
-from functools import partial, reduce
+from functools import lru_cache, partial, reduce
 from typing import Any
 
 from dsdb.sql.errors import DivisionByZeroError, LogarithmError, NumericOutOfRangeError, PowerError
@@ -63,7 +63,7 @@ ENGINE_MACROS = (
         ELSE split_part(a, '.', 1) || '.' || rpad(split_part(a, '.', 2), s, '0')
             || (CASE WHEN length(rtrim(split_part(a, '.', 2), '0')) > s THEN '5' ELSE '0' END) END""",
     "numeric_canonical(a) AS CASE WHEN strpos(a, '.') = 0 THEN a ELSE rtrim(rtrim(a, '0'), '.') END",
-    "numeric_scale(a) AS CASE WHEN strpos(a, '.') = 0 THEN 0 ELSE length(a) - strpos(a, '.') END",
+    "numeric_scale(a) AS strlen(split_part(a, '.', 2))",
     # sum() adds the digits before and after the point separately, and values that are not finite as doubles.
     "numeric_finite(a) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') THEN '0' ELSE a END",
     "numeric_special(a) AS CASE WHEN a IN ('NaN', 'Infinity', '-Infinity') THEN CAST(a AS DOUBLE) END",
@@ -71,8 +71,7 @@ ENGINE_MACROS = (
     " WHEN special > 0 THEN 'Infinity' ELSE '-Infinity' END",
     "numeric_whole(a) AS CAST(split_part(a, '.', 1) AS DECIMAL(38,0))",
     f"""numeric_fraction(a) AS CASE WHEN numeric_scale(a) > {SCALE_MAX} THEN error('[22003] too many digits to be summed')
-        WHEN numeric_scale(a) = 0 THEN 0::DECIMAL(38,{SCALE_MAX})
-        ELSE CAST((CASE WHEN a[1] = '-' THEN '-0.' ELSE '0.' END) || split_part(a, '.', 2) AS DECIMAL(38,{SCALE_MAX})) END""",
+        ELSE CAST((CASE WHEN starts_with(a, '-') THEN '-0.' ELSE '0.' END) || split_part(a, '.', 2) AS DECIMAL(38,{SCALE_MAX})) END""",
 )
 """Macros for plain DECIMALs, which each engine database defines."""
 
@@ -178,8 +177,8 @@ def engine_sum(argument: str, type_: SqlType, clause: str = "") -> str:
     """Print sum() of a DECIMAL.  clause: the FILTER and OVER after the call."""
     if type_ != NUMERIC:
         return f"CAST(sum({argument}){clause} AS {engine_name(sum_aggregate_type([type_], ()))})"
-    finite = f"numeric_finite({argument})"
-    parts = (f"sum(numeric_whole({finite}))", f"sum(numeric_fraction({finite}))", f"max(numeric_scale({argument}))")
+    # The engine's planning time grows with each use of the argument within a macro.
+    parts = (f"sum(numeric_whole(numeric_finite({argument})))", f"sum(numeric_fraction({argument}))", f"max(numeric_scale({argument}))")
     whole, fraction, scale = (f"{part}{clause}" for part in parts)
     total = f"{_SUM_UDF}(CAST({whole} AS VARCHAR), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
     return f"numeric_total(sum(numeric_special({argument})){clause}, {total})"
@@ -223,6 +222,7 @@ def add_sum_parts(whole: str, fraction: str, scale: int) -> Decimal:
 _SUM_UDF = define_udf("total(text,text,int4)", [TEXT, TEXT, INT], NUMERIC, add_sum_parts)
 
 
+@lru_cache(DIGITS_MAX)
 def unit_of(scale: int) -> Decimal:
     """Return 10^-scale."""
     return Decimal((0, (1,), -scale))
@@ -230,8 +230,9 @@ def unit_of(scale: int) -> Decimal:
 
 def scale_of(value: Decimal) -> int:
     """Return the number of digits after the point."""
-    exponent = value.as_tuple().exponent
-    return max(-exponent, 0) if isinstance(exponent, int) else 0
+    # The difference is a zero with the value's exponent.  `as_tuple` takes several times as long.
+    exponent = EXACT.subtract(value, value).adjusted() if value.is_finite() else 0
+    return -exponent if exponent < 0 else 0
 
 
 def check_digits(value: Decimal) -> Decimal:
@@ -274,7 +275,7 @@ def _plain_result(operation: Callable[[Decimal, Decimal], Decimal], left: Decima
 def _weight(value: Decimal) -> tuple[int, int]:
     """Return the position of a number's first group of four digits (0 just before the point), and the group's value."""
     weight = value.adjusted() // _GROUP
-    return weight, int(EXACT.scaleb(value.copy_abs(), -weight * _GROUP))
+    return weight, abs(int(EXACT.scaleb(value, -weight * _GROUP) if weight else value))
 
 
 def _choose_scale(scale: int, *values: Decimal) -> int:
@@ -297,24 +298,25 @@ def quotient(left: Decimal, right: Decimal) -> Decimal:
 
     Raises: DivisionByZeroError.
     """
+    if left.is_finite() and right.is_finite() and right:
+        one, first = _weight(left) if left else (0, 0)
+        other, second = _weight(right)
+        scale = max(SIGNIFICANT_MIN - (one - other - (first <= second)) * _GROUP, scale_of(left), scale_of(right))
+        return check_digits(divide_to_scale(left, right, scale if scale < DIGITS_MAX else DIGITS_MAX))
     if left.is_nan() or right.is_nan():
         return Decimal("NaN")
     if not right:
         raise DivisionByZeroError("division by zero")
     if right.is_infinite():
         return Decimal("NaN" if left.is_infinite() else 0)
-    if left.is_infinite():
-        return left if right > 0 else -left
-    (one, first), (other, second) = (_weight(value) if value else (0, 0) for value in (left, right))
-    scale = _choose_scale(SIGNIFICANT_MIN - (one - other - (first <= second)) * _GROUP, left, right)
-    return check_digits(divide_to_scale(left, right, scale))
+    return left if right > 0 else -left
 
 
 def divide_to_scale(left: Decimal, right: Decimal, scale: int) -> Decimal:
     """Divide and round to a scale, half away from zero.  The divisor must not be zero."""
     # One more digit, truncated, suffices to round exactly.
-    cut = EXACT.divide_int(left.scaleb(scale + 1, EXACT), right)
-    return EXACT.quantize(cut.scaleb(-scale - 1, EXACT), unit_of(scale))
+    unit = unit_of(scale + 1)
+    return EXACT.quantize(EXACT.multiply(EXACT.divide_int(left, EXACT.multiply(right, unit)), unit), unit_of(scale))
 
 
 def remainder(left: Decimal, right: Decimal) -> Decimal:

@@ -148,6 +148,9 @@ def plain_spelling(value: decimal.Decimal) -> str:
     """Return the text of an unbounded decimal, without exponent.  Raises ValueError beyond PostgreSQL's limits."""
     if not value.is_finite():
         return "NaN" if value.is_nan() else "-Infinity" if value < 0 else "Infinity"
+    # Most values need no more than this, which takes a fifth of the time.
+    if value and len(text := str(value)) <= PLAIN_SCALE_MAX and "E" not in text and "e" not in text:
+        return text
     _, digits, exponent = value.as_tuple()
     if not isinstance(exponent, int) or len(digits) + exponent > PLAIN_DIGITS_MAX or exponent < -PLAIN_SCALE_MAX:
         raise ValueError("more digits than numeric has")
@@ -169,6 +172,8 @@ def datums_to_arrow(column: LayoutColumn, values: Sequence[Datum]) -> pa.Array:
                 return array.view(to_type)
             case Kind.INTERVAL:
                 return pa.array([None if value is None else _to_month_day_nano(value) for value in values], to_type)
+            case Kind.DECIMAL if column.is_unbounded:
+                return pa.array([None if value is None else plain_spelling(value) for value in values], to_type)  # type: ignore[arg-type]
             case Kind.DECIMAL:
                 return pa.array([_to_decimal(column, value) for value in values], to_type)
             case Kind.TEXT if any(value is not None and "\x00" in value for value in values):  # type: ignore[operator]
@@ -240,8 +245,6 @@ def _to_month_day_nano(value: Any) -> pa.MonthDayNano:
 def _to_decimal(column: LayoutColumn, value: Any) -> Any:
     if value is None:
         return None
-    if column.is_unbounded:
-        return plain_spelling(value)
     if not value.is_finite():
         raise ValueError(f"{value} in a DECIMAL of fixed scale")
     # Set the scale here, because Arrow crashes on an exponent far out of its range.

@@ -102,6 +102,9 @@ def _on_arrays(function: PythonUdf) -> Callable[..., pa.Array]:
 def _strict(evaluate: Callable[..., Any], count: int) -> Callable[..., Any]:
     if count == 1:
         return lambda value: None if value is None else evaluate(value)
+    if count == 2:
+        # `None in values` would compare each value, which is slow for a Decimal.
+        return lambda one, other: None if one is None or other is None else evaluate(one, other)
     return lambda *values: None if None in values else evaluate(*values)
 
 
