@@ -28,7 +28,9 @@ ROWS_LEFT = {
 }
 
 
-def test_rows_without_a_partner_do_not_reach_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("few_rows_max", [0, local_semi_joins.FEW_ROWS_MAX])
+def test_rows_without_a_partner_do_not_reach_the_engine(monkeypatch: pytest.MonkeyPatch, few_rows_max: int) -> None:
+    monkeypatch.setattr(local_semi_joins, "FEW_ROWS_MAX", few_rows_max)
     left: list[int] = []
 
     async def noting(*arguments: Any) -> Mapping[str, pa.Table]:

@@ -22,6 +22,9 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.bind.large_values import large_values_as_tables
+from dsdb.sql.bind.rewriting import column_names
+from dsdb.sql.bind.scalars.evaluate import compile_row, is_evaluable
+from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.engine.query_engine import QueryEngine
 from dsdb.sql.functions.python_udfs import UDF_CALLS
@@ -34,9 +37,12 @@ from dsdb.sql.python.vector_functions import functions_in
 from dsdb.sql.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.columnar.scans.engine_scan import SELECTED
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type
 
 LARGE_ROWS_MIN = 400_000
 """The engine joins fewer rows in about the time that it takes to find the keys."""
+FEW_ROWS_MAX = 200
+"""Testing so many rows one by one takes less time than a query in the engine."""
 PASSING_SHARE_MAX = 0.4
 """If more rows pass a filter, copying them costs more than it saves."""
 CONDITIONS_SHARE = 0.5
@@ -125,10 +131,21 @@ async def _keys(leaf: LeafPlan, rows: pa.Table, columns: Sequence[str], paramete
     if functions_in(sql) or UDF_CALLS.search(sql):
         return rows
     try:
+        if rows.num_rows <= FEW_ROWS_MAX and all(map(is_evaluable, leaf.filters)):
+            return await run_in_thread_if_heavy(_passing_rows, leaf, rows, parameters)
         return await engine.run(f"SELECT {', '.join(columns)} FROM ({sql})", {scan_name(leaf): rows, **large_values}, is_bounded=True)
     except SqlError:
         # The query raises the error itself, if it needs the row.
         return rows
+
+
+def _passing_rows(leaf: LeafPlan, rows: pa.Table, parameters: Sequence[Datum]) -> pa.Table:
+    """Test a leaf's conditions row by row, also on rows that the scan has marked as invisible.  Raises SqlErrors."""
+    used = column_names(leaf.filters) or {leaf.columns[0][0]}
+    layouts = {name: layout_column(0, leaf.table.columns[position].type) for name, position in leaf.columns if name in used}
+    columns = [array_to_datums(layout, rows.column(name).cast(arrow_type(layout)).combine_chunks()) for name, layout in layouts.items()]
+    test = compile_row(leaf.filters, {name: at for at, name in enumerate(layouts)})
+    return rows.filter(pa.array([all(test(row, parameters)) for row in zip(*columns)], pa.bool_()))
 
 
 def _strict_filters(keys: pa.Table, edges: Sequence[KeyEdge], tables: Mapping[str, pa.Table]) -> list[tuple[str, _Filter]]:
