@@ -83,7 +83,7 @@ class LeafStage(msgspec.Struct, frozen=True, kw_only=True):
     is_rowwise: bool = True
     """Whether the query gives the same rows if it runs on any portions of the input, so that its result can be streamed."""
     is_partial: bool = False
-    """Whether the query aggregates.  The results of several portions are combined later, so larger portions are better."""
+    """Whether the reader needs the results of all portions before it goes on, as of aggregates, so that larger portions are better."""
     ordered: bool = False
     """Whether batches come in key order."""
     beside: tuple[SideTable, ...] = ()

@@ -201,8 +201,8 @@ class FragmentRunner:
     async def _run_incrementally(self, request: FragmentRequest, sql: str, meter: Meter) -> AsyncGenerator[FragmentOutput, None]:
         """Run a row-wise query over slices of the rows.
 
-        The first slices are small, so that a query for few rows gets them soon.  Partial aggregates start with the largest, because the
-        gateway needs all of them anyway.
+        The first slices are small, so that a query for few rows gets them soon.  If the gateway needs all rows before it goes on,
+        the slices start with the largest.
         """
         batches: list[pa.RecordBatch] = []
         rows = size = 0

@@ -13,6 +13,7 @@ Invariants:
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 
+import msgspec
 import pyarrow as pa
 import trio
 
@@ -128,7 +129,8 @@ class _Gathering:
                 await self._exchange(leaf, sides, take)
             else:
                 told = None if self._report is None else self._report.stage(name)
-                async with contextlib.aclosing(self._runner.run(self._stages[name], self._txn, told)) as stream:  # type: ignore[type-var]
+                stage = msgspec.structs.replace(self._stages[name], is_partial=True)
+                async with contextlib.aclosing(self._runner.run(stage, self._txn, told)) as stream:  # type: ignore[type-var]
                     async for batch in stream:
                         await take(batch)
             self._gathered[name] = part.table()
