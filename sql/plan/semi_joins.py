@@ -32,6 +32,8 @@ LOOKUP_ROWS = 10_000
 """Looking up one key costs about as much as scanning so many rows."""
 LOOKUP_GAIN = 3
 """Lookups must read so many times fewer rows than scans, because the columns of a scan may be cached."""
+LEAF_LOOKUPS = 20
+"""A plan with lookups runs a query in the engine for each leaf, which costs about as much as so many lookups."""
 NARROWED_SHARE = 0.7
 """A leaf does not wait for keys that more than this share of its rows have."""
 
@@ -110,6 +112,8 @@ def plan_by_keys(plan: SelectPlan, parameters: Sequence[Datum], runner: StageRun
             looked_up[leaf.input_name] = expected[leaf.input_name]
     whole = sum(found.rows_read for found in known.values())
     read = sum(looked_up.get(name, found.rows_read) for name, found in known.items())
+    # Local scans of a join take about two queries in the engine too: one for the keys and one for the result.
+    read += (len(plain.leaves) - 2) * LEAF_LOOKUPS * LOOKUP_ROWS
     return KeyedPlan(plain, looked_up) if read * LOOKUP_GAIN <= whole else None
 
 

@@ -109,6 +109,7 @@ def small_sizes() -> Iterator[None]:
             (semi_joins, "NARROWED_SHARE", 1.0),
             (semi_joins, "LOOKUP_ROWS", 1),
             (semi_joins, "LOOKUP_GAIN", 1),
+            (semi_joins, "LEAF_LOOKUPS", 0),
             (strategy, "plan_by_keys", _look_up_sometimes),
             (scanning, "LISTED_PIECES", 1),
             (scanning, "LISTED_ROWS", 2),

@@ -84,3 +84,13 @@ def test_a_lookup_join_without_keys_reads_nothing(connection: Connection) -> Non
     plan = connection.execute("EXPLAIN ANALYZE SELECT * FROM orders o JOIN lines l ON o.id = l.order_id WHERE o.id = -1").fetchall()
     told = "\n".join(line for (line,) in plan)
     assert told.count("node 1: read") == 1, told
+
+
+@pytest.mark.parametrize(("lookup_rows", "is_looked_up"), [(100, True), (semi_joins.LOOKUP_ROWS, False)])
+def test_lookups_must_pay_for_the_queries_of_further_leaves(
+    connection: Connection, monkeypatch: pytest.MonkeyPatch, lookup_rows: int, is_looked_up: bool
+) -> None:
+    monkeypatch.setattr(semi_joins, "LOOKUP_ROWS", lookup_rows)
+    query = "SELECT * FROM orders o, orders p, lines l WHERE o.id = 77 AND p.id = o.parent AND l.order_id = p.id"
+    plan = "\n".join(line for (line,) in connection.execute(f"EXPLAIN {query}").fetchall())
+    assert ("keys: looked up" in plan) == is_looked_up, plan
