@@ -25,7 +25,9 @@ Call: TypeAlias = tuple[Any, ...]
 """The name of a function, and its arguments."""
 
 RESULTS_MAX = 100_000
-_VOLATILE = frozenset({"random", "gen_random_uuid", "clock_timestamp"})
+_VOLATILE = frozenset(
+    {"random", "gen_random_uuid", "gen_random_bytes", "clock_timestamp", "uuid_generate_v1", "uuid_generate_v1mc", "uuid_generate_v4"}
+)
 
 
 class OtherCallsError(Exception):
@@ -103,8 +105,8 @@ RUNNING_CALLS: ContextVar[CallRecord | None] = ContextVar("calls of the running 
 """For functions that have no access to their statement; None outside a transaction block."""
 
 
-def recorded(name: str, draw: Callable[[], T]) -> Callable[[], T]:
-    """Return a volatile function that gives the same values when its statement runs again."""
+def recorded(name: str, draw: Callable[[], T], *arguments: object) -> Callable[[], T]:
+    """Return a volatile function that gives the same values when its statement runs again.  arguments: what `draw` depends on."""
     assert name in _VOLATILE, name
-    call = (name,)
+    call = (name, *arguments)
     return lambda: draw() if (calls := RUNNING_CALLS.get()) is None else calls.value(call, draw)

@@ -64,6 +64,9 @@ class ClusterView(Protocol):
     async def statements(self) -> tuple[list["StatementInfo"], list[str]]:
         """Return the statements that all nodes have run, by form, and a sentence for each node that did not answer."""
 
+    async def reset_statements(self) -> list[str]:
+        """Let all nodes forget the statements that they have counted.  Return a sentence for each node that did not answer."""
+
     async def slow_statements(self) -> tuple[list["SlowStatementInfo"], list[str]]:
         """Return the slowest statements of all nodes, and a sentence for each node that did not answer."""
 

@@ -67,6 +67,7 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     audit: bool = False
     waits: bool = False
     writer_of: tuple[Timestamp, int] | None = None
+    resets_statements: bool = False
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -118,6 +119,9 @@ class Sessions(Protocol):
     def describe_statements(self, now_us: int) -> list[StatementInfo]:
         """Describe the statements that the node has run, by form."""
 
+    def reset_statements(self) -> None:
+        """Forget them."""
+
     def count_of(self, user: str) -> int:
         """Count the sessions of a user."""
 
@@ -164,6 +168,8 @@ class Activity:
     async def serve(self, request: ActivityRequest) -> ActivityReply:
         """Return the rows of this node."""
         now_us = self._clock.wall_ms() * 1000
+        if request.resets_statements:
+            self._sessions().reset_statements()
         transactions = self._sessions().open_transactions(now_us) if request.transactions else []
         sessions = self._sessions().describe(now_us) if request.sessions else []
         locks = self._locks(now_us) if request.locks else []
@@ -248,6 +254,10 @@ class Activity:
         """Return the statements that all nodes have run, by node and form, and a sentence for each gap."""
         replies, missing = await self._gather(ActivityRequest(statements=True))
         return [row for reply in replies.values() for row in reply.statements], missing
+
+    async def reset_statements(self) -> list[str]:
+        """Let all nodes forget them.  Return a sentence for each gap."""
+        return (await self._gather(ActivityRequest(resets_statements=True)))[1]
 
     async def writer(self, ts: Timestamp, table_id: int) -> WriterInfo | None:
         """Ask the other nodes who has committed a write to a table at a timestamp; None if none says so at once."""

@@ -129,6 +129,10 @@ class SessionServer:
         """
         return self.statement_statistics.describe(self.node_id, now_us)
 
+    def reset_statements(self) -> None:
+        """Forget them."""
+        self.statement_statistics.reset()
+
     def cancel(self, session_id: int, *, is_ended: bool, secret: int | None = None) -> bool:
         """Cancel a session's statement, or end the session.  Return whether the session exists.
 

@@ -1,4 +1,4 @@
-"""Counts the statements of a node by their form, for `system.statement_statistics`.
+"""Counts the statements of a node by their form, for `system.statement_statistics` and `pg_stat_statements`.
 
     SELECT * FROM t WHERE id = 7 ─┐
     SELECT * FROM t WHERE id = 8 ─┴─▶ SELECT * FROM t WHERE id = ?       runs 2, errors 0, mean 1.1 ms
@@ -73,6 +73,10 @@ class StatementStatistics:
         entry.ended = now
         if seconds > entry.worst_s * runs:
             entry.worst_s = seconds / runs
+
+    def reset(self) -> None:
+        """Forget all runs."""
+        self._entries.clear()
 
     def describe(self, node_id: int, now_us: int) -> list[StatementInfo]:
         """Return the entries, those that took most time in all first.  now_us: the wall clock."""

@@ -85,6 +85,8 @@ _COLUMNS = {
     "pg_authid 1260": """
         oid:oid rolname:name rolsuper:bool rolinherit:bool rolcreaterole:bool rolcreatedb:bool rolcanlogin:bool
         rolreplication:bool rolbypassrls:bool rolconnlimit:int4 rolpassword rolvaliduntil:timestamptz""",
+    "pg_available_extension_versions 12085": """
+        name:name version installed:bool superuser:bool trusted:bool relocatable:bool schema:name requires:text[] comment""",
     "pg_available_extensions 12081": "name:name default_version installed_version comment",
     "pg_cast 2605": "oid:oid castsource:oid casttarget:oid castfunc:oid castcontext:char castmethod:char",
     "pg_class 1259": """
@@ -215,6 +217,13 @@ _COLUMNS = {
         backend_xmin:int8 state sent_lsn write_lsn flush_lsn replay_lsn write_lag:interval flush_lag:interval replay_lag:interval
         sync_priority:int4 sync_state reply_time:timestamptz""",
     "pg_stat_ssl 12249": "pid:int4 ssl:bool version cipher bits:int4 client_dn client_serial:numeric issuer_dn",
+    "pg_stat_statements 12900": """
+        userid:oid dbid:oid toplevel:bool queryid:int8 query plans:int8 total_plan_time:float8 min_plan_time:float8 max_plan_time:float8
+        mean_plan_time:float8 stddev_plan_time:float8 calls:int8 total_exec_time:float8 min_exec_time:float8 max_exec_time:float8
+        mean_exec_time:float8 stddev_exec_time:float8 rows:int8 shared_blks_hit:int8 shared_blks_read:int8 shared_blks_dirtied:int8
+        shared_blks_written:int8 local_blks_hit:int8 local_blks_read:int8 local_blks_dirtied:int8 local_blks_written:int8
+        temp_blks_read:int8 temp_blks_written:int8 blk_read_time:float8 blk_write_time:float8 temp_blk_read_time:float8
+        temp_blk_write_time:float8 wal_records:int8 wal_fpi:int8 wal_bytes:numeric""",
     "pg_stat_user_indexes 12192": """
         relid:oid indexrelid:oid schemaname:name relname:name indexrelname:name idx_scan:int8 idx_tup_read:int8 idx_tup_fetch:int8""",
     "pg_stat_user_tables 12161": """

@@ -15,6 +15,7 @@ import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
 
+from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.kinds.member import Member
@@ -161,6 +162,18 @@ class Names:
             return (named.name,)
         schema = self.catalog.schema_by_id(named.schema_id) if named.schema_id else None
         return (PUBLIC_SCHEMA if schema is None else schema.name, named.name)
+
+    def extension_schema(self, name: str | None) -> str | None:
+        """Return the schema that CREATE EXTENSION has given an extension; None if its members are in pg_catalog."""
+        for member in self.catalog.members(self.database_id) if name is not None else ():
+            if isinstance(member, ExtensionDescriptor) and member.name == name and not member.is_in_catalog:
+                return self.schema_of(member)
+        return None
+
+    def extension_qualifiers(self, name: str | None) -> tuple[str, ...]:
+        """Return the schema of an extension if the path lacks it, so that PostgreSQL would not find its members without."""
+        schema = self.extension_schema(name)
+        return () if schema is None or schema in self.path else (schema,)
 
     def routines(self, parts: Sequence[str]) -> list[RoutineDescriptor]:
         """Find the routines of a name, in the order of the path.  One hides those with the same inputs in later schemas.

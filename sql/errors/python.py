@@ -3,6 +3,12 @@
 from dsdb.sql.errors.base import SqlError
 
 
+class ExternalRoutineInvocationError(SqlError):
+    """A function of an extension has refused its arguments."""
+
+    sqlstate = "39000"
+
+
 class ExternalRoutineError(SqlError):
     """A function has raised an exception, or its worker has ended."""
 

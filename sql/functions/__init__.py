@@ -24,6 +24,7 @@ from dsdb.sql.functions import (
     to_char,
 )
 from dsdb.sql.functions.domains import checks
+from dsdb.sql.functions.extensions import accents, digests, uuids
 from dsdb.sql.functions.network import macaddr
 from dsdb.sql.functions.postgres_only import POSTGRES_FUNCTIONS
 from dsdb.sql.functions.registry import BY_NAME, NOT_CONSTANT, OVERLOADS, TYPE_CODES, FunctionKind, Overload, Volatility, choose
@@ -47,6 +48,9 @@ TABLES = (
     bit_strings,
     macaddr,
     checks,
+    accents,
+    digests,
+    uuids,
     catalog_functions,
     json,
     arrays,

@@ -56,7 +56,8 @@ def _engine_nullif(arguments: Sequence[str], _: Sequence[SqlType], result: SqlTy
     return f"nullif({left}, {right})"
 
 
-def _random_uuid() -> bytes:
+def random_uuid() -> bytes:
+    """Return a UUID of version 4."""
     return uuid.UUID(int=random.getrandbits(128), version=4).bytes
 
 
@@ -88,7 +89,7 @@ define("least(any...) -> any", engine=_engine_extreme("least", min), evaluate=_e
 define("nullif(any, any) -> any", engine=_engine_nullif, evaluate=_nullif, typed=True, strict=False)
 for _name, _type, _engine, _draw in (
     ("random", "float8", "random()", random.random),
-    ("gen_random_uuid", "uuid", "uuid()", _random_uuid),
+    ("gen_random_uuid", "uuid", "uuid()", random_uuid),
     ("clock_timestamp", "timestamptz", "CAST(get_current_timestamp() AS TIMESTAMPTZ)", lambda: time.time_ns() // 1000),
 ):
     define(f"{_name}() -> {_type}", engine=_engine, evaluate=recorded(_name, _draw), volatility=Volatility.VOLATILE, never_null=True)

@@ -19,7 +19,7 @@ from typing import Any
 
 import msgspec
 
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import UUID, SqlType
 
 UDF_CALLS = re.compile(r'"(py [^"]+)"\(')
 """Matches the call of a UDF in the engine's SQL."""
@@ -44,3 +44,9 @@ def define_udf(signature: str, arguments: Sequence[SqlType], result: SqlType, ev
     assert name not in PYTHON_UDFS, name
     PYTHON_UDFS[name] = PythonUdf(tuple(arguments), result, evaluate, strict)
     return f'"{name}"'
+
+
+def define_volatile_udf(signature: str, arguments: Sequence[SqlType], result: SqlType, evaluate: Callable[..., Any]) -> str:
+    """Add a UDF that is called for each row, because it gets a random last argument.  Return the template of a call."""
+    name = define_udf(signature, [*arguments, UUID], result, lambda *values: evaluate(*values[:-1]))
+    return f"{name}({'{all}, ' if arguments else ''}uuid())"

@@ -18,7 +18,6 @@ _FIRST_OF_TWO = word_set("ACCESS EVENT FOREIGN TEXT")
 _KINDS = word_set("DATABASE DEFAULT GLOBAL INDEX LOCAL MATERIALIZED OR RECURSIVE SCHEMA SEQUENCE TABLE TEMP TEMPORARY UNIQUE UNLOGGED VIEW")
 """Words that may follow CREATE, ALTER and DROP otherwise."""
 _HINTS = {
-    "EXTENSION": "Leave it out: functions such as gen_random_uuid() are built in.",
     "AGGREGATE": "Collect the values with array_agg(), and pass the array to a function.",
     "CAST": "Write a function that converts the value, and call it.",
     "OPERATOR": "Write a function of the operands, and call it.",

@@ -322,6 +322,8 @@ class TypeDefinition:
     """Whether it is a type of signatures and expressions only."""
     is_generic = False
     """Whether its name alone does not determine a type of values, as for arrays, enums and polymorphic types."""
+    extension: str | None = None
+    """The extension that has it in PostgreSQL."""
     is_integer = is_float = is_numeric = is_text = False
 
     def __init__(self, name: TypeName, sql_name: str, entry: str) -> None:

@@ -71,3 +71,5 @@ def type_text(oid: int, modifier: int | None) -> str:
 
 _BY_OID = {oid: name for name, oid in TYPE_IDS.items() if name is not TypeName.UNKNOWN}
 _ARRAYS = {entry.array: entry.oid for entry in TYPE_ENTRIES if entry.array}
+EXTENSION_OF_TYPE = {oid: each.extension for each in DEFINITIONS.values() if each.extension for oid in (each.entry.oid, each.entry.array)}
+"""By oid."""

@@ -107,3 +107,12 @@ def test_the_session_of_the_last_role_does_not_become_root_when_the_role_is_drop
                 ann.execute("SELECT * FROM secret")
         with pytest.raises(dsdb.Error, match='role "ann" does not exist'):
             dsdb.connect(url)
+
+
+def test_pg_stat_statements_counts_runs_until_it_is_reset(operator: Connection) -> None:
+    counted = "SELECT calls, total_exec_time > 0, dbid IS NOT NULL FROM pg_stat_statements WHERE query = 'SELECT n + ? FROM t'"
+    for number in range(3):
+        operator.execute(f"SELECT n + {number} FROM t")
+    assert operator.execute(counted).fetchall() == [(3, True, True)]
+    operator.execute("SELECT pg_stat_statements_reset()")
+    assert operator.execute(counted).fetchall() == []

@@ -513,6 +513,9 @@ class LocalCluster:
     async def audit(self) -> tuple[list[AuditEvent], list[str]]:
         return [AuditEvent(1, 0, "root", "d", "", "change", "CREATE TABLE t ()", "ok")], self.missing
 
+    async def reset_statements(self) -> list[str]:
+        return []
+
     async def slow_statements(self) -> tuple[list[SlowStatementInfo], list[str]]:
         slow = SlowStatementInfo(
             node_id=1, user="root", database="d", statement="SELECT 1", parameters="[]", runs=2, worst_ms=300.0, mean_ms=200.0, last_us=3

@@ -79,6 +79,7 @@ class NodeClusterView:
         self.slow_statements = activity.slow_statements
         self.audit = activity.audit
         self.statements = activity.statements
+        self.reset_statements = activity.reset_statements
         self.cancel_session = activity.cancel_session
         self.split = splits.split
         self.check_structure = range_checks.structure

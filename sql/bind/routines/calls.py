@@ -23,6 +23,7 @@ from dsdb.sql.bind.scalars.coerce import coerce, is_text_list
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.bind.stored.reading import default_tree
 from dsdb.sql.bind.stored.routine_names import routine_id_of
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.roles import Right
@@ -39,6 +40,9 @@ from dsdb.sql.functions.sessions.routines import routine_key
 from dsdb.sql.parse.missing_syntax import IS_BUILT_IN
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, array_of
+
+_IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid", "_pg_expandarray"})
+"""Built-in functions that PostgreSQL also has outside pg_catalog."""
 
 
 class Resolved(NamedTuple):
@@ -95,7 +99,7 @@ def may_return_set(node: exp.Expr, context: BindContext) -> bool:
 def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str], bool]) -> Resolved | list[exp.Expr]:
     """Resolve the call of a function.  For a built-in one, return its parsed arguments by position.  Raises SqlErrors."""
     routines, parts = routines_for(node, binder.context), dotted_name(node)
-    is_plain = len(parts) == 1 or parts[-2] == PG_CATALOG or parts == ("information_schema", "_pg_expandarray")
+    is_plain = len(parts) == 1 or parts[-2] == PG_CATALOG or parts[-1] in _IN_ANY_SCHEMA
     has_names = node.name in ARGUMENT_NAMES or any(isinstance(each, exp.Kwarg) for each in node.expressions)
     if is_plain and not routines and not has_names:
         return list(node.expressions)

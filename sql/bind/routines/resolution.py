@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from dsdb.sql.bind.routines.arguments import WrittenCall, by_position
 from dsdb.sql.bind.routines.polymorphism import choice_for, identity, is_polymorphic, item_type
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION
 from dsdb.sql.catalog.code.routines import ArgumentMode, RoutineArgument, RoutineDescriptor
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.search_path import Names
@@ -59,6 +60,7 @@ def choose_candidate(
     found = [each._replace(rank=_rank(routine, names)) for routine in routines if (each := _candidate(routine, call)) is not None]
     if has_built_in:
         rank = names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1
+        rank = len(names.path) if call.parts[-1] in EXTENSION_OF_FUNCTION or call.parts[-2:-1] not in ((), (PG_CATALOG,)) else rank
         found += [Candidate(None, types, rank=rank) for types in _built_in_signatures(call)]
     fitting = [each for each in _visible(found) if _accepts(each.types, given)]
     best = _best(fitting, given) if len(fitting) > 1 else fitting

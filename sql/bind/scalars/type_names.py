@@ -82,6 +82,8 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
             return found
     if (definition := _BY_WORD.get(word := name.split("(")[0]) or _BY_WORD.get(word.strip('"'))) is not None:
         return _with_arguments(definition, arguments, position)
+    if isinstance(qualified, exp.Dot) and (definition := _BY_WORD.get(qualified.expression.name)) is not None and definition.extension:
+        return _with_arguments(definition, arguments, position)
     if isinstance(qualified, exp.Identifier) and (built_in := _built_in(qualified.name, node)) is not None:
         return type_from(built_in)
     if kind is exp.DType.USERDEFINED and name[:1] == "_":

@@ -115,6 +115,8 @@ _KEYWORD_VALUES = frozenset({"user", "current_role", "default"})
 
 IS_JSON_PATH = "is_json_path"
 """Key in the `meta` of a type TEXT that PostgreSQL would call jsonpath."""
+QUALIFIERS = "qualifiers"
+"""Key in the `meta` of an extension's type or operator: the schema to print before it, if any."""
 IS_DOMAIN_VALUE = "is the value of a domain"
 """Mark of a column that is printed as VALUE."""
 
@@ -168,7 +170,7 @@ class ExpressionPrinter:
             return self.type_name(node.expressions[0]).removesuffix("[]") + "[]"
         try:
             if not id_of_type(found := type_from(node)):
-                return str(found)
+                return ".".join([*map(quoted_name, node.meta.get(QUALIFIERS, ())), str(found)])
         except SqlError:
             if not isinstance(node.args.get("kind"), exp.Expr):
                 raise
@@ -199,7 +201,8 @@ class ExpressionPrinter:
             return self._prefix(node)
         match node:
             case exp.Operator():
-                return self._infix(node.this, str(node.args["operator"]), node.expression)
+                symbol = ".".join([*map(quoted_name, node.meta.get(QUALIFIERS, ())), str(node.args["operator"])])
+                return self._infix(node.this, f"OPERATOR({symbol})" if node.meta.get(QUALIFIERS) else symbol, node.expression)
             case exp.AtTimeZone():
                 return Printed(f"({self.operand(node.this)} AT TIME ZONE {self.operand(node.args['zone'])})")
             case exp.Collate():

@@ -19,7 +19,7 @@ from sqlglot import ErrorLevel, exp
 from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.references import reference_of
 from dsdb.sql.bind.routines.arguments import call_in
-from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, Level, Style
+from dsdb.sql.bind.stored.expression_printer import IS_DOMAIN_VALUE, IS_JSON_PATH, QUALIFIERS, Level, Style
 from dsdb.sql.bind.stored.implicit_casts import put_implicit_casts
 from dsdb.sql.bind.stored.object_names import put_constant_names, put_type_names, resolve_types, stored_types, type_of_name
 from dsdb.sql.bind.stored.printer import expression_text, query_text
@@ -38,6 +38,7 @@ from dsdb.sql.bind.stored.writing import identifier
 from dsdb.sql.bind.stored.written_tables import put_written_names
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import VALUE
+from dsdb.sql.catalog.code.extensions import EXTENSION_OF_OPERATOR
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.triggers import NEW, OLD, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
@@ -161,7 +162,17 @@ class Display(NamedTuple):
         _Tables(tree, self.names).put_names()
         if self.style is not Style.PLAIN:
             _cast_json_paths(tree)
+            _qualify_extensions(tree, self.names)
         return tree
+
+
+def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
+    """Give the types and operators of extensions their schemas, where PostgreSQL needs them."""
+    for node in tree.find_all(exp.DataType, exp.Operator):
+        if isinstance(node, exp.Operator):
+            node.meta[QUALIFIERS] = names.extension_qualifiers(EXTENSION_OF_OPERATOR.get(str(node.args["operator"])))
+        elif (type_ := type_of_name(node)) is not None:
+            node.meta[QUALIFIERS] = names.extension_qualifiers(type_.definition.extension)
 
 
 def _cast_json_paths(tree: exp.Expr) -> None:

@@ -1,15 +1,18 @@
-"""The parts of dsdb that PostgreSQL would have as extensions.  Every database can use them, and there are no others.
+"""The parts of dsdb that PostgreSQL has as extensions.  There are no others.
 
-Schema `system` and its tables are members of the extension `dsdb`.  So pg_dump and tools that compare schemas leave them out.
+Their types, functions and operators are built in, and every database can use them.  CREATE EXTENSION stores a descriptor, which says in
+which schema the catalogue shows them.  Schema `system` and its tables are members of the extension `dsdb`, so that pg_dump and tools that
+compare schemas leave them out.
 
 Invariants:
-- pg_dump writes CREATE EXTENSION only for those that are not built in.  Such a one counts as installed while a routine uses its language.
+- An extension that a stored object uses counts as installed, in pg_catalog if it has no descriptor.  So a dump loads into PostgreSQL.
+- A user's type or function hides that of an extension with the same name.
+
+Not here: which objects use an extension (`dsdb.sql.execute.objects.kinds.extensions`).
 """
 
-from collections.abc import Iterable
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
-from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 
 _OPTIONAL_FROM = 16_384
@@ -17,31 +20,91 @@ _OPTIONAL_FROM = 16_384
 
 
 class Extension(NamedTuple):
-    """An extension.  That of a language has the language's name."""
+    """An extension.  That of a language has the language's name.  Types name their extension themselves (`TypeDefinition`).
+
+    functions, operators, operator_classes: the names that only it has.  is_trusted: the right CREATE on the database is enough for it.
+    """
 
     oid: int
     name: str
+    version: str
     comment: str
+    functions: str = ""
+    operators: str = ""
+    operator_classes: str = ""
+    is_trusted: bool = True
+    is_relocatable: bool = True
+    """Whether it can be in another schema than pg_catalog."""
 
     @property
     def is_built_in(self) -> bool:
         """Whether each new database has it, in PostgreSQL too if it exists there."""
         return self.oid < _OPTIONAL_FROM
 
-    def is_installed(self, members: Iterable[Member]) -> bool:
-        """Tell whether pg_extension lists it in a database with these members."""
-        routines = (each for each in members if isinstance(each, RoutineDescriptor))
-        return self.is_built_in or any(each.language == self.name for each in routines)
+
+class ExtensionDescriptor(Member, frozen=True, kw_only=True):
+    """An extension that CREATE EXTENSION has named.  is_in_catalog: its schema is pg_catalog, whatever `schema_id` is."""
+
+    KIND: ClassVar[str] = "extension"
+    ID_FIELD: ClassVar[str] = "extension_id"
+    NAME_SPACE: ClassVar[str] = "extension"
+
+    extension_id: int
+    is_in_catalog: bool = False
 
 
-SYSTEM_EXTENSION = Extension(13_001, "dsdb", "schema system, which describes the cluster")
-EXTENSIONS = {
-    each.name: each
-    for each in (
-        SYSTEM_EXTENSION,
-        Extension(13_002, "plpgsql", "PL/pgSQL procedural language"),
-        Extension(_OPTIONAL_FROM, "plpython3u", "PL/Python3U untrusted procedural language"),
-        Extension(_OPTIONAL_FROM + 1, "plpyarrow", "Python over Arrow arrays, an untrusted procedural language"),
-    )
-}
+def _language(oid: int, name: str, comment: str) -> Extension:
+    return Extension(oid, name, "1.0", comment, is_trusted=oid < _OPTIONAL_FROM, is_relocatable=False)
+
+
+SYSTEM_EXTENSION = Extension(13_001, "dsdb", "1.0", "schema system, which describes the cluster", is_relocatable=False)
+_ALL = (
+    SYSTEM_EXTENSION,
+    _language(13_002, "plpgsql", "PL/pgSQL procedural language"),
+    _language(_OPTIONAL_FROM, "plpython3u", "PL/Python3U untrusted procedural language"),
+    _language(_OPTIONAL_FROM + 1, "plpyarrow", "Python over Arrow arrays, an untrusted procedural language"),
+    Extension(
+        _OPTIONAL_FROM + 2,
+        "pg_stat_statements",
+        "1.10",
+        "track planning and execution statistics of all SQL statements executed",
+        functions="pg_stat_statements_reset",
+        is_trusted=False,
+    ),
+    Extension(_OPTIONAL_FROM + 3, "pgcrypto", "1.3", "cryptographic functions", functions="digest hmac gen_random_bytes"),
+    Extension(_OPTIONAL_FROM + 4, "unaccent", "1.1", "text search dictionary that removes accents", functions="unaccent"),
+    Extension(
+        _OPTIONAL_FROM + 5,
+        "uuid-ossp",
+        "1.1",
+        "generate universally unique identifiers (UUIDs)",
+        functions="""
+            uuid_generate_v1 uuid_generate_v1mc uuid_generate_v3 uuid_generate_v4 uuid_generate_v5 uuid_nil uuid_ns_dns uuid_ns_oid
+            uuid_ns_url uuid_ns_x500""",
+    ),
+    Extension(_OPTIONAL_FROM + 6, "btree_gin", "1.3", "support for indexing common datatypes in GIN"),
+    Extension(_OPTIONAL_FROM + 7, "citext", "1.6", "data type for case-insensitive character strings"),
+    Extension(
+        _OPTIONAL_FROM + 8,
+        "pg_trgm",
+        "1.6",
+        "text similarity measurement and index searching based on trigrams",
+        functions="similarity word_similarity strict_word_similarity show_trgm show_limit set_limit",
+        operators="<% %> <<% %>> <<-> <->> <<<-> <->>>",
+        operator_classes="gin_trgm_ops gist_trgm_ops",
+    ),
+    Extension(
+        _OPTIONAL_FROM + 9,
+        "vector",
+        "0.8.1",
+        "vector data type and ivfflat and hnsw access methods",
+        functions="l2_distance inner_product cosine_distance l1_distance vector_dims vector_norm l2_normalize subvector",
+        operators="<#> <=> <+>",
+        operator_classes="vector_l2_ops vector_ip_ops vector_cosine_ops vector_l1_ops",
+    ),
+)
+EXTENSIONS = {each.name: each for each in _ALL}
 """By name."""
+EXTENSION_OF_FUNCTION = {name: each.name for each in _ALL for name in each.functions.split()}
+EXTENSION_OF_OPERATOR = {name: each.name for each in _ALL for name in each.operators.split()}
+EXTENSION_OF_CLASS = {name: each.name for each in _ALL for name in each.operator_classes.split()}

@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.kinds.member import Member
 
 _DESCRIPTORS: tuple[type[Member], ...] = (
     CompositeDescriptor,
     DomainDescriptor,
+    ExtensionDescriptor,
     RoutineDescriptor,
 )  # fmt: skip
 MEMBER_KINDS: Mapping[str, type[Member]] = {descriptor.KIND: descriptor for descriptor in _DESCRIPTORS}

@@ -10,7 +10,7 @@ import trio
 from dsdb.sql.errors import NullNotAllowedError
 from dsdb.sql.execute.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.execute.notifications.statements import notify
-from dsdb.sql.execute.roles.administration import cancel_session
+from dsdb.sql.execute.roles.administration import cancel_session, reset_statements
 from dsdb.sql.execute.sequences.functions import next_value, set_value
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.execute.setting_changes import change_setting
@@ -61,6 +61,7 @@ EFFECTS: dict[str, Callable[..., Awaitable[Any]]] = {
     "pg_export_snapshot": export_snapshot,
     "pg_cancel_backend": partial(cancel_session, is_ended=False),
     "pg_terminate_backend": partial(cancel_session, is_ended=True),
+    "pg_stat_statements_reset": reset_statements,
     **ADVISORY_FUNCTIONS,
 }
 """By name.  Each takes the execution and the values of its arguments."""

@@ -1,16 +1,17 @@
-"""Rows of pg_stat_activity, pg_stat_database and pg_locks, for which all nodes are asked.
+"""Rows of pg_stat_activity, pg_stat_database, pg_stat_statements and pg_locks, for which all nodes are asked.
 
 Invariants:
 - A notice names each node that does not answer; its rows are missing.
 """
 
+import hashlib
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from dsdb.sql.catalog.descriptors import IMPLICIT_DATABASE
 from dsdb.sql.catalog.object_ids import object_oid, role_oid
-from dsdb.sql.cluster_ports import SessionInfo, process_id
+from dsdb.sql.cluster_ports import SessionInfo, StatementInfo, process_id
 from dsdb.sql.execute.locks.lock_rows import TargetKind, read_queues
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields
 from dsdb.sql.execute.pg_catalog.shown import USER_OID, Shown, Wanted
@@ -151,6 +152,35 @@ async def database_rows(shown: Shown, _: Wanted) -> list[Fields]:
         {"datid": object_oid(database.database_id), "datname": database.name, "numbackends": sessions[database.name]}
         for database in shown.catalog.databases()
     ]
+
+
+async def statement_rows(shown: Shown, _: Wanted) -> list[Fields]:
+    """Return pg_stat_statements: the runs of each form of statement, summed over all nodes."""
+    infos, missing = await shown.execution.services.cluster.statements()
+    _warn(shown, missing)
+    groups: dict[tuple[str, str, str], list[StatementInfo]] = {}
+    for info in infos:
+        groups.setdefault((info.user, info.database, info.statement), []).append(info)
+    viewer, rows = Viewer(shown.execution), list[Fields]()
+    for (user, database, form), group in groups.items():
+        role, found, is_own = shown.named_role(user), shown.catalog.database(database), viewer.is_own(user)
+        calls, total_ms = sum(info.runs for info in group), sum(info.total_ms for info in group)
+        rows.append(
+            {
+                "userid": USER_OID if role is None else role_oid(role.role_id),
+                "dbid": None if found is None else object_oid(found.database_id),
+                "toplevel": True,
+                "queryid": int.from_bytes(hashlib.sha256(form.encode()).digest()[:8], signed=True) if is_own else None,
+                "query": form if is_own else HIDDEN,
+                "calls": calls,
+                "total_exec_time": total_ms,
+                "max_exec_time": max(info.worst_ms for info in group),
+                "mean_exec_time": total_ms / calls,
+                "total_plan_time": 0.0,
+                "mean_plan_time": 0.0,
+            }
+        )
+    return rows
 
 
 async def lock_rows(shown: Shown, _: Wanted) -> list[Fields]:

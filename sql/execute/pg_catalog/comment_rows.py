@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterable, Mapping
 from typing import TypeAlias
 
+from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, role_oid, row_constraint_oids, schema_oid
 from dsdb.sql.catalog.pg_catalog import CATALOG_TABLES
 from dsdb.sql.execute.pg_catalog.composite_rows import composites
-from dsdb.sql.execute.pg_catalog.extension_rows import extensions
 from dsdb.sql.execute.pg_catalog.relation_rows import PG_CLASS, PG_CONSTRAINT, Rows
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted, relation_oid
 
@@ -25,7 +25,8 @@ _OF_SHARED_OBJECTS: _Comments = {
 def _built_in(shown: Shown) -> dict[str, dict[int, str]]:
     """Return the comments that no user has written, as `Shown.comments` has the others."""
     public = {schema_oid(0): _PUBLIC_COMMENT} if shown.database.public_comment is None else {}
-    return {"pg_extension": {each.oid: each.comment for each in extensions(shown)}, "pg_namespace": public}
+    extensions = {each.oid: each.comment for each in EXTENSIONS.values() if each.is_built_in}
+    return {"pg_extension": extensions, "pg_namespace": public}
 
 
 def description_rows(shown: Shown, wanted: Wanted) -> Rows:

@@ -23,7 +23,7 @@ from dsdb.sql.execute.objects.kinds.containers import Database, PublicSchema
 from dsdb.sql.execute.objects.kinds.members import Routine
 from dsdb.sql.execute.objects.kinds.relations import Sequence, Table
 from dsdb.sql.execute.objects.kinds.table_parts import ForeignKey, Index, ViewQuery, column_address
-from dsdb.sql.execute.pg_catalog.extension_rows import extensions, members_of
+from dsdb.sql.execute.pg_catalog.extension_rows import members_of
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows, parent_index
 from dsdb.sql.execute.pg_catalog.shown import Shown, Wanted, relation_oid
 from dsdb.sql.types.sql_type import array_of
@@ -46,7 +46,7 @@ def _shown_objects(shown: Shown) -> Iterator[tuple[CatalogObject, Address]]:
 
 def dependency_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_depend."""
-    found = [(Address(*member), Address("pg_extension", each.oid), "e") for each in extensions(shown) for member in members_of(each)]
+    found = [(Address(*member), each.address, "e") for each in shown.extensions for member in members_of(each.extension)]
     for each, own in _shown_objects(shown):
         found += [(own, needed, strength) for needed, strength in _needs(shown, each)]
         found += _of_postgres(shown, each, own)

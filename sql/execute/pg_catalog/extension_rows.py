@@ -1,21 +1,15 @@
-"""Rows of pg_extension and pg_available_extensions, and the members of extensions."""
+"""Rows of pg_extension and the tables of available extensions, and the members of extensions."""
 
 from collections.abc import Iterator
 
 from dsdb.sql.catalog.code.extensions import EXTENSIONS, SYSTEM_EXTENSION, Extension
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
-from dsdb.sql.catalog.object_ids import ROOT_OID
+from dsdb.sql.catalog.object_ids import role_oid
 from dsdb.sql.catalog.pg_catalog import PG_CATALOG
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
-from dsdb.sql.execute.pg_catalog.relation_rows import Rows
+from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
-
-_VERSION = "1.0"
-
-
-def extensions(shown: Shown) -> list[Extension]:
-    """Return the extensions of the session's database."""
-    return [each for each in EXTENSIONS.values() if each.is_installed(shown.catalog.members(shown.database.database_id))]
+from dsdb.sql.types.sql_type import DEFINITIONS
 
 
 def members_of(extension: Extension) -> Iterator[tuple[str, int]]:
@@ -23,18 +17,34 @@ def members_of(extension: Extension) -> Iterator[tuple[str, int]]:
     if extension is SYSTEM_EXTENSION:
         yield "pg_namespace", SCHEMA_OIDS[SYSTEM_SCHEMA]
         yield from (("pg_class", table.table_id) for table in SYSTEM_TABLES.values())
-    else:
+    if extension.name in LANGUAGE_OIDS:
         yield "pg_language", LANGUAGE_OIDS[extension.name]
+    for type_ in DEFINITIONS.values():
+        if type_.extension == extension.name:
+            yield from (("pg_type", type_.entry.oid), ("pg_type", type_.entry.array))
 
 
 def extension_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_extension."""
-    for each in extensions(shown):
-        yield {"oid": each.oid, "extname": each.name, "extowner": ROOT_OID, "extnamespace": SCHEMA_OIDS[PG_CATALOG], "extversion": _VERSION}
+    for each in shown.extensions:
+        names: Fields = {"oid": each.extension.oid, "extname": each.name, "extversion": each.extension.version}
+        place: Fields = {"extowner": role_oid(each.held.owner_id), "extnamespace": shown.extension_schema_oid(each.name)}
+        yield names | place | {"extrelocatable": each.extension.is_relocatable}
 
 
 def available_extension_rows(shown: Shown, _: Wanted) -> Rows:
-    """Yield pg_available_extensions."""
+    """Yield pg_available_extensions, and pg_available_extension_versions."""
+    installed = {each.name for each in shown.extensions}
     for each in EXTENSIONS.values():
-        installed = _VERSION if each in extensions(shown) else None
-        yield {"name": each.name, "default_version": _VERSION, "installed_version": installed, "comment": each.comment}
+        yield {
+            "name": each.name,
+            "default_version": each.version,
+            "installed_version": each.version if each.name in installed else None,
+            "version": each.version,
+            "installed": each.name in installed,
+            "superuser": True,
+            "trusted": each.is_trusted,
+            "relocatable": each.is_relocatable,
+            "schema": None if each.is_relocatable else PG_CATALOG,
+            "comment": each.comment,
+        }

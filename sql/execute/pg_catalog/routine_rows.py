@@ -14,7 +14,6 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.objects.kinds.members import Routine
 from dsdb.sql.execute.pg_catalog.access_lists import object_list
-from dsdb.sql.execute.pg_catalog.extension_rows import extensions
 from dsdb.sql.execute.pg_catalog.functions_table import FUNCTION_ENTRIES, KINDS, FunctionEntry
 from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.routine_names import BUILT_IN, built_in_arguments, routine_of
@@ -112,7 +111,7 @@ def _item_type(array: SqlType) -> SqlType:
 def language_rows(shown: Shown, _: Wanted) -> Rows:
     """Yield pg_language.  Other languages than SQL are there with their extensions."""
     yield {"oid": _INTERNAL, "lanname": "internal", "lanowner": ROOT_OID}
-    for name in ("sql", *[each.name for each in extensions(shown) if each.name in LANGUAGE_OIDS]):
+    for name in ("sql", *[each.name for each in shown.extensions if each.name in LANGUAGE_OIDS]):
         kind: Fields = {"lanispl": name != "sql", "lanpltrusted": name in ("sql", "plpgsql")}
         yield kind | {"oid": LANGUAGE_OIDS[name], "lanname": name, "lanowner": ROOT_OID}
 

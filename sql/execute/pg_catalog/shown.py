@@ -45,12 +45,13 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.catalog.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, is_virtual, virtual_schema
 from dsdb.sql.execute.objects.kinds.catalog_object import Place
 from dsdb.sql.execute.objects.kinds.domains import DomainConstraint
+from dsdb.sql.execute.objects.kinds.extensions import InstalledExtension
 from dsdb.sql.execute.objects.kinds.graph import KINDS, ObjectGraph
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.names import quoted_name
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType, array_of
-from dsdb.sql.types.type_ids import type_text
+from dsdb.sql.types.type_ids import EXTENSION_OF_TYPE, type_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import Span
 
@@ -129,6 +130,16 @@ class Shown:
                 found.setdefault(address.table, {})[address.oid] = each.comment
         return found
 
+    @cached_property
+    def extensions(self) -> list[InstalledExtension]:
+        """The extensions of the database."""
+        return InstalledExtension.installed(self.place, self.graph.objects)
+
+    def extension_schema_oid(self, name: str | None) -> int:
+        """Return the oid of the schema that has the members of an extension, or with None those of no extension."""
+        schema = self.names.extension_schema(name)
+        return SCHEMA_OIDS[PG_CATALOG] if schema is None else next(oid for oid, known in self.schemas() if known == schema)
+
     def display(self, *, is_pretty: bool = False) -> Display:
         """Return how the session is shown stored expressions and queries."""
         return Display(self.names, Style.PRETTY if is_pretty else Style.POSTGRES, self.execution.session.settings["timezone"])
@@ -194,7 +205,7 @@ class Shown:
         """Return the SQL name of a type, with its schema if search_path lacks that."""
         found = self.user_type(oid)
         if found is None:
-            return type_text(oid, modifier)
+            return ".".join([*map(quoted_name, self.names.extension_qualifiers(EXTENSION_OF_TYPE.get(oid))), type_text(oid, modifier)])
         return ".".join(map(quoted_name, self.names.type_parts(found))) + "[]" * (found.is_array and found.domain is None)
 
     # Relations.

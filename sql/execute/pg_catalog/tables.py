@@ -47,6 +47,7 @@ _TABLES: Mapping[str, Callable[[Shown, Wanted], Rows]] = {
     "pg_attribute": relation_rows.attribute_rows,
     "pg_auth_members": role_rows.group_rows,
     "pg_authid": role_rows.identity_rows,
+    "pg_available_extension_versions": extension_rows.available_extension_rows,
     "pg_available_extensions": extension_rows.available_extension_rows,
     "pg_cast": type_rows.cast_rows,
     "pg_class": relation_rows.class_rows,
@@ -100,6 +101,7 @@ _FETCHED_TABLES: Mapping[str, Callable[[Shown, Wanted], Awaitable[list[Fields]]]
     "pg_sequences": listed_rows.sequence_rows,
     "pg_stat_activity": activity_rows.activity_rows,
     "pg_stat_database": activity_rows.database_rows,
+    "pg_stat_statements": activity_rows.statement_rows,
 }
 """The tables whose rows need other nodes.  Tables in neither list are empty."""
 _DEPENDENCIES = WeakKeyDictionary[Catalog, dict[int, list[Fields]]]()

@@ -17,7 +17,7 @@ from dsdb.sql.execute.pg_catalog.relation_rows import Fields, Rows
 from dsdb.sql.execute.pg_catalog.shown import SCHEMA_OIDS, Shown, Wanted
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.types.sql_type import DEFINITIONS, RECORD, SqlType, TypeName, array_of
-from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry, entry_of
+from dsdb.sql.types.type_ids import ENTRIES, ENUM_FUNCTIONS, EXTENSION_OF_TYPE, TYPE_ENTRIES, TYPE_IDS, TypeEntry, array_entry, entry_of
 
 _CATALOG_ID = SCHEMA_OIDS["pg_catalog"]
 _CASTS_FROM = 13_100
@@ -43,9 +43,10 @@ def type_rows(shown: Shown, wanted: Wanted) -> Rows:
     yield from _row_types(shown, wanted)
     yield from _domain_types(shown)
     for entry in TYPE_ENTRIES:
-        yield _type(entry) | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
+        place = {"typnamespace": shown.extension_schema_oid(EXTENSION_OF_TYPE.get(entry.oid))}
+        yield _type(entry) | place | {"typelem": TYPE_IDS[_ELEMENTS[entry.name]] if entry.name in _ELEMENTS else 0}
         if entry.array:
-            yield _type(array_entry(entry)) | {"typelem": entry.oid}
+            yield _type(array_entry(entry)) | place | {"typelem": entry.oid}
 
 
 def _row_types(shown: Shown, wanted: Wanted) -> Rows:

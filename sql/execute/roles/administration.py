@@ -2,6 +2,7 @@
 
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import InsufficientPrivilegeError
+from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.services import Execution
 
 
@@ -21,6 +22,13 @@ async def cancel_session(execution: Execution, pid: int, *, is_ended: bool) -> b
             return False
         _check_are_own(execution, users)
     return await execution.services.cluster.cancel_session(pid, is_ended=is_ended)
+
+
+async def reset_statements(execution: Execution) -> str:
+    """Empty the statistics of statements on all nodes.  Raises InsufficientPrivilegeError."""
+    check_superuser(execution.access, "reset the statistics of statements")
+    execution.notices += [Notice(sentence, "01000", "WARNING") for sentence in await execution.services.cluster.reset_statements()]
+    return ""
 
 
 async def end_sessions_of(execution: Execution, database: str) -> None:

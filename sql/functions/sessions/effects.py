@@ -28,6 +28,7 @@ _SIGNATURES = """
     pg_terminate_backend(int8) -> bool
     pg_advisory_unlock_all() -> void
     pg_export_snapshot() -> text
+    pg_stat_statements_reset() -> void
 """
 _ADVISORY_LOCKS = [
     f"{name}{shared}({keys}) -> {'bool' if 'try' in name or 'unlock' in name else 'void'}"

@@ -139,7 +139,7 @@ COMMENT ON VIEW t IS 'x';
 
 COMMENT ON EXTENSION plpgsql IS 'x';
 ---
-0A000 the comment on extension "plpgsql" cannot be changed
+0A000 extension "plpgsql" cannot be changed
 
 SHOW CREATE TABLE t;
 ---

@@ -178,8 +178,8 @@ DROP EXTENSION plpgsql;
 
 CREATE EXTENSION IF NOT EXISTS hstore;
 ---
-0A000 extension "hstore" is not supported
-hint: Leave it out: functions such as gen_random_uuid() are built in.
+0A000 extension "hstore" is not available
+hint: dsdb has btree_gin, citext, pg_stat_statements, pg_trgm, pgcrypto, plpyarrow, plpython3u, unaccent, uuid-ossp, vector.
 
 # PostgreSQL prints joins in parentheses, also those that begin with VALUES.
 

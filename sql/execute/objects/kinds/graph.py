@@ -17,6 +17,7 @@ from dsdb.sql.execute.objects.kinds.catalog_object import NORMAL, CatalogObject,
 from dsdb.sql.execute.objects.kinds.composites import Attribute, Composite
 from dsdb.sql.execute.objects.kinds.containers import Database, PublicSchema, Schema
 from dsdb.sql.execute.objects.kinds.domains import Domain, DomainConstraint
+from dsdb.sql.execute.objects.kinds.extensions import InstalledExtension
 from dsdb.sql.execute.objects.kinds.members import Routine
 from dsdb.sql.execute.objects.kinds.relations import Sequence, Table, relation_object, tables_of
 from dsdb.sql.execute.objects.kinds.table_parts import Check, Column, Default, ForeignKey, Index, TablePart, ViewQuery
@@ -28,6 +29,7 @@ from dsdb.sql.sized_cache import SizedCache
 KINDS: tuple[type[CatalogObject], ...] = (
     PublicSchema,
     Schema,
+    InstalledExtension,
     Enum,
     Composite,
     Domain,
@@ -66,6 +68,10 @@ def find_object(name: ObjectName, place: Place) -> CatalogObject:
     if len(path) > 1 and path[-2] not in VIRTUAL_SCHEMAS:
         place.names.schema(path[-2])
     kinds = [kind for kind in _NAMED_KINDS if name.kind in kind.WORDS]
+    if InstalledExtension in kinds:
+        installed = InstalledExtension.installed(place, ObjectGraph(place).objects)
+        if (extension := next((each for each in installed if each.name == str(name)), None)) is not None:
+            return extension
     for kind in kinds:
         if (found := kind.find(name, place)) is not None:
             return found

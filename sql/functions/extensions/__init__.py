@@ -1,0 +1,1 @@
+"""The functions of the small extensions: pgcrypto, unaccent and uuid-ossp."""

@@ -1,0 +1,47 @@
+"""pgcrypto's digests and random bytes."""
+
+import hashlib
+import hmac
+import os
+from functools import partial
+
+from dsdb.sql.call_record import recorded
+from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.errors.python import ExternalRoutineInvocationError
+from dsdb.sql.functions.python_udfs import define_volatile_udf
+from dsdb.sql.functions.registry import Volatility, define
+from dsdb.sql.types.sql_type import BYTEA, INT
+
+RANDOM_BYTES_MAX = 1_024
+_ALGORITHMS = frozenset({"md5", "sha1", "sha224", "sha256", "sha384", "sha512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"})
+
+
+def _algorithm(name: str) -> str:
+    if name.lower() not in _ALGORITHMS:
+        raise InvalidParameterError(f'Cannot use "{name}": No such hash algorithm')
+    return name.lower().replace("-", "_")
+
+
+def _bytes_of(value: str | bytes) -> bytes:
+    return value.encode() if isinstance(value, str) else value
+
+
+def _digest(value: str | bytes, algorithm: str) -> bytes:
+    return hashlib.new(_algorithm(algorithm), _bytes_of(value)).digest()
+
+
+def _hmac(value: str | bytes, key: str | bytes, algorithm: str) -> bytes:
+    return hmac.digest(_bytes_of(key), _bytes_of(value), _algorithm(algorithm))
+
+
+def _random_bytes(count: int) -> bytes:
+    if not 1 <= count <= RANDOM_BYTES_MAX:
+        raise ExternalRoutineInvocationError("Length not in range")
+    return recorded("gen_random_bytes", partial(os.urandom, count), count)()
+
+
+for _type in ("text", "bytea"):
+    define(f"digest({_type}, text) -> bytea", engine="{udf}", evaluate=_digest)
+    define(f"hmac({_type}, {_type}, text) -> bytea", engine="{udf}", evaluate=_hmac)
+_RANDOM = define_volatile_udf("gen_random_bytes", [INT], BYTEA, _random_bytes)
+define("gen_random_bytes(int4) -> bytea", engine=_RANDOM, evaluate=_random_bytes, volatility=Volatility.VOLATILE)
