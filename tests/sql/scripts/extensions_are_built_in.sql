@@ -199,7 +199,12 @@ hint: Must have CREATE privilege on current database to create this extension.
 
 RESET ROLE; CREATE ROLE builder; GRANT CREATE ON DATABASE defaultdb TO builder; GRANT CREATE ON SCHEMA public TO builder; SET ROLE builder; CREATE EXTENSION pgcrypto;
 ---
-42501 permission denied for schema public
+RESET
+CREATE ROLE
+GRANT
+GRANT
+SET
+CREATE EXTENSION
 
 CREATE EXTENSION pg_stat_statements;
 ---
