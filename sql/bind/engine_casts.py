@@ -18,7 +18,7 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
     """
     if source != target and ((source.element or source).is_row or (target.element or target).is_row):
         return ENGINE_ROW_CASTS[explicit]([text], [source], target)
-    if source.element is not None or target.element is not None:
+    if (source.element is not None or target.element is not None) and (source.name, target.name) not in CASTS:
         return _array_cast(text, source, target, explicit)
     if target.has_second_digits and source != target:
         unrounded = text if source.name is target.name else engine_cast(text, source, target.plain)
@@ -41,7 +41,7 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
         return f"CAST(printf('%.{digits}g', CAST({text} AS DOUBLE)) AS {engine_type(target)})"
     if target.name is TypeName.REAL and source.name is TypeName.DOUBLE:
         return _narrowed(text, source, target)
-    return f"CAST({text} AS {engine_type(target)})"
+    return target.definition.engine_fitted(text, target) if source.name is target.name else f"CAST({text} AS {engine_type(target)})"
 
 
 def _narrowed(text: str, source: SqlType, target: SqlType) -> str:

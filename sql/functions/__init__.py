@@ -22,6 +22,7 @@ from dsdb.sql.functions import (
     time_zones,
     times,
     to_char,
+    vectors,
 )
 from dsdb.sql.functions.domains import checks
 from dsdb.sql.functions.extensions import accents, digests, uuids
@@ -47,6 +48,7 @@ TABLES = (
     aggregates,
     bit_strings,
     macaddr,
+    vectors,
     checks,
     accents,
     digests,

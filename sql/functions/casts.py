@@ -44,7 +44,8 @@ def cast_context(source: SqlType, target: SqlType) -> CastContext | None:
     if source.name is target.name:
         return None if source.is_other_enum(target) else CastContext.IMPLICIT
     if (cast := CASTS.get((source.name, target.name))) is not None:
-        return cast.context
+        item = source.element or target.element
+        return cast.context if item is None or not cast.items or item.name in cast.items else None
     if source.is_text:
         return CastContext.IMPLICIT if target.is_text else CastContext.EXPLICIT
     return CastContext.ASSIGNMENT if target.is_text else None

@@ -15,7 +15,7 @@ Not here: registering UDFs with the engine, and converting arrays (`dsdb.sql.exe
 
 import re
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -23,6 +23,9 @@ from dsdb.sql.types.sql_type import UUID, SqlType
 
 UDF_CALLS = re.compile(r'"(py [^"]+)"\(')
 """Matches the call of a UDF in the engine's SQL."""
+ColumnFunction: TypeAlias = Callable[..., Any]
+"""Computes a function for many rows at once: Arrow arrays → an Arrow array.  It never raises.  It returns None for arguments that it does
+not handle, or that are wrong; the function on datums then takes them one by one."""
 
 
 class PythonUdf(msgspec.Struct, frozen=True):
@@ -32,17 +35,26 @@ class PythonUdf(msgspec.Struct, frozen=True):
     result: SqlType
     evaluate: Callable[..., Any]
     strict: bool = True
+    on_columns: ColumnFunction | None = None
 
 
 PYTHON_UDFS: dict[str, PythonUdf] = {}
 """All UDFs by their name in the engine.  Nodes send each other SQL with these names, so a name never changes its meaning."""
 
 
-def define_udf(signature: str, arguments: Sequence[SqlType], result: SqlType, evaluate: Callable[..., Any], *, strict: bool = True) -> str:
+def define_udf(
+    signature: str,
+    arguments: Sequence[SqlType],
+    result: SqlType,
+    evaluate: Callable[..., Any],
+    *,
+    strict: bool = True,
+    on_columns: ColumnFunction | None = None,
+) -> str:
     """Add a UDF.  Return its quoted name in the engine's SQL."""
     name = f"py {signature}"
     assert name not in PYTHON_UDFS, name
-    PYTHON_UDFS[name] = PythonUdf(tuple(arguments), result, evaluate, strict)
+    PYTHON_UDFS[name] = PythonUdf(tuple(arguments), result, evaluate, strict, on_columns)
     return f'"{name}"'
 
 

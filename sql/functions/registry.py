@@ -27,7 +27,7 @@ import msgspec
 from dsdb.sql.errors import AmbiguousFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.infinite_times import INFINITIES, with_infinities
-from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.python_udfs import ColumnFunction, define_udf
 from dsdb.sql.types.sql_type import DEFINITIONS, OBJECT_NAMES, SqlType, TypeName, array_of
 
 TYPE_CODES: Mapping[str, TypeName] = {each.entry.name: name for name, each in sorted(DEFINITIONS.items()) if not each.is_generic}
@@ -100,6 +100,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the row executor must await it (`execute.operators.effects`).  Then it has neither `engine` nor `evaluate`."""
     reads_catalog: bool = False
     """Whether `evaluate` takes the session's number as a last argument (`catalog_functions`)."""
+    on_columns: ColumnFunction | None = None
+    """Computes `evaluate` for many rows at once.  It also takes a datum in place of all arrays but one."""
     plain_function: str | None = None
     """The engine's function to call if an argument or the result is a DECIMAL without precision; usually `evaluate` as a Python UDF."""
 
@@ -154,7 +156,8 @@ def define(signature: str, **fields: Any) -> None:
         more = ("int8",) if fields.get("reads_catalog") else ()
         types = [type_of_code(code) for code in (*arguments, *more, match[3])]
         shown = f"{match[1]}({','.join(arguments)})"
-        name = define_udf(shown, types[:-1], types[-1], fields["evaluate"], strict=fields.get("strict", True))
+        options = {option: fields[option] for option in ("strict", "on_columns") if option in fields}
+        name = define_udf(shown, types[:-1], types[-1], fields["evaluate"], **options)
         fields["engine"] = fields["engine"].replace("{udf}", f"{name}({{all}})")
     overload = Overload(name=match[1], arguments=arguments, result=match[3], variadic=variadic, **fields)
     has_udf = overload.kind is FunctionKind.SCALAR and overload.evaluate is not None and overload.plain_function is None

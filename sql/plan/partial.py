@@ -295,7 +295,7 @@ class _Splitter:
 
     def _of_sum(self, name: str, argument: exp.Expr, condition: exp.Expr | None, result: SqlType) -> exp.Expr:
         type_ = type_of(argument)
-        if type_.name is TypeName.INTERVAL:
+        if not type_.is_numeric:
             raise _UnsplittableError
         if type_.is_float:
             argument = coerce(argument.copy(), DOUBLE)

@@ -16,4 +16,5 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     strings,
     times,
     uuids,
+    vectors,
 )

@@ -18,6 +18,7 @@
     NAME "char"              TEXT             string                     VARCHAR
     INT[], TEXT[], …         ARRAY            list of the item's type    INTEGER[], VARCHAR[], …
     a row                    ROW              binary                     BLOB, see `composite_codec`
+    VECTOR(n) HALFVEC(n)     BYTES            binary                     BLOB, see `builtin.vectors`
     an enum                  INT              dictionary                 BIGINT, see `enum_labels`
 
 Invariants:
@@ -96,6 +97,8 @@ class TypeName(enum.IntEnum):
     ANYCOMPATIBLEARRAY = 45
     ANYCOMPATIBLENONARRAY = 46
     MACADDR = 47
+    VECTOR = 55
+    HALFVEC = 56
 
 
 CLOCK_TYPES = frozenset({TypeName.TIME, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.INTERVAL})
@@ -395,6 +398,10 @@ class TypeDefinition:
         text, name = quoted_text(self.writer(type_)(value)), self.engine_type(type_)
         return text if name == "VARCHAR" else f"CAST({text} AS {name})"
 
+    def engine_fitted(self, text: str, type_: SqlType) -> str:
+        """Print the cast of a value to the same type with other modifiers."""
+        return f"CAST({text} AS {self.engine_type(type_)})"
+
     def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
         """Print the cast of a text.  udf: the call of `parse` for it."""
         if self.engine_pattern is None:
@@ -420,6 +427,7 @@ class Cast(NamedTuple):
 
     conversion: returns the function for a source and a target, None if values stay the same.  The target's `fitter` runs after it.
     engine: its SQL if that is not CAST, where {0} is the value and {udf} the call of that function.
+    items: if the source or the target is ARRAY, the types of items for which the cast exists.
     """
 
     source: TypeName
@@ -427,6 +435,7 @@ class Cast(NamedTuple):
     context: CastContext
     conversion: Callable[[SqlType, SqlType], Conversion | None] = lambda _, __: None
     engine: str | None = None
+    items: frozenset[TypeName] = frozenset()
 
 
 DEFINITIONS: dict[TypeName, TypeDefinition] = {}

@@ -4,6 +4,7 @@ an enum              int64, the numbers of its labels   ─▶  dictionary of it
     an array of an enum  lists of int64                     ─▶  lists of strings
 a computed DECIMAL   text                               ─▶  decimal128 (`computed_decimals`)
 a row                binary                             ─▶  struct (`dsdb.sql.rows.row_structs`)
+a vector             binary                             ─▶  fixed-size list of floats (`dsdb.sql.types.vector_arrays`)
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from dsdb.driver.files.computed_decimals import with_decimals
 from dsdb.protocol.messages import Column
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 
@@ -29,6 +31,7 @@ def for_clients(
     import pyarrow as pa
 
     from dsdb.sql.rows.row_structs import as_structs, as_texts
+    from dsdb.sql.types.vector_arrays import as_lists
 
     schema, batches = with_decimals(columns, schema, batches)
     converters: dict[int, Callable[[pa.Array], pa.Array]] = {}
@@ -38,6 +41,8 @@ def for_clients(
             converters[place] = partial(_labelled, labels=item.labels)
         elif item.is_row:
             converters[place] = partial(as_structs if has_structs else as_texts, type_=column.type)
+        elif vector_type(item):
+            converters[place] = partial(as_lists, type_=column.type)
     if not converters:
         return schema, batches
     for place, convert in converters.items():

@@ -41,6 +41,7 @@ from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
 from dsdb.sql.functions.registry import TYPE_CODES
 from dsdb.sql.functions.rows.casts import cannot_cast_row
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BIT, BOOL, CLOCK_TYPES, INT, NUMERIC, RECORD, TEXT, UNKNOWN, VARBIT, SqlType, TypeName, array_of, row_of
 from dsdb.sql.types.text_format import parse_text, text_reader
 from dsdb.sql.types.time_format import CLOCK_WORDS
@@ -406,7 +407,7 @@ def _common_pair(left: SqlType, right: SqlType, what: str) -> SqlType:
         return array_of(_common_pair(left.element, right.element, what))
     if left.is_row and right.is_row and (row := common_row_type(left, right, partial(_common_pair, what=what))) is not None:
         return row
-    if left.name is right.name and left.name in CLOCK_TYPES:
+    if left.name is right.name and (left.name in CLOCK_TYPES or vector_type(left)):
         return SqlType(left.name)
     exact = left.is_numeric and right.is_numeric and not (left.is_float or right.is_float)
     if exact and TypeName.DECIMAL in (left.name, right.name):

@@ -1,21 +1,27 @@
-"""Binds the operators of JSON, arrays and rows: `->`, `@>`, `?`, `*=` and the like."""
+"""Binds the operators of JSON, arrays, rows and vectors: `->`, `@>`, `?`, `*=`, `<->` and the like."""
 
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import type_of
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.operators import compare
+from dsdb.sql.bind.scalars.operators import compare, row_of
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.row_conversions import check_comparable
 from dsdb.sql.parse.operators.names import IMAGE_OPERATORS, OPERATOR_NODES
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.builtin.vectors import vector_type
 
 
 @rule(exp.Operator, *OPERATOR_NODES)
 def _bind_operator(node: exp.Expr, binder: Binder) -> exp.Expr:
     name = str(node.args["operator"]) if isinstance(node, exp.Operator) else OPERATOR_NODES[type(node)]
+    if name == "<=>" and row_of(node.this) is not None:
+        return binder.bind(exp.NullSafeEQ(this=node.this.copy(), expression=node.expression.copy()))
     left, right = binder.bind(node.this), binder.bind(node.args["expression"])
     if name in IMAGE_OPERATORS and type_of(left).is_row and type_of(right).is_row:
         check_comparable(left, right, position_of(node))
         return compare(IMAGE_OPERATORS[name], make_call("ROW_IMAGE", [left], None), make_call("ROW_IMAGE", [right], None))
+    if name == "<=>" and not (vector_type(type_of(left)) or vector_type(type_of(right))):
+        # As in MySQL.
+        return compare(exp.NullSafeEQ, left, right, position_of(node))
     return make_call(name, [left, right], position_of(node), node=type(node)())

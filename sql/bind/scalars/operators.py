@@ -54,6 +54,7 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.strings import similar_pattern
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, NUMERIC, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
 from dsdb.storage.datum import DAY_MICROSECONDS
 
@@ -140,7 +141,7 @@ def _needs_double(one: SqlType, other: SqlType) -> bool:
 def _compare_alike(one: SqlType, other: SqlType) -> bool:
     if all(type_.is_integer or type_.name is TypeName.DECIMAL for type_ in (one, other)):
         return True
-    if (one.is_float and other.is_float) or (one.is_bits and other.is_bits):
+    if (one.is_float and other.is_float) or (one.is_bits and other.is_bits) or (one.name is other.name and vector_type(one)):
         return True
     return TypeName.CHAR not in (one.name, other.name) and one.is_text and other.is_text
 
@@ -161,7 +162,7 @@ def _coerce_unknown(node: exp.Expr, type_: SqlType) -> exp.Expr:
         return coerce(node, NUMERIC)
     if type_.name is TypeName.CHAR:
         return _pad_to_length(coerce(node, SqlType(TypeName.CHAR)), type_)
-    return coerce(node, TEXT if type_.is_text else VARBIT if type_.is_bits else type_)
+    return coerce(node, TEXT if type_.is_text else VARBIT if type_.is_bits else type_.plain if type_.length else type_)
 
 
 def _plain(type_: SqlType) -> SqlType:
@@ -456,7 +457,8 @@ def _coerce_concat(left: exp.Expr, right: exp.Expr) -> tuple[exp.Expr, exp.Expr]
         return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
     if is_unknown(left) != is_unknown(right):
         known = right if is_unknown(left) else left
-        if type_of(known).name not in (TypeName.BYTEA, TypeName.JSONB) and not type_of(known).is_bits:
+        code = type_of(known).definition.entry.name
+        if f"||({code},{code})" not in OVERLOADS and not type_of(known).is_bits:
             return coerce(left, TEXT, _ASSIGNMENT), coerce(right, TEXT, _ASSIGNMENT)
     return left, right
 

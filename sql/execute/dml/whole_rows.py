@@ -32,8 +32,10 @@ from dsdb.sql.functions.rows.from_json import json_reader
 from dsdb.sql.rows.text_columns import BULK_TEXTS_MIN, parse_column
 from dsdb.sql.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BIGINT, UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.time_zone import UTC
+from dsdb.sql.types.vector_arrays import from_lists
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import row_arrow
 from dsdb.storage.errors import ValueRangeError
@@ -113,6 +115,8 @@ class ColumnConverter:
                 return array if fits else None
             if given == wanted and wanted.name is not TypeName.CHAR:
                 return array
+            if given.is_array and vector_type(wanted):
+                return from_lists(array, wanted)
             if (given.is_integer and wanted.is_integer) or (given.name is TypeName.REAL and wanted.name is TypeName.DOUBLE):
                 return array.cast(self._arrow_type)
             is_exact = given.is_integer or (given.name is TypeName.DECIMAL and given.precision is not None)

@@ -76,6 +76,8 @@ def _on_arrays(function: PythonUdf) -> Callable[..., pa.Array]:
     """
 
     def run(*columns: pa.ChunkedArray) -> pa.Array:
+        if function.on_columns is not None and (found := function.on_columns(*map(plain_array, columns, function.arguments))) is not None:
+            return found
         try:
             values = map(evaluate, *(_datums(column, type_) for column, type_ in zip(columns, function.arguments)))
             return _array(list(_bounded(values) if has_length else values), function.result)

@@ -38,7 +38,11 @@ _NODES: dict[str, type[exp.Expr]] = {
 OPERATOR_NODES = {class_: name for name, class_ in _NODES.items()}
 IMAGE_OPERATORS: dict[str, type[exp.Expr]] = {"*=": exp.EQ, "*<>": exp.NEQ, "*<": exp.LT, "*<=": exp.LTE, "*>": exp.GT, "*>=": exp.GTE}
 """The operators that compare rows by how they are stored, each with its comparison."""
-_NAMES = frozenset({*_NODES, *IMAGE_OPERATORS, "?", "@@"})
+DISTANCE_OPERATORS = frozenset({"<->", "<#>", "<=>", "<+>", "<~>", "<%>"})
+_SPLIT = {*DISTANCE_OPERATORS}
+"""Operators that the tokenizer may read as several tokens."""
+_SPLIT_BEGINNINGS = frozenset({name[:length] for name in _SPLIT for length in range(1, len(name))})
+_NAMES = frozenset({*_NODES, *IMAGE_OPERATORS, *_SPLIT, "?", "@@"})
 _TYPES = Dialect.get_or_raise("postgres").parser_class.TYPE_TOKENS - {TokenType.NULL, TokenType.INTERVAL}
 _NAMED = _TYPES | {TokenType.VAR, TokenType.IDENTIFIER, TokenType.STRING, TokenType.NUMBER}
 _ENDS_VALUE = _NAMED | {TokenType.R_PAREN, TokenType.R_BRACKET}
@@ -47,6 +51,7 @@ _BEGINS_VALUE = _NAMED | {TokenType.L_PAREN, TokenType.PLACEHOLDER, TokenType.PA
 
 def mark_operators(tokens: list[Token]) -> list[Token]:
     """Tell the operators `?`, `?|`, `?&` and `@?` from parameters, and write OPERATOR(name) as the operator itself."""
+    tokens = _with_whole_operators(tokens)
     kinds = {token.token_type for token in tokens}
     if kinds.isdisjoint((TokenType.OPERATOR, TokenType.PLACEHOLDER, TokenType.STAR)):
         return tokens
@@ -61,6 +66,19 @@ def mark_operators(tokens: list[Token]) -> list[Token]:
             operator, index = found
             kept.append(operator)
     return kept
+
+
+def _with_whole_operators(tokens: list[Token]) -> list[Token]:
+    """Join adjacent tokens that spell one operator, the longest if there are several."""
+    begins = [index for index, token in enumerate(tokens) if token.text in _SPLIT_BEGINNINGS]
+    for index in reversed(begins):
+        for parts in (tokens[index : index + 3], tokens[index : index + 2]):
+            if "".join(keywords(parts)) in _SPLIT and all(left.end + 1 == right.start for left, right in pairwise(parts)):
+                joined = _joined(parts)
+                joined.token_type = TokenType.LR_ARROW
+                tokens = [*tokens[:index], joined, *tokens[index + len(parts) :]]
+                break
+    return tokens
 
 
 def _operator_at(tokens: list[Token], index: int, *, is_after_value: bool) -> tuple[Token, int] | None:

@@ -49,7 +49,7 @@ class _Float(TypeDefinition):
         return fit_real(value) if type_.name is TypeName.REAL else value
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
-        return _format_real if self.name is TypeName.REAL else _format_double
+        return format_real if self.name is TypeName.REAL else _format_double
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         return self._packed.pack
@@ -122,7 +122,8 @@ def _format_double(value: Datum) -> str:
     return _format_float(value, text, 15)
 
 
-def _format_real(value: Datum) -> str:
+def format_real(value: Datum) -> str:
+    """Print a REAL with the fewest digits that identify it."""
     assert isinstance(value, float | int)
     return _format_float(value, _shortest(value, REAL_BITS, _parse_real) if math.isfinite(value) else "", 6)
 

@@ -1,0 +1,109 @@
+"""Many vectors at once: as a node holds them, as NumPy computes with them, and as clients get and give them.
+
+    node       binary: the items of all values, one after another
+    NumPy      a matrix with a row for each value that is not NULL         a view of the same bytes
+    clients    fixed_size_list of floats; list without declared dimensions  the same bytes too, unless there are NULLs
+
+Not here: single values (`builtin.vectors`).
+"""
+
+from typing import Any, TypeAlias
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from dsdb.sql.types.builtin.floats import format_real
+from dsdb.sql.types.builtin.vectors import DIMENSIONS_MAX, VectorType, vector_type
+from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.datum import INT32_MAX
+from dsdb.storage.encoding.row_arrow import with_items
+
+Matrix: TypeAlias = npt.NDArray[Any]
+_PLAIN_MIN, _PLAIN_MAX = 1.0001e-4, 1e6
+"""Between these, Arrow prints a float as PostgreSQL does: without an exponent."""
+
+
+def item_type(own: VectorType) -> np.dtype[Any]:
+    """Return NumPy's type of the items."""
+    return np.dtype(f"<{own.letter}")
+
+
+def _parts(values: pa.Array, dtype: np.dtype[Any]) -> tuple[npt.NDArray[Any], Matrix]:
+    """Return the offsets of binary values in bytes, and all their items."""
+    _, offsets, data = values.buffers()
+    if not len(values):
+        return np.zeros(1, np.int32), np.zeros(0, dtype)
+    bounds = np.frombuffer(offsets, np.int64 if values.type == pa.large_binary() else np.int32)[values.offset :][: len(values) + 1]
+    items = np.frombuffer(data or b"", np.uint8)[bounds[0] : bounds[-1]].view(dtype)
+    return bounds, items
+
+
+def matrix_of(values: pa.Array, dtype: np.dtype[Any]) -> Matrix | None:
+    """Return the vectors that are not NULL as a matrix, usually without a copy; None if their dimensions differ, or there are none."""
+    count = len(values) - values.null_count
+    if not count:
+        return None
+    bounds, items = _parts(values, dtype)
+    sizes = np.diff(bounds)
+    if values.null_count and sizes[values.is_null().to_numpy(zero_copy_only=False)].any():
+        return matrix_of(values.drop_null(), dtype)
+    return items.reshape(count, -1) if int(sizes.max()) * count == items.nbytes else None
+
+
+def values_of(matrix: Matrix) -> pa.Array:
+    """Return the rows of a matrix as vectors."""
+    offsets = np.arange(len(matrix) + 1, dtype=np.int64) * (matrix.shape[1] * matrix.itemsize)
+    buffers = [None, pa.py_buffer(offsets), pa.py_buffer(np.ascontiguousarray(matrix))]
+    return pa.Array.from_buffers(pa.large_binary(), len(matrix), buffers).cast(pa.binary())
+
+
+def with_nulls(results: pa.Array, values: pa.Array) -> pa.Array:
+    """Spread the results for the values that are not NULL over all their rows."""
+    if not values.null_count:
+        return results
+    valid = values.is_valid().to_numpy(zero_copy_only=False)
+    return results.take(pa.array(np.cumsum(valid) - 1, mask=~valid))
+
+
+def as_lists(values: pa.Array, type_: SqlType) -> pa.Array:
+    """Convert a column of vectors, or of their arrays, to the Arrow type for clients."""
+    if type_.element is not None:
+        return with_items(values, as_lists(values.flatten(), type_.element))
+    own = vector_type(type_)
+    assert own is not None, type_
+    bounds, items = _parts(values.drop_null(), item_type(own))
+    if type_.length is not None:
+        return with_nulls(pa.FixedSizeListArray.from_arrays(_floats(items), type_.length), values)
+    return with_nulls(pa.ListArray.from_arrays(pa.array((bounds - bounds[0]) // own.item_bytes, pa.int32()), _floats(items)), values)
+
+
+def _floats(items: Matrix) -> pa.Array:
+    # Other Arrow libraries need aligned items.
+    return pa.array(items if items.flags.aligned else items.copy())
+
+
+def from_lists(lists: pa.Array, type_: SqlType) -> pa.Array | None:
+    """Convert lists of floats or integers to vectors.  Returns None if not all fit, so that the caller finds the error one by one."""
+    own, present = vector_type(type_), lists.drop_null()
+    items = present.flatten()
+    if own is None or not len(present) or items.null_count or not (pa.types.is_floating(items.type) or pa.types.is_integer(items.type)):
+        return None
+    counts = present.value_lengths().to_numpy()
+    if counts.min() < (type_.length or 1) or counts.max() > (type_.length or DIMENSIONS_MAX) or len(items) * own.item_bytes > INT32_MAX:
+        return None
+    with np.errstate(over="ignore", under="ignore"):
+        floats = items.to_numpy().astype(item_type(own), copy=False)
+    if not np.isfinite(floats).all():
+        return None
+    offsets = np.concatenate([[0], np.cumsum(counts) * own.item_bytes]).astype(np.int32)
+    return with_nulls(pa.Array.from_buffers(pa.binary(), len(present), [None, pa.py_buffer(offsets), pa.py_buffer(floats)]), lists)
+
+
+def text_of(value: bytes, own: VectorType) -> str:
+    """Print a vector.  Arrow finds the shortest digits of a float fifty times as fast as `format_real`."""
+    items = np.frombuffer(value, item_type(own)).astype(np.float32)
+    words, sizes = pa.array(items).cast(pa.string()).to_pylist(), np.abs(items)
+    for place in np.flatnonzero((sizes >= _PLAIN_MAX) | ((sizes < _PLAIN_MIN) & (sizes > 0))).tolist():
+        words[place] = format_real(float(items[place]))
+    return f"[{','.join(words)}]"
