@@ -98,8 +98,12 @@ _ALL = (
         "vector",
         "0.8.1",
         "vector data type and ivfflat and hnsw access methods",
-        functions="l2_distance inner_product cosine_distance l1_distance vector_dims vector_norm l2_normalize subvector",
-        operators="<#> <=> <+>",
+        functions="""
+            l2_distance inner_product cosine_distance l1_distance vector_dims vector_norm l2_norm l2_normalize subvector binary_quantize
+            hamming_distance jaccard_distance vector_add vector_sub vector_mul vector_concat vector_cmp vector_l2_squared_distance
+            vector_negative_inner_product halfvec_add halfvec_sub halfvec_mul halfvec_concat halfvec_cmp halfvec_l2_squared_distance
+            halfvec_negative_inner_product""",
+        operators="<#> <=> <+> <~> <%>",
         operator_classes="vector_l2_ops vector_ip_ops vector_cosine_ops vector_l1_ops",
     ),
 )

@@ -45,6 +45,7 @@ class VectorType(TypeDefinition):
     engine = "BLOB"
     is_key_order = False
     extension = "vector"
+    key_hint = "Use an index of the method hnsw."
 
     def __init__(self, name: TypeName, entry: str, letter: str) -> None:
         super().__init__(name, entry.split()[0], entry)
