@@ -97,6 +97,8 @@ def engine_tree(tree: exp.Expr) -> exp.Expr:
         return exp.Var(this=f"{key} {'DESC' if tree.args.get('desc') else 'ASC'} NULLS {nulls}")
     if isinstance(tree, exp.Distinct) and isinstance(tree.args.get("on"), exp.Tuple):
         return exp.Distinct(on=exp.Tuple(expressions=[exp.Var(this=_sort_key(part, render(part))) for part in tree.args["on"].expressions]))
+    if isinstance(tree, exp.Union) and tree.meta.get("needs_keys"):
+        raise FeatureNotSupportedError(f"a recursive UNION of type {tree.meta['needs_keys']} is not supported here", hint="Use UNION ALL.")
     copied = type(tree)()
     for key, value in tree.args.items():
         if isinstance(value, exp.Expr):
@@ -113,10 +115,15 @@ def _sort_key(node: exp.Expr, text: str) -> str:
     return engine_sort_key(text, type_of(node)) if "type" in node.meta else text
 
 
+def _has_own_key(type_: SqlType) -> bool:
+    """Return whether values are compared by their keys, and only with values of the same type."""
+    return type_.has_spellings and not type_.is_numeric
+
+
 def _comparable(*nodes: exp.Expr) -> list[str]:
     """Print values so that the engine compares them correctly with one another."""
     narrow = [_narrow_constant(node) for node in nodes]
-    if type_of(nodes[0]).name in (TypeName.JSONB, TypeName.RECORD) or type_of(nodes[0]).is_array:
+    if _has_own_key(type_of(nodes[0])) or type_of(nodes[0]).is_array:
         return [engine_sort_key(render(node), type_of(node)) for node in nodes]
     if all(type_of(node) != NUMERIC for node in narrow):
         return [render(node) for node in narrow]
@@ -158,7 +165,7 @@ def _comparison_key(text: str, type_: SqlType) -> str:
 
 def _comparable_query(left: exp.Expr, query: exp.Expr) -> tuple[str, str]:
     """Print a value and a query so that the engine compares the value correctly with the query's values."""
-    if type_of(left).name in (TypeName.JSONB, TypeName.RECORD) or (type_of(left).is_array and type_of(left).has_spellings):
+    if _has_own_key(type_of(left)):
         return engine_sort_key(render(left), type_of(left)), f"(SELECT {engine_sort_key('v', type_of(query))} FROM {_query(query)} AS q(v))"
     if NUMERIC not in (type_of(left), type_of(query)):
         return render(left), _query(query)

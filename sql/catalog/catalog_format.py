@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.key_types import has_byte_keys
 from dsdb.sql.catalog.stored.texts import FORMAT_OF_TYPE_IDS, texts_of, type_ids_in
 from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -90,6 +91,8 @@ def _fits(value: object, released: ReleasedFormat) -> bool:
     if not isinstance(value, msgspec.Struct):
         return True
     if isinstance(value, SqlType) and value.name > released.last_type:
+        return False
+    if isinstance(value, TableDescriptor) and has_byte_keys(value):
         return False
     parts = msgspec.structs.astuple(value)
     known = released.fields.get(type(value).__name__, len(parts))

@@ -7,7 +7,7 @@ from dsdb.sql.types.sql_type import SqlType
 
 
 def check_key_types(table: TableDescriptor) -> None:
-    """Check the columns of all keys of a table.  Raises UndefinedObjectError for JSON, FeatureNotSupportedError for JSONB and arrays."""
+    """Check the columns of all keys of a table.  Raises UndefinedObjectError for JSON, FeatureNotSupportedError for others."""
     for index in (table.primary, *table.indexes):
         for type_ in () if index.method else (each for own in _key_types(table, index) for each in types_within(own)):
             check_key_type(type_)
@@ -18,9 +18,15 @@ def check_key_types(table: TableDescriptor) -> None:
 
 
 def check_key_type(type_: SqlType) -> None:
-    """Raise FeatureNotSupportedError for an array or a row of no named type, which have no form in keys."""
-    if type_.is_array or (type_.is_row and not type_.row_type_id):
+    """Raise FeatureNotSupportedError for a row of no named type, which has no form in keys."""
+    if (item := type_.element or type_).is_row and not item.row_type_id:
         raise _no_key(type_)
+
+
+def has_byte_keys(table: TableDescriptor) -> bool:
+    """Tell whether a key of a table holds other bytes than its datums (`key_forms`), which released nodes cannot make."""
+    types = (type_ for index in (table.primary, *table.indexes) for type_ in _key_types(table, index))
+    return any(type_.is_array or type_.has_key_bytes for type_ in types)
 
 
 def _no_key(type_: SqlType) -> FeatureNotSupportedError:

@@ -41,7 +41,7 @@ from dsdb.sql.ports import (
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.sql.table.violations import unique_violation
-from dsdb.sql.types.text_format import format_text
+from dsdb.sql.types.key_forms import key_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import CorruptionError, KeyFormatError
 from dsdb.storage.keys import decode_index_prefix
@@ -142,7 +142,7 @@ def _key_exists(key: bytes, catalog: Catalog) -> SqlError:
     row = _row_of(key, catalog)
     if row is None:
         return UniqueViolationError("duplicate key value violates unique constraint", detail=f"Key {key.hex()} already exists.")
-    return unique_violation(*row)
+    return unique_violation(*row, key_text)
 
 
 def _changed_by_others(
@@ -178,7 +178,7 @@ def _named_row(key: bytes, catalog: Catalog, access: Access) -> str | None:
     may_read = access.may_read(table, [column.column_id for column in rows.key_columns()])
     if not may_read or any(column.hidden for column in rows.key_columns()):
         return f'a row of "{rows.table.name}"'
-    shown = ", ".join("null" if v is None else format_text(v, c.type) for v, c in zip(values, rows.key_columns()))
+    shown = ", ".join("null" if v is None else key_text(v, c.type) for v, c in zip(values, rows.key_columns()))
     return f'row ({shown}) of "{rows.table.name}"'
 
 

@@ -1,17 +1,24 @@
 """Prints the keys by which the engine compares values whose text alone does not tell what is equal, or less.
 
     DECIMAL without precision    numeric_key('1.50')         1.5 equals 1.50, and 9 is less than 10
-    JSONB                        "py jsonb key"('[1.0]')     [1.0] equals [1], and null is less than "a"
+    types with `key_bytes`       "py jsonb key"('[1.0]')     [1.0] equals [1], and null is less than "a"
 
 Not here: the keys in Python (`casts.comparison_key`).
 """
 
-from dsdb.sql.functions.python_udfs import define_udf
-from dsdb.sql.functions.rows.general import engine_row_key
-from dsdb.sql.types.json_text import sort_key
-from dsdb.sql.types.sql_type import BYTEA, JSONB, SqlType, TypeName
+from collections.abc import Callable, Sequence
+from typing import Any
 
-_JSONB_KEY = define_udf("jsonb key", [JSONB], BYTEA, sort_key)
+from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.rows.general import engine_row_key, ordered_bytes
+from dsdb.sql.types.sql_type import BYTEA, DEFINITIONS, SqlType
+
+_KEY_UDFS = {
+    name: define_udf(f"{definition.sql_name} key", [SqlType(name)], BYTEA, key)
+    for name, definition in DEFINITIONS.items()
+    if not definition.is_generic and (key := definition.key_bytes(SqlType(name))) is not None
+}
 
 
 def engine_sort_key(text: str, type_: SqlType) -> str:
@@ -20,9 +27,20 @@ def engine_sort_key(text: str, type_: SqlType) -> str:
         return text
     if type_.element is not None:
         return f"list_transform({text}, lambda k: {engine_sort_key('k', type_.element)})"
-    if type_.is_row:
-        return engine_row_key([text], [type_], BYTEA)
-    return f"{_JSONB_KEY}({text})" if type_.name is TypeName.JSONB else f"numeric_key({text})"
+    return f"numeric_key({text})" if type_.is_numeric else _engine_bytes([text], [type_], BYTEA)
+
+
+def _engine_bytes(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
+    udf = _KEY_UDFS.get(types[0].name)
+    return engine_row_key(arguments, types, result) if udf is None else f"{udf}({arguments[0]})"
+
+
+def _bytes(types: Sequence[SqlType], result: SqlType) -> Callable[[Any], bytes]:
+    return types[0].definition.key_bytes(types[0]) or ordered_bytes(types, result)
+
+
+# GROUP BY groups by it.  Users cannot call it, because function names are folded to lower case.
+define("KEY_BYTES(each) -> bytea", engine=_engine_bytes, evaluate=_bytes, typed=True)
 
 
 def engine_extreme(name: str, argument: str, type_: SqlType, clause: str = "") -> str:

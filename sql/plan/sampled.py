@@ -101,6 +101,8 @@ class SampledRows:
     def _values(self, node: exp.Expr) -> pa.Array | pa.Scalar:
         while isinstance(node, exp.Paren):
             node = node.this
+        if type_of(node).has_key_bytes:
+            raise UnclearError(node.key)
         if isinstance(node, exp.Column):
             return self.column(node.name)
         if node.find(exp.Column) is None:

@@ -43,8 +43,8 @@ class _Limit(msgspec.Struct, frozen=True):
     value: Value
     inclusive: bool
 
-    def bound(self, parameters: Sequence[Datum], column_type: SqlType) -> Bound:
-        return Bound(_stored(self.value((), parameters), column_type), self.inclusive)
+    def bound(self, parameters: Sequence[Datum]) -> Bound:
+        return Bound(self.value((), parameters), self.inclusive)
 
 
 class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
@@ -166,7 +166,7 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
             return [span.start for span in self.spans(parameters)]
 
         values = [value for choices in self.equal for value in choices]
-        is_plain = self.listed is None and rows.buckets is None and not rows.has_padded_key
+        is_plain = self.listed is None and rows.buckets is None
         if not self.is_point or not is_plain or any(isinstance(value, Items) for value in values):
             return of_spans
         encode, start, values_of = rows.key_codec.encode, rows.prefix, row_maker(values)
@@ -189,8 +189,6 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
     def _below(self, rows: TableRows, prefix: tuple[Datum, ...], parameters: Sequence[Datum]) -> list[Span]:
         if not prefix and not self.lower and not self.upper and not self.is_present:
             return [rows.span]
-        if rows.has_padded_key:
-            prefix = tuple([_stored(value, column.type) for value, column in zip(prefix, rows.key_columns())])
         return [span for start in rows.starts(prefix) for span in self._after(start, rows, prefix, parameters)]
 
     def _after(self, start: bytes, rows: TableRows, prefix: tuple[Datum, ...], parameters: Sequence[Datum]) -> list[Span]:
@@ -200,10 +198,9 @@ class KeyAccess(msgspec.Struct, frozen=True, kw_only=True):
             return [point_span(codec.encode(prefix, start))]
         if not self.lower and not self.upper:
             return [codec.span_between(prefix, None, None, start) if self.is_present else codec.span_of_prefix(prefix, start)]
-        column_type = rows.table.columns[rows.key_positions[len(prefix)]].type
         # One call takes a lower and an upper bound together.
-        lower = [limit.bound(parameters, column_type) for limit in self.lower]
-        upper = [limit.bound(parameters, column_type) for limit in self.upper]
+        lower = [limit.bound(parameters) for limit in self.lower]
+        upper = [limit.bound(parameters) for limit in self.upper]
         spans = [codec.span_between(prefix, low, high, start) for low, high in itertools.zip_longest(lower, upper)]
         narrowed = spans[0]
         for span in spans[1:]:
@@ -373,7 +370,7 @@ def _condition(conjunct: exp.Expr, table: TableDescriptor, columns: Mapping[str,
     if (conjunct.meta.get("call") if conjunct._meta else None) == "=ANY(any,anyarray)":
         column, array = conjunct.expressions
         position, element = _column_position(column, columns), type_of(array).element
-        if position is not None and element is not None and element.kind is table.columns[position].type.kind and _is_value(array):
+        if position is not None and element is not None and _has_same_keys(element, table.columns[position].type) and _is_value(array):
             return _Condition(position, "=", (Items(compile_scalar(array, {}), conjunct),))
         return None
     if isinstance(conjunct, exp.Is) and isinstance(conjunct.expression, exp.Null):
@@ -408,10 +405,14 @@ def _keeps_order(source: SqlType, target: SqlType) -> bool:
 
 
 def _is_comparable(value: exp.Expr, column_type: SqlType) -> bool:
-    """Return whether a side is a value that our evaluator can compute, of the column's kind."""
-    if type_of(value).kind is not column_type.kind:
-        return False
-    return _is_value(value)
+    """Return whether a side is a value that our evaluator can compute, and that is compared as the column's keys are."""
+    return _has_same_keys(type_of(value), column_type) and _is_value(value)
+
+
+def _has_same_keys(one: SqlType, other: SqlType) -> bool:
+    if one.element is not None and other.element is not None:
+        return _has_same_keys(one.element, other.element)
+    return one.base.plain == other.base.plain if one.has_key_bytes or other.has_key_bytes else one.kind is other.kind
 
 
 def _is_value(node: exp.Expr) -> bool:
@@ -421,15 +422,10 @@ def _is_value(node: exp.Expr) -> bool:
 def _boundable(value: Datum, column_type: SqlType) -> Datum:
     """Return a value of a type whose bounds blocks store in SQL's order; None for other types."""
     name = column_type.name
-    if isinstance(value, bool) or (name is TypeName.DECIMAL and column_type.precision is None):
+    if isinstance(value, bool) or column_type.has_key_bytes or (name is TypeName.DECIMAL and column_type.precision is None):
         return None
     if isinstance(value, Decimal):
         return value if value.is_finite() else None
     if isinstance(value, int):
         return value if column_type.is_integer or name in (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ) else None
     return value if isinstance(value, str) and name in (TypeName.TEXT, TypeName.VARCHAR) else None
-
-
-def _stored(value: Datum, column_type: SqlType) -> Datum:
-    """Return a value as a key holds it: CHAR without the blanks that pad it."""
-    return value.rstrip(" ") if column_type.name is TypeName.CHAR and isinstance(value, str) else value

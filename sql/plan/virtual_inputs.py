@@ -110,6 +110,8 @@ def _only_match(pattern: str, *, is_like: bool) -> str | None:
 
 def _column(node: exp.Expr) -> str | None:
     """Return the engine name of a column, also if it is cast to another type of the same values."""
+    if type_of(node).has_key_bytes:
+        return None
     while isinstance(node, exp.Cast) and _keeps_values(type_of(node.this), type_of(node)):
         node = node.this
     return node.name if isinstance(node, exp.Column) else None

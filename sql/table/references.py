@@ -22,6 +22,7 @@ from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
+from dsdb.sql.types.key_forms import key_form
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.errors import ValueRangeError
@@ -29,8 +30,7 @@ from dsdb.storage.keys import Span
 
 UNIQUE_VALUES_MAX = 50_000
 """New values of a deferrable index that a statement keeps for its check: some 15 MB."""
-EXACT_KINDS = frozenset({Kind.INT, Kind.TEXT, Kind.BYTES, Kind.UUID, Kind.DATE, Kind.TIMESTAMP})
-"""Kinds whose equal values have one form, so that Arrow can compare them."""
+_EXACT_KINDS = frozenset({Kind.INT, Kind.TEXT, Kind.BYTES, Kind.UUID, Kind.DATE, Kind.TIMESTAMP})
 
 
 class TableLookup(Protocol):
@@ -61,7 +61,7 @@ class Reference:
         kinds = [
             (child.columns[ours].type, parent.columns[theirs].type) for ours, theirs in zip(self.child_positions, self.parent_positions)
         ]
-        self.is_alike = all(ours.kind is theirs.kind and _is_padded(ours) == _is_padded(theirs) for ours, theirs in kinds)
+        self.is_alike = all(_are_alike(ours, theirs) for ours, theirs in kinds)
         """Whether equal values of child and parent are stored alike."""
         self._converters = None if self.is_alike else [_converter(ours, theirs) for ours, theirs in kinds]
         self._access = _access(child, [pairs[column_id] for column_id in ids]) if self.is_alike else None
@@ -144,15 +144,22 @@ class Reference:
         return Span(min(span.start for span in spans), max(span.end for span in spans))
 
 
-def _is_padded(column_type: SqlType) -> bool:
-    return column_type.definition.is_padded
+def is_exact(type_: SqlType) -> bool:
+    """Tell whether equal values of a type have one form, so that Arrow can compare them."""
+    return type_.kind in _EXACT_KINDS and key_form(type_).convert is None
+
+
+def _are_alike(one: SqlType, other: SqlType) -> bool:
+    if one.has_key_bytes or other.has_key_bytes or one.is_array:
+        return one.base.plain == other.base.plain
+    return one.kind is other.kind and one.definition.is_padded == other.definition.is_padded
 
 
 def _converter(child_type: SqlType, parent_type: SqlType) -> Callable[[Any], Datum]:
     """Return the function that converts values of a foreign key to the type of the parent's column."""
     if child_type.kind is not parent_type.kind:
         return Decimal if parent_type.kind is Kind.DECIMAL else float
-    return (lambda text: text.rstrip(" ")) if _is_padded(child_type) else (lambda value: value)
+    return (lambda text: text.rstrip(" ")) if child_type.definition.is_padded else (lambda value: value)
 
 
 def _access(child: TableDescriptor, column_ids: Sequence[int]) -> tuple[TableRows, tuple[int, ...]] | None:
@@ -167,7 +174,7 @@ def _access(child: TableDescriptor, column_ids: Sequence[int]) -> tuple[TableRow
             if part.column_id not in column_ids:
                 break
             order.append(column_ids.index(part.column_id))
-        if order and not rows.has_padded_key and (best is None or len(order) > len(best[1])):
+        if order and (best is None or len(order) > len(best[1])):
             best = rows, tuple(order)
     return best
 

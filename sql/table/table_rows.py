@@ -22,12 +22,14 @@ import pyarrow.compute as pc
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_type
-from dsdb.sql.catalog.row_layouts import row_layout
+from dsdb.sql.catalog.row_layouts import layout_column, row_layout
 from dsdb.sql.errors import DatetimeOverflowError, NumericOutOfRangeError, ProgramLimitError, SqlError
 from dsdb.sql.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
 from dsdb.sql.ports import ColumnBound, TableScan
 from dsdb.sql.table.key_buckets import KeyBuckets
+from dsdb.sql.types.key_forms import key_form
 from dsdb.sql.types.record_format import shape_of
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import KeyColumn, key_codec
 from dsdb.storage.encoding.row_codec import codec_for, decode_batches, decode_datum, row_decoder
@@ -65,9 +67,6 @@ class TableRows:
         self.buckets = (
             KeyBuckets(self.key_codec, self.prefix, primary.buckets, primary.hashed or len(primary.columns)) if primary.buckets else None
         )
-        self._char_positions = frozenset(
-            index for index, position in enumerate(self.key_positions) if table.columns[position].type.definition.is_padded
-        )
         self.layout = row_layout(table)
         self._codec = codec_for(self.layout)
         self._initials = tuple((column.column_id, column.initial) for column in table.columns if column.initial is not None)
@@ -84,9 +83,9 @@ class TableRows:
         self.encode_batch: Callable[[pa.RecordBatch], list[bytes]] = self._codec.encode_batch
 
     @property
-    def has_padded_key(self) -> bool:
-        """Whether the key contains a CHAR column, whose padding does not count.  Only `key`, `keys` and `key_of` can encode such keys."""
-        return bool(self._char_positions)
+    def hides_values(self) -> bool:
+        """Whether keys hold bytes from which their values cannot be decoded."""
+        return any(key_form(column.type).shape != shape_of(column.type) for column in self.key_columns())
 
     def decoder(self, wanted: Collection[int]) -> Callable[[bytes], Row]:
         """Return a function like `decode`, which may leave NULL in the columns at other positions than the wanted ones."""
@@ -128,9 +127,6 @@ class TableRows:
 
     def key_of(self, values: Sequence[Datum]) -> bytes:
         """Return the key for the values of the key's columns, in key order."""
-        if self._char_positions:
-            # CHAR values are compared without their padding.
-            values = [v.rstrip(" ") if i in self._char_positions and isinstance(v, str) else v for i, v in enumerate(values)]
         try:
             key = self.key_codec.encode(values, self.prefix) if self.buckets is None else self.buckets.encode(values)
         except ValueRangeError as error:
@@ -145,17 +141,15 @@ class TableRows:
         values = self._key_values(entry)[: index.hashed]
         if index.nulls_distinct and None in values:
             return None
-        unpadded = [v.rstrip(" ") if i in self._char_positions and isinstance(v, str) else v for i, v in enumerate(values)]
         try:
-            return self.key_codec.span_of_prefix(unpadded, self.prefix)
+            return self.key_codec.span_of_prefix(values, self.prefix)
         except ValueRangeError as error:
             raise self._out_of_range(error) from error
 
     def starts_of_equals(self, entries: Sequence[pa.Array]) -> list[bytes]:
         """Return bytes that are equal for those entries of an index that have the same values in its columns, NULL included."""
         positions = self.key_positions[: self.table.primary.hashed]
-        given = [pc.utf8_rtrim(entries[place], " ") if at in self._char_positions else entries[place] for at, place in enumerate(positions)]
-        return key_codec(self.key_codec.columns[: len(positions)]).encode_batch(given)
+        return key_codec(self.key_codec.columns[: len(positions)]).encode_batch([entries[place] for place in positions])
 
     def starts(self, values: Sequence[Datum]) -> tuple[bytes, ...]:
         """Return what comes before the columns in all keys that begin with some values: the prefix, or that and a bucket."""
@@ -181,9 +175,8 @@ class TableRows:
 
     def keys_of(self, arrays: Sequence[pa.Array]) -> list[bytes]:
         """Return what `key_of` returns for many rows.  arrays: one for each column of the key.  Raises the same errors."""
-        given = [pc.utf8_rtrim(array, " ") if at in self._char_positions else array for at, array in enumerate(arrays)]
         try:
-            keys = self.key_codec.encode_batch(given, self.prefix) if self.buckets is None else self.buckets.encode_batch(given)
+            keys = self.key_codec.encode_batch(arrays, self.prefix) if self.buckets is None else self.buckets.encode_batch(arrays)
         except ValueRangeError as error:
             raise self._out_of_range(error) from error
         self._check_length(keys)
@@ -233,13 +226,15 @@ class TableRows:
 
 
 def _key_columns(table: TableDescriptor, parts: Sequence[IndexColumn]) -> tuple[KeyColumn, ...]:
-    """Return the columns of a key.  NULL counts as the largest value, as in ORDER BY."""
-    types = [table.column_by_id(part.column_id).type for part in parts]
-    for type_ in types:
-        check_key_type(type_)
-    return tuple(
-        [KeyColumn(kind=t.kind, descending=p.descending, nulls_first=p.descending, fields=shape_of(t).parts) for t, p in zip(types, parts)]
-    )
+    return tuple([_key_column(table.column_by_id(part.column_id).type, descending=part.descending) for part in parts])
+
+
+def _key_column(type_: SqlType, *, descending: bool) -> KeyColumn:
+    """Return a column of a key.  NULL counts as the largest value, as in ORDER BY."""
+    check_key_type(type_)
+    shape, convert = key_form(type_)
+    source = None if convert is None else layout_column(0, type_)
+    return KeyColumn(kind=shape.kind, descending=descending, nulls_first=descending, fields=shape.parts, convert=convert, source=source)
 
 
 def out_of_range(what: str, error: ValueRangeError) -> SqlError:

@@ -1,21 +1,25 @@
 """PostgreSQL's errors for rows that violate a unique index or a foreign key."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import Any
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, UniqueViolationError, concerning
 from dsdb.sql.table.references import Reference
 from dsdb.sql.table.table_rows import Row, TableRows
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.datum import Datum
 
 
-def unique_violation(rows: TableRows, key_values: Sequence[Datum]) -> UniqueViolationError:
+def unique_violation(
+    rows: TableRows, key_values: Sequence[Datum], show: Callable[[Any, SqlType], str] = format_text
+) -> UniqueViolationError:
     """Return the error for a duplicate key.  rows: of the primary index, or of another one (`index_table`)."""
     table = rows.table
     named = list(zip(rows.key_columns(), key_values))
     names = ", ".join(column.name for column, _ in named)
-    values = ", ".join("null" if value is None else format_text(value, column.type) for column, value in named)
+    values = ", ".join("null" if value is None else show(value, column.type) for column, value in named)
     error = UniqueViolationError(
         f'duplicate key value violates unique constraint "{table.primary.name}"', detail=f"Key ({names})=({values}) already exists."
     )

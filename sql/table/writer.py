@@ -204,6 +204,8 @@ class TableWriter:
         """Positions of the columns whose values any index stores."""
         self._is_public = all(index.index.state is IndexState.PUBLIC for index in self.secondary)
         """Whether all rows have their entries."""
+        self._hides_values = any(index.is_unique and index.rows.hides_values for index in self._kept)
+        """Whether new unique keys are read first, because a commit that finds a duplicate knows only its key."""
 
     # ---- Insert ----
 
@@ -226,7 +228,7 @@ class TableWriter:
         if self.deferrable:
             await self.note_deferrable(rows, statement)
         txn = statement.txn
-        reads_first = reads_first or statement.is_in_block
+        reads_first = reads_first or statement.is_in_block or self._hides_values
         if reads_first:
             await self._check_absent(rows, statement, seen, known)
         encode_key, encode_value = self.rows.key, self.rows.value

@@ -229,12 +229,16 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def has_spellings(self) -> bool:
-        """Return whether equal values can be different texts in the engine: 1.5 and 1.50 as plain DECIMALs, in JSONB or in rows."""
+        """Return whether the engine must compare keys instead of values: for plain DECIMALs, rows, and types with `key_bytes`."""
         if self.element is not None:
             return self.element.has_spellings
-        return self.name in (TypeName.JSONB, TypeName.RECORD) or (
-            self.name is TypeName.DECIMAL and self.precision is None and self.scale is None
-        )
+        is_plain_decimal = self.name is TypeName.DECIMAL and self.precision is None and self.scale is None
+        return is_plain_decimal or self.name is TypeName.RECORD or self.has_key_bytes
+
+    @property
+    def has_key_bytes(self) -> bool:
+        """Return whether the datums alone do not tell which values are equal, or less (`TypeDefinition.key_bytes`)."""
+        return DEFINITIONS[self.name].key_bytes(self) is not None
 
     def is_other_enum(self, other: "SqlType") -> bool:
         """Return whether both types are enums, but not the same."""
@@ -298,7 +302,7 @@ class TypeDefinition:
     """
 
     kind = Kind.TEXT
-    """Its datum, and so its form in rows, keys and Arrow.  Keys and the engine order values by their datums."""
+    """Its datum, and so its form in rows, keys and Arrow.  Values are ordered by their datums, unless there are `key_bytes`."""
     width = 8
     """Bytes of an integer or a float in Arrow."""
     is_utc = False
@@ -381,9 +385,16 @@ class TypeDefinition:
         """Return the function that reads the binary form.  For a wrong form it raises ValueError, IndexError or struct.error."""
         return lambda data: self.parse(decode_value(data), type_)
 
-    def sort_key(self, type_: SqlType) -> Conversion | None:
-        """Return the key by which Python compares values, or None if they compare directly."""
+    def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes] | None:
+        """Return the function from a value to bytes that are equal, and sort, as values do; None if the datums do.
+
+        Keys (`key_forms`), Python (`sort_key`) and the engine (`functions.sort_keys`) all use them.  They are stored, so they never change.
+        """
         return None
+
+    def sort_key(self, type_: SqlType) -> Conversion | None:
+        """Return the key by which Python compares and hashes values, or None if they compare directly."""
+        return self.key_bytes(type_)
 
     def loader(self, type_: SqlType) -> Conversion | None:
         """Return the conversion of a datum, or its form in dsdb's protocol, to the value that users' Python gets; None if it is that."""

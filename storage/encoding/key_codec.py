@@ -11,7 +11,7 @@ Invariants:
 
 Each codec compiles one expression for tuples without NULL.  `_encode_parts` defines the format, and encodes the other tuples.
 
-Not here: the bytes before the columns (`keys`); trailing blanks of CHAR, which the caller strips.
+Not here: the bytes before the columns (`keys`); which values need a conversion (`dsdb.sql.types.key_forms`).
 """
 
 import functools
@@ -26,7 +26,7 @@ from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import key_batches, key_parts
 from dsdb.storage.encoding.composite_codec import ValueShape
 from dsdb.storage.encoding.composite_keys import part_decoder, part_encoder
-from dsdb.storage.encoding.row_arrow import LayoutColumn, datums_to_arrow
+from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, datums_to_arrow
 from dsdb.storage.errors import KeyFormatError, ValueRangeError
 from dsdb.storage.keys import Span, prefix_end
 
@@ -42,6 +42,10 @@ class KeyColumn(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """Whether NULL comes before all values in the order of the bytes."""
     fields: tuple[ValueShape, ...] = ()
     """Of a ROW."""
+    convert: Callable[[Any], Datum] | None = None
+    """Makes what the key holds, which has the `kind`, of a value that is not NULL.  Decoding returns that, and not the value."""
+    source: LayoutColumn | None = None
+    """With `convert`: the layout of the values in Arrow."""
 
     @property
     def shape(self) -> ValueShape:
@@ -62,7 +66,7 @@ class KeyCodec:
     def __init__(self, columns: Sequence[KeyColumn]) -> None:
         self.columns = tuple(columns)
         self._nulls = [NULL_FIRST if column.nulls_first else NULL_LAST for column in self.columns]
-        self._encoders = [part_encoder(column.shape) for column in self.columns]
+        self._encoders = [_encoder(column) for column in self.columns]
         self._decoders = [part_decoder(column.shape) for column in self.columns]
         self._shapes = [
             key_batches.ColumnShape(column.kind, column.descending, PRESENT, null, column.fields)
@@ -136,7 +140,7 @@ class KeyCodec:
         """
         if len(columns) != len(self.columns):
             raise ValueRangeError(f"{len(columns)} arrays for a key of {len(self.columns)} columns")
-        return key_batches.encode_batch(self._shapes, columns, prefix)
+        return key_batches.encode_batch(self._shapes, list(map(_converted, self.columns, columns)), prefix)
 
     def decode_batch(self, keys: Sequence[bytes], offset: int, columns: Sequence[LayoutColumn]) -> list[pa.Array]:
         """Decode many keys at once, to one Arrow array for each column.  `columns` sets the array types, and has the key's kinds.
@@ -189,6 +193,18 @@ def key_codec(columns: tuple[KeyColumn, ...]) -> KeyCodec:
     return KeyCodec(columns)
 
 
+def _encoder(column: KeyColumn) -> Callable[[Any], bytes]:
+    encode, convert = part_encoder(column.shape), column.convert
+    return encode if convert is None else lambda value: encode(convert(value))
+
+
+def _converted(column: KeyColumn, array: pa.Array) -> pa.Array:
+    if column.convert is None or column.source is None:
+        return array
+    held = [None if value is None else column.convert(value) for value in array_to_datums(column.source, array)]
+    return datums_to_arrow(LayoutColumn(column_id=0, kind=column.kind, shape=column.shape if column.fields else None), held)
+
+
 _STRUCT_LETTERS = {1: "B", 4: "I", 8: "Q"}
 _BOOL_BYTES = {False: 0, True: 1}
 
@@ -218,7 +234,7 @@ def _compile_encoder(columns: tuple[KeyColumn, ...], define: Callable[[Sequence[
             arguments += ["2", argument]
         else:
             close_pack()
-            scope[f"body{position}"] = part_encoder(column.shape)
+            scope[f"body{position}"] = _encoder(column)
             terms.append(f"PRESENT + body{position}(v{position})" + (".translate(COMPLEMENT)" if column.descending else ""))
     close_pack()
     names = "".join(f"v{position}, " for position in range(len(columns)))

@@ -65,8 +65,8 @@ def _identity(node: exp.Expr) -> tuple[object, ...]:
 class GroupKey(NamedTuple):
     """A grouped expression, and the column that replaces it in the other clauses.
 
-    representative: for a DECIMAL without precision, an aggregate that returns one value of the group.  Equal values such as 1.5 and 1.50
-    are one group, and the output must show one of them.
+    representative: for a type with spellings, an aggregate that returns one value of the group.  Equal values such as 1.5 and 1.50
+    are one group, whose column has their key, and the output must show one of them.
     """
 
     bound: exp.Expr
@@ -133,7 +133,7 @@ class Grouper:
         self._grouping = grouping
         self._scope = scope
         self._grouped = {node.name for key in grouping.keys for node in (key.column, key.bound) if isinstance(node, exp.Column)}
-        self._representatives = [key.representative for key in grouping.keys]
+        self._representatives = [node for key in grouping.keys if key.representative is not None for node in key.representative.walk()]
         self._dependent = self._dependent_columns(sources)
         """Columns that functionally depend on the grouped ones: those of tables whose whole primary key is in all grouping sets."""
 

@@ -22,6 +22,7 @@ from dsdb.sql.bind.queries.recursion import check_recursion, in_order_of_referen
 from dsdb.sql.bind.queries.row_locks import lock_words
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.queries.select import bind_select, filler
+from dsdb.sql.bind.queries.spelled_sets import spelled_set_operation
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, refuse_clauses
 from dsdb.sql.bind.scalars.coerce import coerce_exactly, common_type, refuse_equality, unify, without_fixed_length
 from dsdb.sql.bind.scalars.overloads import canonical_value
@@ -190,8 +191,8 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
         for found in left.columns:
             refuse_equality(column(found.engine_name, found.type, nullable=True, ordinal=0))
     is_spelled = isinstance(node, exp.Union) and node.args.get("distinct") and any(type_.has_spellings for type_ in types)
-    if not isinstance(node, exp.Union):
-        left, right = _canonical(state, left), _canonical(state, right)
+    if not isinstance(node, exp.Union) and any(type_.has_spellings for type_ in types):
+        return spelled_set_operation(state, node, left, right)
     is_distinct = node.args.get("distinct") and not is_spelled
     tree = type(node)(this=_operand(left.tree), expression=_operand(right.tree), distinct=is_distinct)
     columns = tuple(
@@ -212,7 +213,7 @@ def _canonical(state: QueryState, bound: BoundQuery) -> BoundQuery:
     bound = bound if _is_plain(bound) else _wrap(state, bound)
     for alias, found in zip(bound.tree.expressions, bound.columns):
         if found.type.has_spellings:
-            alias.set("this", canonical_value(alias.this))
+            alias.set("this", canonical_value(alias.this) or alias.this)
     return bound
 
 
@@ -312,5 +313,11 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     if query.args.get("distinct"):
         start, step = _canonical(state, start), _canonical(state, step)
     tree = exp.Union(this=_operand(start.tree), expression=_operand(step.tree), distinct=query.args.get("distinct"))
+    if query.args.get("distinct"):
+        # The row executor compares keys, but the engine only datums.
+        spelled = [found.type for found in columns if found.type.has_spellings]
+        tree.meta["needs_keys"] = next(
+            (each for each in spelled if canonical_value(column("v", each, nullable=True, ordinal=0)) is None), None
+        )
     tree.meta["is_endless"] = is_endless(query, name)
     return BoundQuery(tree=tree, columns=start.columns)

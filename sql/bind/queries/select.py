@@ -14,7 +14,18 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import as_output, column, conjunction, conjuncts_of, constant, declared_type, is_constant, nullable_of, type_of
+from dsdb.sql.bind.bound import (
+    as_output,
+    column,
+    conjunction,
+    conjuncts_of,
+    constant,
+    declared_type,
+    is_constant,
+    mark,
+    nullable_of,
+    type_of,
+)
 from dsdb.sql.bind.queries.expansion import Expansions, has_set_calls, with_expansions
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
 from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column, is_same
@@ -28,7 +39,8 @@ from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, refuse_
 from dsdb.sql.bind.queries.windows import inline_windows
 from dsdb.sql.bind.scalars.calls import contains_aggregate
 from dsdb.sql.bind.scalars.coerce import refuse_equality
-from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
+from dsdb.sql.bind.scalars.operators import compare
+from dsdb.sql.bind.scalars.overloads import equality_key, make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.errors import (
     AmbiguousColumnError,
@@ -37,7 +49,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.sql_type import BOOL, INT
 
 _CLAUSES = (
     *("with_", "expressions", "from_", "joins", "where", "group", "having", "windows", "distinct", "order", "limit", "offset"),
@@ -307,7 +319,7 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
         if item is not None and owners.setdefault(key.column.name, item) is not item and not grouping.is_plain:
             # Two outputs with one expression are two keys: a grouping set can have one without the other.
             key = _add_key(state, grouping, bound, is_computed=True)
-            item.bound, owners[key.column.name] = key.column.copy(), item
+            item.bound, owners[key.column.name] = (key.representative or key.column).copy(), item
             grouping.keys.append(GroupKey(key.column, key.column))
         return key.column.copy()
 
@@ -322,12 +334,21 @@ def _add_key(state: QueryState, grouping: Grouping, bound: exp.Expr, *, is_compu
     if isinstance(bound, exp.Column) and not has_spellings and not is_computed:
         key = GroupKey(bound.copy(), bound.copy())
     else:
-        shown = make_call("any_value", [bound.copy()], None) if has_spellings and grouping.is_plain else None
-        key = GroupKey(bound.copy(), grouped_column(state.engine_name(), bound), shown)
-        value = canonical_value(bound.copy()) if has_spellings else bound.copy()
+        value = equality_key(bound.copy()) if has_spellings else bound.copy()
+        grouped = grouped_column(state.engine_name(), value)
+        key = GroupKey(bound.copy(), grouped, _representative(bound, grouped, grouping) if has_spellings else None)
         grouping.computed.append(as_output(value, key.column.name))
     grouping.keys.append(key)
     return key
+
+
+def _representative(bound: exp.Expr, key: exp.Expr, grouping: Grouping) -> exp.Expr:
+    """Return one of the equal values of a group, or NULL in a grouping set without the key."""
+    value = make_call("any_value", [bound.copy()], None)
+    if grouping.is_plain:
+        return value
+    is_grouped = compare(exp.EQ, make_call("grouping", [key.copy()], None), constant(0, INT))
+    return mark(exp.Case(ifs=[exp.If(this=is_grouped, true=value)], default=constant(None, type_of(value))), type_of(value))
 
 
 def _set_outputs(

@@ -23,6 +23,7 @@ from dsdb.sql.bind.scalars.coerce import (
     without_relabelling,
 )
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, session_zone
+from dsdb.sql.catalog.kinds.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, choose
 from dsdb.sql.functions.casts import CastContext
@@ -179,9 +180,16 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
     return result
 
 
-def canonical_value(node: exp.Expr) -> exp.Expr:
-    """Give a bound value of a type that `has_spellings` the spelling that all equal values get."""
+def equality_key(node: exp.Expr) -> exp.Expr:
+    """Return a value that is the same for all spellings of a bound value."""
+    return make_call("CANONICAL" if type_of(node).is_numeric else "KEY_BYTES", [node], None)
+
+
+def canonical_value(node: exp.Expr) -> exp.Expr | None:
+    """Give a bound value of a type that `has_spellings` the spelling that all equal values get; None if its type has no such spelling."""
     type_ = type_of(node)
+    if any(each.has_key_bytes and not each.is_json for each in types_within(type_)):
+        return None
     if not (type_.element or type_).is_row:
         return make_call("CANONICAL", [node], None)
     return call(exp.Anonymous(this="ROW_CANONICAL", expressions=[node]), "ROW_CANONICAL(each)", type_, nullable=nullable_of(node))

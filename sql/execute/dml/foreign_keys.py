@@ -43,7 +43,7 @@ from dsdb.sql.lock_modes import LockMode
 from dsdb.sql.ports import DeadlineExceededError, LeafStage, LockStrength, StatementRetryError, Transaction
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.slices import pause, slices
-from dsdb.sql.table.references import EXACT_KINDS, ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, note_added
+from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, is_exact, note_added
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
 from dsdb.storage.datum import Datum
@@ -453,7 +453,7 @@ async def _scan_table(reference: Reference, keys: Mapping[bytes, Sequence[Datum]
 
 def _arrow_values(column: ColumnDescriptor, values: Sequence[Datum]) -> pa.Array | None:
     """Return values as Arrow compares them with a column; None if it cannot tell whether they are equal."""
-    if column.type.kind not in EXACT_KINDS or column.type.definition.is_padded:
+    if not is_exact(column.type):
         return None
     try:
         return datums_to_arrow(layout_column(column.column_id, column.type), values)

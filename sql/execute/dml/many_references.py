@@ -25,7 +25,7 @@ from dsdb.sql.execute.services import Execution
 from dsdb.sql.ports import LeafStage
 from dsdb.sql.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, table_batch
-from dsdb.sql.table.references import EXACT_KINDS, Reference, RemovedKey, RemovedRows
+from dsdb.sql.table.references import Reference, RemovedKey, RemovedRows, is_exact
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.sql.table.writer import TableWriter
 from dsdb.storage.encoding.row_arrow import array_to_datums
@@ -55,7 +55,7 @@ def is_worth_a_join(reference: Reference, removed: Sequence[RemovedRows], execut
     if count <= bulk_limits.ROWS_ONE_BY_ONE_MAX or len({each.news is None for each in removed}) > 1 or not reference.is_alike:
         return False
     types = [reference.child.columns[position].type for position in reference.child_positions]
-    if any(type_.kind not in EXACT_KINDS or type_.definition.is_padded for type_ in types):
+    if not all(map(is_exact, types)):
         return False
     statistics = None if reference.child_rows is None else execution.services.statistics.of(reference.child)
     return statistics is None or statistics.rows <= count * SCANNED_ROWS_PER_KEY

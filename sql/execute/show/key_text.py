@@ -6,7 +6,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.execute.show.hidden_values import HIDDEN, Viewer
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.text_format import format_text
+from dsdb.sql.types.key_forms import key_text
 from dsdb.storage.errors import KeyFormatError
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, META_PREFIX, SYSTEM_PREFIX, TABLE_PREFIX, Span, decode_id, decode_index_prefix
 
@@ -54,7 +54,7 @@ def key_values(table: TableDescriptor, key: bytes, offset: int) -> list[str]:
     """Return the values of a row's key as texts.  Raises KeyFormatError."""
     rows = rows_of(table)
     values = rows.key_codec.decode(key, offset + (rows.buckets is not None))
-    return ["null" if value is None else format_text(value, column.type) for value, column in zip(values, rows.key_columns())]
+    return ["null" if value is None else key_text(value, column.type) for value, column in zip(values, rows.key_columns())]
 
 
 class TableNames:

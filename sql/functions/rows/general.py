@@ -61,10 +61,10 @@ def _canonical(type_: SqlType) -> Callable[[Any], Any] | None:
     return canonical if type_.name is TypeName.DECIMAL else canonical_numbers
 
 
-def _key(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], bytes]:
-    key = comparison_key(types[0])
-    assert key is not None, types
-    return lambda row: _ordered(key(row))
+def ordered_bytes(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], bytes]:
+    """Return the function from a value to bytes that compare as its `comparison_key` does."""
+    key = comparison_key(types[0]) or (lambda value: value)
+    return key if types[0].has_key_bytes else lambda value: _ordered(key(value))
 
 
 def _ordered(key: Any) -> bytes:
@@ -103,7 +103,7 @@ define_of_rows("ROW_WITH_FIELD(each, int4[], each) -> any", lambda types, _: par
 define_of_rows("ROW_IS_NULL(each, bool) -> bool", _is_null, strict=False)
 define_of_rows("ROW_CANONICAL(each) -> any", lambda types, _: _canonical(types[0]) or (lambda value: value))
 define_of_rows("ROW_IMAGE(each) -> bytea", _image)
-engine_row_key = engine_rule("ROW_KEY", _strict(_key))
+engine_row_key = engine_rule("ROW_KEY", _strict(ordered_bytes))
 """Prints the BLOB by which the engine compares a row."""
 ENGINE_ROW_CASTS = {explicit: engine_rule("ROW_CAST" if explicit else "ROW_ASSIGN", _cast(explicit=explicit)) for explicit in (True, False)}
 """Print a cast from or to rows, by whether it is explicit."""

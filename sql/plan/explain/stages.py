@@ -42,7 +42,7 @@ from dsdb.sql.plurals import counted
 from dsdb.sql.ports import LeafStage, StageRunner
 from dsdb.sql.stage_reports import FragmentCounts, StageReport
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.text_format import format_text
+from dsdb.sql.types.key_forms import key_text
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import key_codec
 from dsdb.storage.errors import KeyFormatError
@@ -359,6 +359,6 @@ def _spelled_key(leaf: LeafPlan, key: bytes) -> str:
             values, _ = codec.decode_from(key, rows.columns_offset)
         except (KeyFormatError, IndexError, ValueError):
             continue
-        spelled = ("NULL" if value is None else format_text(value, column.type) for value, column in zip(values, columns))
+        spelled = ("NULL" if value is None else key_text(value, column.type) for value, column in zip(values, columns))
         return ", ".join(spelled)
     return "" if key.startswith(rows.prefix) else "end"

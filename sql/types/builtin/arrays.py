@@ -15,7 +15,6 @@ from dsdb.storage.datum import Datum, Kind
 class _Array(TypeDefinition):
     kind = Kind.ARRAY
     is_generic = True
-    key_hint = "Index one of its items, such as (a[1]), or give each item a row."
 
     def describe(self, type_: SqlType) -> str:
         return self.sql_name if type_.element is None else f"{type_.element}[]"

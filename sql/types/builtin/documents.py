@@ -42,7 +42,6 @@ class _Json(TypeDefinition):
 
 class _Jsonb(_Json):
     has_equality = True
-    key_hint = "Index one of its values, such as (doc->>'id')."
 
     def parse(self, text: str, type_: SqlType) -> str:
         return normalised(text)
@@ -53,7 +52,7 @@ class _Jsonb(_Json):
     def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
         return _decode_jsonb
 
-    def sort_key(self, type_: SqlType) -> Conversion | None:
+    def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
         return sort_key
 
 

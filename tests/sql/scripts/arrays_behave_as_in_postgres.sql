@@ -204,13 +204,11 @@ hint: Arrays begin at 1.
 
 CREATE INDEX ON t (a);
 ---
-0A000 a key or an index cannot have a column of type integer[]
-hint: Index one of its items, such as (a[1]), or give each item a row.
+CREATE INDEX
 
 CREATE TABLE k (a INT[] PRIMARY KEY);
 ---
-0A000 a key or an index cannot have a column of type integer[]
-hint: Index one of its items, such as (a[1]), or give each item a row.
+CREATE TABLE
 
 ALTER TABLE t ALTER COLUMN a TYPE TEXT[], ADD CHECK (cardinality(b) < 9);
 ---

@@ -83,8 +83,7 @@ SELECT 2
 
 ALTER TYPE version ADD ATTRIBUTE doc jsonb;
 ---
-0A000 a key or an index cannot have a column of type jsonb
-hint: Index one of its values, such as (doc->>'id').
+ALTER TYPE
 
 SELECT x = y FROM (SELECT ROW(ROW(1)), ROW(ROW('a'::text))) s(x, y);
 ---

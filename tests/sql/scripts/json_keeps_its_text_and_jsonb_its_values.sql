@@ -142,8 +142,7 @@ detail: \u0000 cannot be converted to text.
 
 CREATE INDEX ON t (d);
 ---
-0A000 a key or an index cannot have a column of type jsonb
-hint: Index one of its values, such as (doc->>'id').
+CREATE INDEX
 
 CREATE INDEX ON t (j);
 ---

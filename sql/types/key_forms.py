@@ -1,0 +1,87 @@
+"""What a key holds for a value: its datum for most types, else bytes that sort as the values do.
+
+    INT, TEXT, DECIMAL, …      the datum, as `key_parts` encodes it
+    CHAR                       the text without its padding
+    JSONB, CITEXT, …           `TypeDefinition.key_bytes`
+    an array                   item | item | … | 01 | its shape        item = 02 <its key>  |  03, for NULL
+    a row                      a row of what keys hold for its fields
+
+Invariants:
+- Values have the same key exactly if they are equal.  The row's value keeps the spelling, because these bytes cannot be decoded.
+- Keys are stored, so the form of a type never changes.
+"""
+
+import functools
+import struct
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from dsdb.sql.types.record_format import shape_of
+from dsdb.sql.types.sql_type import Conversion, SqlType
+from dsdb.sql.types.text_format import format_text
+from dsdb.storage.arrays import Array, shape_key
+from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.encoding.composite_codec import ValueShape
+from dsdb.storage.encoding.composite_keys import part_encoder
+
+_TYPES_CACHED_MAX = 1_024
+_BYTES = ValueShape(Kind.BYTES)
+_END, _PRESENT, _NULL = b"\x01", b"\x02", b"\x03"
+_SUBSCRIPT_BIAS = 2**31
+
+
+class KeyForm(NamedTuple):
+    """shape: of what a key holds; convert: makes that of a value, None if it is the datum."""
+
+    shape: ValueShape
+    convert: Conversion | None = None
+
+
+@functools.lru_cache(_TYPES_CACHED_MAX)
+def key_form(type_: SqlType) -> KeyForm:
+    """Return the form of a type's values in keys."""
+    if (convert := type_.definition.key_bytes(type_)) is not None:
+        return KeyForm(_BYTES, convert)
+    if type_.element is not None:
+        return KeyForm(_BYTES, _array_bytes(key_form(type_.element)))
+    if type_.fields is not None:
+        return _row_form([_field_form(field) for field in type_.fields.types])
+    return KeyForm(shape_of(type_), _unpadded if type_.definition.is_padded else None)
+
+
+def _unpadded(text: str) -> str:
+    return text.rstrip(" ")
+
+
+def _field_form(type_: SqlType) -> KeyForm:
+    """Return the form of a row's field.  A CHAR keeps its padding there, as it does when rows are compared."""
+    form = key_form(type_)
+    return KeyForm(form.shape) if form.convert is _unpadded else form
+
+
+def _row_form(fields: list[KeyForm]) -> KeyForm:
+    def convert(row: Any) -> Datum:
+        return tuple([item if item is None or each.convert is None else each.convert(item) for each, item in zip(fields, row, strict=True)])
+
+    return KeyForm(ValueShape(Kind.ROW, tuple([each.shape for each in fields])), convert if any(each.convert for each in fields) else None)
+
+
+def _array_bytes(item_form: KeyForm) -> Callable[[Array], bytes]:
+    encode, convert = part_encoder(item_form.shape), item_form.convert or (lambda item: item)
+
+    def array_bytes(array: Array) -> bytes:
+        shape = [number + _SUBSCRIPT_BIAS for number in shape_key(array)]
+        items = [_NULL if item is None else _PRESENT + encode(convert(item)) for item in array]
+        return b"".join([*items, _END, struct.pack(f">{len(shape)}I", *shape)])
+
+    return array_bytes
+
+
+def key_text(held: Datum, type_: SqlType) -> str:
+    """Return what a decoded key holds for a value, for messages: the value's text, or else the bytes as text or in hexadecimal."""
+    if key_form(type_).shape == shape_of(type_):
+        return format_text(held, type_)
+    if isinstance(held, tuple) and type_.fields is not None:
+        return f"({','.join(['' if item is None else key_text(item, field) for item, field in zip(held, type_.fields.types)])})"
+    assert isinstance(held, bytes), held
+    return held.decode() if held.isascii() and held.decode().isprintable() else f"\\x{held.hex()}"
