@@ -32,6 +32,7 @@ Some have their own syntax:
 | JSON of any values | `to_json`, `row_to_json`, `array_to_json`, `json_build_object`, `json_build_array`, `json_extract_path`; `jsonb…` |
 | text | `SUBSTRING(… FROM … FOR …)`, `TRIM(…)`, `POSITION(… IN …)`, `OVERLAY(…)` |
 | | `quote_literal` and `quote_nullable` cast a value of any type to text |
+| | `show_limit()` and `set_limit(real)` read and change the setting `pg_trgm.similarity_threshold` |
 | time | `EXTRACT(… FROM …)`, `AT TIME ZONE '…'`, `(…, …) OVERLAPS (…, …)` |
 | clock | `'now'`, `'today'`, `'tomorrow'`, `'yesterday'`, `now()`, `CURRENT_DATE`, `CURRENT_TIMESTAMP`, `LOCALTIME`, `LOCALTIMESTAMP` |
 | | `age(x)`, `timeofday()`, `pg_postmaster_start_time()`, which is the start of the connected node |

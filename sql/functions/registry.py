@@ -100,6 +100,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the row executor must await it (`execute.operators.effects`).  Then it has neither `engine` nor `evaluate`."""
     reads_catalog: bool = False
     """Whether `evaluate` takes the session's number as a last argument (`catalog_functions`)."""
+    setting: str | None = None
+    """The setting of the session whose value `evaluate` takes as a last argument, of type TEXT."""
     on_columns: ColumnFunction | None = None
     """Computes `evaluate` for many rows at once.  It also takes a datum in place of all arrays but one."""
     plain_function: str | None = None
@@ -153,7 +155,7 @@ def define(signature: str, **fields: Any) -> None:
         knowing = partial(with_infinities, match[1], arguments, match[3])
         fields["evaluate"] = (lambda types, result: knowing(given(types, result))) if fields.get("typed") else knowing(given)
     if isinstance(fields.get("engine"), str) and "{udf}" in fields["engine"]:
-        more = ("int8",) if fields.get("reads_catalog") else ()
+        more = ("int8",) if fields.get("reads_catalog") else ("text",) if fields.get("setting") else ()
         types = [type_of_code(code) for code in (*arguments, *more, match[3])]
         shown = f"{match[1]}({','.join(arguments)})"
         options = {option: fields[option] for option in ("strict", "on_columns") if option in fields}

@@ -35,3 +35,5 @@ def _in_brackets(ranges: str) -> str:
 
 ALPHABETIC = r"\p{L}\p{Nl}" + _in_brackets(_RANGES)
 """For use inside RE2's brackets.  Includes the digits of other scripts, but not 0-9."""
+OTHER_LETTERS = [range(int(ends[0], 16), int(ends[-1], 16) + 1) for ends in [part.split("-") for part in _RANGES.split()]]
+"""The same ranges as numbers."""

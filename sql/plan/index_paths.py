@@ -17,6 +17,7 @@ Not here: which of them a run uses (`index_choice`).
 """
 
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 import msgspec
 from sqlglot import exp
@@ -103,35 +104,46 @@ def _bound(text: str, use: Use, table: TableDescriptor, scope: QueryScope, names
         return bind_scalar(stored_tree(text, use, table, names), scope, context)
 
 
+class BoundIndex(NamedTuple):
+    """An index in terms of a query.  keys: its expressions; predicate: conditions that all its rows satisfy."""
+
+    keys: Sequence[exp.Expr] = ()
+    predicate: Sequence[exp.Expr] = ()
+
+
+def bound_index(
+    table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None
+) -> BoundIndex | None:
+    """Bind the expressions of an index.  Return None if it may lack rows that satisfy some conditions."""
+    if index.state is not IndexState.PUBLIC or is_outdated(index):
+        return None
+    if index.predicate is None and not index.expressions:
+        return BoundIndex()
+    scope = _scope(table, positions)
+    try:
+        predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope, names)
+        keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names) for found in index.expressions]
+    except UndefinedObjectError:
+        return None  # it names a type that no column has
+    implied = [] if predicate is None else conjuncts_of(coerce_condition(predicate, "WHERE"))
+    return BoundIndex(keys, implied) if all(follows(part, conjuncts) for part in implied) else None
+
+
 def _path(
     table: TableDescriptor, index: IndexDescriptor, conjuncts: Sequence[exp.Expr], positions: Mapping[str, int], names: Names | None
 ) -> IndexPath | None:
-    if index.state is not IndexState.PUBLIC or is_outdated(index) or index.method:
+    if index.method or (bound := bound_index(table, index, conjuncts, positions, names)) is None:
         return None
-    conditions: Sequence[exp.Expr] = conjuncts
-    implied: Sequence[exp.Expr] = ()
-    entries, expressions = index_table(table, index), tuple[tuple[exp.Expr, exp.Expr], ...]()
+    entries, implied = index_table(table, index), bound.predicate
     ids = {found.column_id: position for position, found in enumerate(entries.columns)}
     columns = {
         name: ids[table.columns[position].column_id] for name, position in positions.items() if table.columns[position].column_id in ids
     }
-    if index.predicate is not None or index.expressions:
-        scope = _scope(table, positions)
-        try:
-            predicate = None if index.predicate is None else _bound(index.predicate, Use.INDEX_PREDICATE, table, scope, names)
-            keys = [_bound(found.text, Use.INDEX_KEY, table, scope, names) for found in index.expressions]
-        except UndefinedObjectError:
-            return None  # it names a type that no column has
-        if predicate is not None:
-            implied = conjuncts_of(coerce_condition(predicate, "WHERE"))
-            if not all(follows(part, conditions) for part in implied):
-                # Some of the rows may have no entry.
-                return None
-            conditions = [condition for condition in conditions if not follows(condition, implied)]
-        expressions = tuple(
-            [(key, column(_name(found), found.type, nullable=True, ordinal=0)) for key, found in zip(keys, index.expressions)]
-        )
-        columns |= {_name(found): ids[found.column_id] for found in index.expressions}
+    columns |= {_name(found): ids[found.column_id] for found in index.expressions}
+    conditions = [condition for condition in conjuncts if not follows(condition, implied)] if implied else conjuncts
+    expressions = tuple(
+        [(key, column(_name(found), found.type, nullable=True, ordinal=0)) for key, found in zip(bound.keys, index.expressions)]
+    )
     access = key_access(
         entries, [_with_columns(condition, expressions) for condition in conditions] if expressions else conditions, columns
     )

@@ -26,6 +26,7 @@ from sqlglot import exp
 from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.plan.index_paths import IndexPath
+from dsdb.sql.plan.inverted_paths import InvertedPath
 from dsdb.sql.plan.select import SelectPlan
 from dsdb.sql.plan.spans import KeyAccess
 from dsdb.sql.ports import LockStrength, RowWait
@@ -104,6 +105,7 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     share: of the rows that are expected to pass the conditions.  lock: lock the rows at its keys as they are read.
     wanted: positions of the columns that the statement uses; the others may be NULL.
     is_for_write: the locks only make a write queue behind others (`Execution.get_for_update`), which deletes if strength is UPDATE.
+    search: finds the rows in place of the spans, unless the values of the parameters leave it no entry to look for.
     """
 
     input_name: str
@@ -119,6 +121,7 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     lock: RowWait | None = None
     strength: LockStrength = LockStrength.UPDATE
     is_for_write: bool = False
+    search: InvertedPath | None = None
 
 
 class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):

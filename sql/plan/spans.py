@@ -370,7 +370,7 @@ def _condition(conjunct: exp.Expr, table: TableDescriptor, columns: Mapping[str,
     if (conjunct.meta.get("call") if conjunct._meta else None) == "=ANY(any,anyarray)":
         column, array = conjunct.expressions
         position, element = _column_position(column, columns), type_of(array).element
-        if position is not None and element is not None and _has_same_keys(element, table.columns[position].type) and _is_value(array):
+        if position is not None and element is not None and has_same_keys(element, table.columns[position].type) and is_value(array):
             return _Condition(position, "=", (Items(compile_scalar(array, {}), conjunct),))
         return None
     if isinstance(conjunct, exp.Is) and isinstance(conjunct.expression, exp.Null):
@@ -388,12 +388,13 @@ def _condition(conjunct: exp.Expr, table: TableDescriptor, columns: Mapping[str,
 
 def _column_position(node: exp.Expr, columns: Mapping[str, int]) -> int | None:
     """Return the position of the column that a side of a comparison is, through casts that keep value and order."""
-    while isinstance(node, exp.Paren) or (isinstance(node, exp.Cast) and _keeps_order(type_of(node.this), type_of(node))):
+    while isinstance(node, exp.Paren) or (isinstance(node, exp.Cast) and keeps_order(type_of(node.this), type_of(node))):
         node = node.this
     return columns.get(node.name) if isinstance(node, exp.Column) else None
 
 
-def _keeps_order(source: SqlType, target: SqlType) -> bool:
+def keeps_order(source: SqlType, target: SqlType) -> bool:
+    """Return whether a cast changes no datum."""
     if source.is_integer and target.is_integer:
         return target.name >= source.name
     if source.name is TypeName.REAL and target.name is TypeName.DOUBLE:
@@ -406,16 +407,18 @@ def _keeps_order(source: SqlType, target: SqlType) -> bool:
 
 def _is_comparable(value: exp.Expr, column_type: SqlType) -> bool:
     """Return whether a side is a value that our evaluator can compute, and that is compared as the column's keys are."""
-    return _has_same_keys(type_of(value), column_type) and _is_value(value)
+    return has_same_keys(type_of(value), column_type) and is_value(value)
 
 
-def _has_same_keys(one: SqlType, other: SqlType) -> bool:
+def has_same_keys(one: SqlType, other: SqlType) -> bool:
+    """Return whether equal values of two types have the same bytes in keys."""
     if one.element is not None and other.element is not None:
-        return _has_same_keys(one.element, other.element)
+        return has_same_keys(one.element, other.element)
     return one.base.plain == other.base.plain if one.has_key_bytes or other.has_key_bytes else one.kind is other.kind
 
 
-def _is_value(node: exp.Expr) -> bool:
+def is_value(node: exp.Expr) -> bool:
+    """Return whether our evaluator can compute a scalar without a row."""
     return has_value(node) or (node.find(exp.Column) is None and is_evaluable(node))
 
 

@@ -2,6 +2,7 @@
 
     table_rows     row ⇄ key and value, for one index of a table
     index_table    an index as a table of its own, whose rows are the entries
+    inverted       the operator classes of inverted indexes, which `inverted_entries` applies to rows
     writer         old and new rows ─▶ all keys that change
 
 All statements write through `writer.TableWriter`, and decode rows by `table_rows.TableRows`.

@@ -2,6 +2,7 @@
 
     table t (id PRIMARY KEY, a, b, c)      CREATE INDEX i ON t (a) INCLUDE (c)      columns a, id, c; key (a, id)
                                            CREATE UNIQUE INDEX u ON t (a)           columns a, id; key (a), or (a, id) if a is NULL
+                                           CREATE INDEX g ON t USING gin (b)        columns entry, id; key (entry, id)
 
 So whatever reads, writes, folds or compares tables does the same with indexes.
 
@@ -15,8 +16,12 @@ from collections.abc import Sequence
 
 import msgspec
 
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.types.sql_type import UUID
 
+_ENTRY = ColumnDescriptor(column_id=0, name="entry", type=UUID, nullable=False)
+"""The first column of an inverted index, which has 16 bytes (`inverted.stored_entries`).  No column of a table has its id."""
 _TABLES_MAX = 4096
 """Tables of indexes in the cache."""
 _made: dict[tuple[int, int, int], tuple[TableDescriptor, TableDescriptor]] = {}
@@ -35,8 +40,15 @@ def index_table(table: TableDescriptor, index: IndexDescriptor) -> TableDescript
     return found[1]
 
 
+def is_inverted(index: IndexDescriptor) -> bool:
+    """Tell whether a row can have several entries in an index."""
+    return bool(index.method) and ACCESS_METHODS[index.method].is_inverted
+
+
 def _made_table(table: TableDescriptor, index: IndexDescriptor) -> TableDescriptor:
-    known = {column.column_id: column for column in (*table.columns, *expression_columns(index))}
+    if is_inverted(index):
+        index = msgspec.structs.replace(index, columns=(IndexColumn(_ENTRY.column_id),), stored=())
+    known = {column.column_id: column for column in (_ENTRY, *table.columns, *expression_columns(index))}
     named = {part.column_id for part in index.columns}
     row_key = tuple(part for part in table.primary.columns if part.column_id not in named)
     is_suffixed = index.unique and index.nulls_distinct and any(known[part.column_id].nullable for part in index.columns)

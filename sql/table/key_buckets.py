@@ -32,18 +32,19 @@ class KeyBuckets:
 
     def encode(self, values: Sequence[Datum]) -> bytes:
         """Return the key of a row.  Raises ValueRangeError."""
-        return self._codec.encode(values, self._start(self._hashed_codec.encode(values[: self.hashed])))
+        return self._codec.encode(values, self.start_for(self._hashed_codec.encode(values[: self.hashed])))
 
     def encode_batch(self, columns: Sequence[pa.Array]) -> list[bytes]:
         """Return the keys of many rows, from one array for each column of the key.  Raises ValueRangeError."""
         hashed = self._hashed_codec.encode_batch(columns[: self.hashed])
-        return [self._start(part) + key for part, key in zip(hashed, self._codec.encode_batch(columns))]
+        return [self.start_for(part) + key for part, key in zip(hashed, self._codec.encode_batch(columns))]
 
     def starts(self, values: Sequence[Datum]) -> tuple[bytes, ...]:
         """Return what comes before the columns in all keys that begin with some values.  Raises ValueRangeError."""
         if len(values) < self.hashed:
             return self._starts
-        return (self._start(self._hashed_codec.encode(values[: self.hashed])),)
+        return (self.start_for(self._hashed_codec.encode(values[: self.hashed])),)
 
-    def _start(self, hashed: bytes) -> bytes:
+    def start_for(self, hashed: bytes) -> bytes:
+        """Return what comes before the columns in a key, from the bytes of those that decide on the bucket."""
         return self._starts[zlib.crc32(hashed) % self.count]

@@ -160,6 +160,16 @@ class TableRows:
         """Offset of the columns in a key."""
         return len(self.prefix) + (self.buckets is not None)
 
+    def key_with_columns(self, columns: bytes) -> bytes:
+        """Return the key of a table's row from its bytes after `columns_offset`."""
+        return (self.prefix if self.buckets is None else self.buckets.start_for(columns)) + columns
+
+    def columns_within(self, span: Span) -> tuple[bytes, bytes | None]:
+        """Return bounds of the bytes after `columns_offset` in the keys of a span: the least ones, and their end, or None."""
+        if self.buckets is not None:
+            return b"", None
+        return span.start[len(self.prefix) :], span.end[len(self.prefix) :] if span.end.startswith(self.prefix) else None
+
     def keys(self, columns: Sequence[pa.Array]) -> list[bytes]:
         """Return what `key` returns for each row.  columns: all of the table, in its order and Arrow types.  Raises the same errors."""
         arrays = [columns[position] for position in self.key_positions]
@@ -235,6 +245,14 @@ def _key_column(type_: SqlType, *, descending: bool) -> KeyColumn:
     shape, convert = key_form(type_)
     source = None if convert is None else layout_column(0, type_)
     return KeyColumn(kind=shape.kind, descending=descending, nulls_first=descending, fields=shape.parts, convert=convert, source=source)
+
+
+def value_encoder(type_: SqlType) -> Callable[[Datum], bytes]:
+    """Return the function that gives the bytes of a value in a key.  It raises ValueRangeError."""
+    encode = key_codec((_key_column(type_, descending=False),)).encode
+    if type_.definition.is_padded:
+        return lambda value: encode((str(value).rstrip(" "),))
+    return lambda value: encode((value,))
 
 
 def out_of_range(what: str, error: ValueRangeError) -> SqlError:

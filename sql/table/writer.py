@@ -7,7 +7,7 @@ checks that new keys are new.  Within one, the keys are read first, because the 
 SERIALIZABLE, these keys and removed ones are also locked, so that a second writer of a key waits for the outcome of the first.
 
 Invariants:
-- After every commit, each index that is at least WRITE_ONLY has exactly one entry for each row that was written since it became so, and
+- After every commit, each index that is at least WRITE_ONLY has exactly the entries of each row that was written since it became so, and
   none for a deleted row or an old value.
 - Two rows of one call with the same unique key raise 23505.
 - It notes each key that a foreign key adds or misses, and each new value of a deferrable index, in the statement's `changed_keys`, for
@@ -16,7 +16,7 @@ Invariants:
 Not here: NOT NULL, CHECK and the check of foreign keys (`dsdb.sql.execute.dml`), and writes of Arrow columns (`bulk_changes` there).
 """
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
 import pyarrow as pa
@@ -83,6 +83,9 @@ class IndexEntries:
     columns that these read.
     """
 
+    extra_width = 0
+    """About how many more values than of one entry are written for a row, for `slices`."""
+
     def __init__(
         self,
         table: TableDescriptor,
@@ -135,6 +138,21 @@ class IndexEntries:
             return None
         return tuple([row[source] if isinstance(source, int) else source(row, ()) for source in self._sources])
 
+    def entries(self, row: Row) -> Sequence[Row]:
+        """Return all entries of a row of the table."""
+        entry = self.row(row)
+        return () if entry is None else (entry,)
+
+    def replace(self, old: Row, new: Row, txn: Transaction) -> None:
+        """Replace the entries of a row in an index whose keys are distinct, because they contain the row's own."""
+        old_entry, entry = self.row(old), self.row(new) if self.is_kept else None
+        old_key = None if old_entry is None else self.rows.key(old_entry)
+        key = None if entry is None else self.rows.key(entry)
+        if old_key is not None and old_key != key:
+            txn.delete(old_key)
+        if key is not None and entry is not None:
+            txn.put(key, self.rows.value(entry))
+
     def spans_of_equals(self, rows: Sequence[Row]) -> list[Span]:
         """Return the spans in which a deferrable index has the entries of some rows of the table, with their duplicates."""
         return [span for row in rows if (entry := self.row(row)) is not None and (span := self.rows.span_of_equals(entry)) is not None]
@@ -152,10 +170,10 @@ class IndexEntries:
         """Positions of the entries' columns in the table's rows; None if entries must be computed row by row."""
         return self.positions if self._is_plain and self._predicate is None else None
 
-    async def batch(self, rows: pa.RecordBatch) -> pa.RecordBatch:
-        """Return what `row` returns for each of many rows.  Pause if entries must be computed."""
+    async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch, None]:
+        """Yield the entries of many rows.  Pause if they must be computed."""
         is_included = await self.includes(rows)
-        return await self.of_included(rows if is_included is None else rows.filter(is_included))
+        yield await self.of_included(rows if is_included is None else rows.filter(is_included))
 
     async def includes(self, rows: pa.RecordBatch) -> pa.BooleanArray | None:
         """Tell which rows a partial index has; None for other indexes."""
@@ -194,7 +212,7 @@ class TableWriter:
         """The indexes that get entries for new rows."""
         self.references = references
         self.deferrable = tuple([index for index in self.secondary if index.is_deferrable])
-        self._width = len(table.columns) * (1 + len(self.secondary))
+        self._width = len(table.columns) * (1 + len(self.secondary)) + sum(index.extra_width for index in self.secondary)
         unique = [index for index in self.secondary if index.index.unique]
         self._moves_always = any(index.reads(()) for index in unique)
         """Whether any change of a row may change a unique key."""
@@ -244,7 +262,7 @@ class TableWriter:
                     seen.add(key)
                     txn.insert(key, encode_value(row))
                 for index in secondary:
-                    _insert_entry(index, row, txn, None if reads_first else seen)
+                    _insert_entries(index, row, txn, None if reads_first else seen)
                 if txn.is_full:
                     await statement.flush()
             await pause(part)
@@ -310,7 +328,7 @@ class TableWriter:
         """Replace a row whose unique keys stay, and its entries in some indexes.  Foreign keys are not checked."""
         txn.put(self.rows.key(old), self.rows.value(new))
         for index in indexes:
-            _replace(index, old, new, txn)
+            index.replace(old, new, txn)
 
     async def _update_keys(self, changes: Sequence[tuple[Row, Row]], indexes: Sequence[IndexEntries], statement: WritingStatement) -> None:
         """Update rows whose unique keys may change: check all new keys against the rows that remain, remove old keys, then add new ones."""
@@ -321,16 +339,11 @@ class TableWriter:
         for part in slices(changes, self._width):
             for old, new in part:
                 for index in indexes:
-                    old_entry, entry = index.row(old), index.row(new) if index.is_kept else None
-                    if old_entry is not None:
-                        removed[index.rows.key(old_entry)] = None
-                    if entry is None:
-                        continue
-                    if index.is_unique and index.rows.is_checked(entry):
-                        key = _add(checked, index, entry, ())
-                    else:
-                        key = index.rows.key(entry)
-                    added.append((key, index.rows.value(entry)))
+                    for entry in index.entries(old):
+                        removed[index.rows.key(entry)] = None
+                    for entry in index.entries(new) if index.is_kept else ():
+                        is_checked = index.is_unique and index.rows.is_checked(entry)
+                        added.append((_add(checked, index, entry, ()) if is_checked else index.rows.key(entry), index.rows.value(entry)))
             await pause(part)
         if statement.is_weak:
             await self._lock_removed(changes, statement)
@@ -378,8 +391,7 @@ class TableWriter:
             for row in part:
                 txn.delete(self.rows.key(row))
                 for index in self.secondary:
-                    entry = index.row(row)
-                    if entry is not None:
+                    for entry in index.entries(row):
                         txn.delete(index.rows.key(entry))
                 if txn.is_full:
                     await statement.flush()
@@ -402,34 +414,21 @@ def _are_kept(changes: Sequence[tuple[Row, Row]], position: int) -> bool:
     return True
 
 
-def _insert_entry(index: IndexEntries, row: Row, txn: Transaction, seen: set[bytes] | None) -> None:
-    """Add the entry of a new row to an index.  seen: unique keys of the statement; None if they have been checked.
+def _insert_entries(index: IndexEntries, row: Row, txn: Transaction, seen: set[bytes] | None) -> None:
+    """Add the entries of a new row to an index.  seen: unique keys of the statement; None if they have been checked.
 
     Raises UniqueViolationError.
     """
-    entry = index.row(row)
-    if entry is None:
-        return
     rows = index.rows
-    key = rows.key(entry)
-    if seen is None or not index.is_unique or not rows.is_checked(entry):
-        txn.put(key, rows.value(entry))
-        return
-    if key in seen:
-        raise _duplicate(rows, entry)
-    seen.add(key)
-    txn.insert(key, rows.value(entry))
-
-
-def _replace(index: IndexEntries, old: Row, new: Row, txn: Transaction) -> None:
-    """Replace the entry of a row in an index whose keys are distinct, because they contain the row's own."""
-    old_entry, entry = index.row(old), index.row(new) if index.is_kept else None
-    old_key = None if old_entry is None else index.rows.key(old_entry)
-    key = None if entry is None else index.rows.key(entry)
-    if old_key is not None and old_key != key:
-        txn.delete(old_key)
-    if key is not None and entry is not None:
-        txn.put(key, index.rows.value(entry))
+    for entry in index.entries(row):
+        key = rows.key(entry)
+        if seen is None or not index.is_unique or not rows.is_checked(entry):
+            txn.put(key, rows.value(entry))
+        elif key in seen:
+            raise _duplicate(rows, entry)
+        else:
+            seen.add(key)
+            txn.insert(key, rows.value(entry))
 
 
 def _add(added: dict[bytes, _Entry], index: IndexEntries, entry: Row, seen: Collection[bytes]) -> bytes:

@@ -12,8 +12,9 @@ from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, with_blanks
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.functions.casts import CastContext
+from dsdb.sql.functions.texts.trigrams import SIMILARITY_THRESHOLD
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, TEXT, TIMESTAMP, TIMESTAMPTZ
+from dsdb.sql.types.sql_type import BOOL, BYTEA, DATE, INT, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
 
 _HEADER_BYTES = 4
@@ -66,10 +67,22 @@ def _bind_quoting(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> 
     return make_call(str(node.this), [coerce(binder.bind(each), TEXT, CastContext.ASSIGNMENT) for each in arguments], position_of(node))
 
 
+def _bind_trigram_limit(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> exp.Expr:
+    """Bind show_limit() and set_limit() of pg_trgm, which read and change a setting."""
+    bound, name = [binder.bind(argument) for argument in arguments], constant(SIMILARITY_THRESHOLD, TEXT)
+    if len(bound) != (node.name == "set_limit") or not all(is_unknown(each) or type_of(each).is_numeric for each in bound):
+        return make_call(node.name, bound, position_of(node))
+    if not bound:
+        return cast(make_call("current_setting", [name], None), REAL, explicit=True)
+    value = cast(coerce(bound[0], REAL, CastContext.ASSIGNMENT), TEXT, explicit=True)
+    return cast(make_call("set_config", [name, value, constant(False, BOOL)], position_of(node)), REAL, explicit=True)
+
+
 DERIVED_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], exp.Expr]] = {
     "age": _bind_age,
     "timeofday": _bind_time_of_day,
     "random": _bind_random,
+    **dict.fromkeys(("show_limit", "set_limit"), _bind_trigram_limit),
     "pg_column_size": _bind_column_size,
     **dict.fromkeys(("quote_literal", "quote_nullable"), _bind_quoting),
 }

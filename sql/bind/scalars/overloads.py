@@ -10,7 +10,7 @@ from typing import Any
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import call, call_of, constant_of, is_constant, nullable_of, session_number, type_of
+from dsdb.sql.bind.bound import call, call_of, constant, constant_of, is_constant, nullable_of, session_number, type_of
 from dsdb.sql.bind.scalars.coerce import (
     coerce,
     coerce_exactly,
@@ -164,7 +164,9 @@ def make_call(name: str, arguments: Sequence[exp.Expr], position: int | None, *,
         return zoned
     if overload.reads_catalog:
         fitted.append(session_number())
-    if node is None:
+    if overload.setting is not None:
+        fitted.append(make_call("current_setting", [constant(overload.setting, TEXT)], None))
+    if node is None or overload.setting is not None:
         node = exp.Anonymous(this=name, expressions=fitted)
     else:
         node.set("this", fitted[0])

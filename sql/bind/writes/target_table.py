@@ -38,6 +38,8 @@ from dsdb.sql.errors import (
     concerning,
 )
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.table.index_table import is_inverted
+from dsdb.sql.table.inverted_entries import InvertedEntries
 from dsdb.sql.table.references import references_of
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.writer import IndexEntries, RowFunction, TableWriter
@@ -162,7 +164,7 @@ def bind_index(index: IndexDescriptor, target: Target, binder: TableBinder) -> I
 
     predicate = None if index.predicate is None else compiled(index.predicate, Use.INDEX_PREDICATE)
     expressions = [compiled(found.text, Use.INDEX_KEY) for found in index.expressions]
-    return IndexEntries(target.table, index, expressions, predicate, operands)
+    return (InvertedEntries if is_inverted(index) else IndexEntries)(target.table, index, expressions, predicate, operands)
 
 
 def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: bool = False) -> Relation:

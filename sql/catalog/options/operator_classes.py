@@ -85,6 +85,38 @@ _CLASSES = """
     10066 hash uuid_ops 2950 t
     10045 hash varchar_ops 25 f
     10057 hash varchar_pattern_ops 25 f
+    10064 gin array_ops 2277 t
+    10090 gin jsonb_ops 3802 t
+    10091 gin jsonb_path_ops 3802 f
+    13200 gin gin_trgm_ops 25 f
+    13201 gist gist_trgm_ops 25 f
+    13210 gin bit_ops 1560 t
+    13211 gin bool_ops 16 t
+    13212 gin bpchar_ops 1042 t
+    13213 gin bytea_ops 17 t
+    13214 gin char_ops 18 t
+    13215 gin cidr_ops 650 t
+    13216 gin date_ops 1082 t
+    13217 gin enum_ops 3500 t
+    13218 gin float4_ops 700 t
+    13219 gin float8_ops 701 t
+    13220 gin inet_ops 869 t
+    13221 gin int2_ops 21 t
+    13222 gin int4_ops 23 t
+    13223 gin int8_ops 20 t
+    13224 gin interval_ops 1186 t
+    13225 gin macaddr_ops 829 t
+    13226 gin name_ops 19 t
+    13227 gin numeric_ops 1700 t
+    13228 gin oid_ops 26 t
+    13229 gin text_ops 25 t
+    13230 gin time_ops 1083 t
+    13231 gin timestamp_ops 1114 t
+    13232 gin timestamptz_ops 1184 t
+    13233 gin timetz_ops 1266 t
+    13234 gin uuid_ops 2950 t
+    13235 gin varbit_ops 1562 t
+    13236 gin varchar_ops 1043 t
 """
 OPERATOR_CLASSES = {
     (method, name): OperatorClass(int(oid), method, name, int(type_oid), is_default == "t")

@@ -90,7 +90,7 @@ class _Comparison:
         """Yield the entries that the rows should have."""
         rows = self._entries.rows
         async with aclosing(read_entries(self._entries, self._target, self._target.rows.span, self._services, self._txn)) as batches:
-            async for batch, _ in batches:
+            async for batch in batches:
                 for begin in range(0, batch.num_rows, PAGE_ROWS):
                     async with self._pace.step():
                         some = batch.slice(begin, PAGE_ROWS)

@@ -4,7 +4,8 @@
                                                                                      ├─▶ parts that differ ─▶ their entries ─▶ corrected
     stored entries ─────────────────────▶ number and hash, in each of BUCKETS parts ─┘     and again, until all parts are equal
 
-The engine computes the hashes where the rows lie.  Entries of an index with expressions or a WHERE clause are computed here.
+The engine computes the hashes where the rows lie.  Entries of an index with expressions or a WHERE clause, and of an inverted
+one, are computed here.
 
 Invariants:
 - Both sides are read at one timestamp, so concurrent writes cause no difference.
@@ -15,6 +16,7 @@ Invariants:
 from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from contextlib import aclosing
 from functools import partial
+from itertools import chain
 from typing import TypeVar
 
 import numpy as np
@@ -33,6 +35,7 @@ from dsdb.sql.execute.services import Services
 from dsdb.sql.plan.stages import streamed
 from dsdb.sql.ports import LeafStage, SideTable, Transaction
 from dsdb.sql.slices import pause, slices
+from dsdb.sql.table.index_table import is_inverted
 from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.sql.table.violations import unique_violation
 from dsdb.sql.table.writer import IndexEntries
@@ -141,7 +144,7 @@ class _Correction:
             return
         tables: dict[str, pa.Table] = {} if listed is None else {"listed": listed}
         async with aclosing(read_entries(self._entries, self._target, rows.span, services, txn)) as made:
-            async for entries, _ in made:
+            async for entries in made:
                 if entries.num_rows:
                     found = await services.engine.run(query, {"input": pa.table(entries.columns, self._names), **tables}, is_bounded=True)
                     for batch in found.to_batches():
@@ -162,23 +165,27 @@ class _Correction:
         """Return the writes, by key, that correct the keys of some entries, and those of the rows that they belong to."""
         entries, rows = self._entries, self._entries.rows
         present = await self._present(set(await _each(entries.row_key, some)), txn)
-        keys = sorted(set(await _each(rows.key, [*some, *present.values()])))
+        asked = set(await _each(rows.key, some))
+        if is_inverted(entries.index):
+            # A row may have thousands of entries, and each is right or wrong by itself.
+            present = {row_key: [entry for entry in made if rows.key(entry) in asked] for row_key, made in present.items()}
+        keys = sorted(asked.union(await _each(rows.key, list(chain(*present.values())))))
         stored = {key: value for key, value in zip(keys, await txn.get(keys)) if value is not None}
         owners = set(await _each(lambda value: entries.row_key(rows.decode(value)), list(stored.values())))
         present |= await self._present(owners - present.keys(), txn)
         wanted: dict[bytes, bytes] = {}
-        for entry, key, value in await _each(lambda entry: (entry, rows.key(entry), rows.value(entry)), list(present.values())):
+        for entry, key, value in await _each(lambda entry: (entry, rows.key(entry), rows.value(entry)), list(chain(*present.values()))):
             if key in wanted:
                 raise error_of_old_row(unique_violation(rows, [entry[position] for position in rows.key_positions]))
             wanted[key] = value
         changed = [key for key in keys if wanted.get(key) != stored.get(key)]
         return [(key, wanted[key], RowAction.PUT) if key in wanted else (key, stored[key], RowAction.DELETE) for key in changed]
 
-    async def _present(self, row_keys: Collection[bytes], txn: Transaction) -> dict[bytes, Row]:
+    async def _present(self, row_keys: Collection[bytes], txn: Transaction) -> dict[bytes, Sequence[Row]]:
         """Return the entries that some rows should have, by the keys of the rows."""
         keys, decode = sorted(row_keys), self._target.rows.decode
-        made = await _each(lambda value: None if value is None else self._entries.row(decode(value)), await txn.get(keys))
-        return {key: entry for key, entry in zip(keys, made) if entry is not None}
+        made = await _each(lambda value: () if value is None else self._entries.entries(decode(value)), await txn.get(keys))
+        return dict(zip(keys, made))
 
 
 async def _each(function: Callable[[T], U], items: Sequence[T]) -> list[U]:

@@ -71,14 +71,14 @@ async def _sorted_entries(entries: IndexEntries, target: Target, services: Servi
     gathered, count, size, runs = list[pa.RecordBatch](), 0, 0, None
     sort = partial(in_order, rows, gathered, drops_duplicates=is_online)
     with ExitStack() as files:
-        async with aclosing(read_rows(target.rows, entries.inputs, services, parts)) as batches:
+        async with aclosing(_entries_of(entries, read_rows(target.rows, entries.inputs, services, parts))) as batches:
             async for batch in batches:
                 if count >= bulk_limits.GATHER_ROWS * bulk_limits.ENTRIES_GATHERED or size >= bulk_limits.SPAN_BYTES:
                     runs = runs or files.enter_context(closing(await in_thread(txn, rows, partial(Runs, services.engine.spill_directory))))
                     await in_thread(txn, rows, partial(add_run, runs, await in_thread(txn, rows, sort)))
                     gathered.clear()
                     count = size = 0
-                gathered.append(await entries.batch(batch))
+                gathered.append(batch)
                 count, size = count + gathered[-1].num_rows, size + gathered[-1].nbytes
         if runs is None:
             if count:
@@ -91,13 +91,19 @@ async def _sorted_entries(entries: IndexEntries, target: Target, services: Servi
             yield await in_thread(txn, rows, partial(of_span, rows, runs, span, drops_duplicates=is_online))
 
 
-async def read_entries(
+def read_entries(
     entries: IndexEntries, target: Target, span: Span, services: Services, txn: Transaction
-) -> AsyncGenerator[tuple[pa.RecordBatch, int], None]:
-    """Yield the entries that the rows of a span should have, and the number of these rows."""
-    async with aclosing(read_span(target.rows, entries.inputs, span, services, txn)) as batches:
-        async for batch in batches:
-            yield await entries.batch(batch), batch.num_rows
+) -> AsyncGenerator[pa.RecordBatch, None]:
+    """Yield the entries that the rows of a span should have."""
+    return _entries_of(entries, read_span(target.rows, entries.inputs, span, services, txn))
+
+
+async def _entries_of(entries: IndexEntries, batches: AsyncGenerator[pa.RecordBatch, None]) -> AsyncGenerator[pa.RecordBatch, None]:
+    async with aclosing(batches):
+        async for rows in batches:
+            async with aclosing(entries.batches(rows)) as made:
+                async for batch in made:
+                    yield batch
 
 
 async def _write_span(txn: Transaction, *, rows: TableRows, ordered: Ordered, services: Services, is_block: bool) -> None:

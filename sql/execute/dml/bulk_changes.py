@@ -11,7 +11,7 @@ Not here: completing and checking the rows (`whole_rows`, `new_columns`).
 """
 
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from functools import partial
 
 import pyarrow as pa
@@ -168,12 +168,19 @@ class _IndexChanges:
                 if moves.false_count:
                     olds, news = olds.filter(moves), news.filter(moves)
         if olds is not None:
-            entries = only_columns(olds, index.rows.key_positions) if index.is_primary else await index.batch(olds)
-            await self.ingest.write(entries, RowAction.DELETE)
+            await self._write_entries(only_columns(olds, index.rows.key_positions) if index.is_primary else olds, RowAction.DELETE)
         if news is not None and index.is_kept:
-            await self.ingest.write(entries := news if index.is_primary else await index.batch(news), RowAction.INSERT)
-            if index.is_deferrable:
-                await self._note_deferrable(entries)
+            await self._write_entries(news, RowAction.INSERT)
+
+    async def _write_entries(self, rows: pa.RecordBatch, action: RowAction) -> None:
+        if self._index.is_primary:
+            await self.ingest.write(rows, action)
+            return
+        async with aclosing(self._index.batches(rows)) as batches:
+            async for entries in batches:
+                await self.ingest.write(entries, action)
+                if self._index.is_deferrable and action is RowAction.INSERT:
+                    await self._note_deferrable(entries)
 
     async def _note_deferrable(self, entries: pa.RecordBatch) -> None:
         changed, index = self._statement.changed_keys, self._index.rows

@@ -2,6 +2,7 @@
 
     whole keys   get ────────────────────────────────────────┐
     spans        scan some rows, then four times as many … ──┴─▶ of an index that lacks columns: get the rows ─▶ conditions
+    a search     the next keys from inverted indexes ─▶ get the rows ─▶ conditions
 
 Invariants:
 - The transaction records what a scan has read, also of an index.  So a concurrent insert of a matching row is a conflict.
@@ -12,12 +13,14 @@ from collections.abc import Sequence
 
 from dsdb.sql.execute.operators.batching import BATCHED
 from dsdb.sql.execute.operators.expressions import Compile
+from dsdb.sql.execute.operators.inverted_search import InvertedSearch
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Consumer, Producer, Run
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.plan.operators import ReadPresent, Scan
 from dsdb.sql.plan.spans import SPANS_MAX
 from dsdb.sql.plan.tree.scans import LOOKUP_COST
 from dsdb.sql.ports import LockStrength, SpanScan
+from dsdb.sql.table.inverted.operator_class import EVERYTHING
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.storage.keys import Span, key_after, prefix_span
@@ -34,7 +37,7 @@ BYTES_OF_ROW = 256
 def compile_scan(scan: Scan, compile_: Compile) -> Producer:
     """Compile a scan."""
     compiled = _CompiledScan(scan, compile_)
-    return compiled.by_keys if scan.access.is_point else compiled.by_spans
+    return compiled.by_search if scan.search else compiled.by_keys if scan.access.is_point else compiled.by_spans
 
 
 def compile_read_present(present: ReadPresent, compile_: Compile) -> Producer:
@@ -117,6 +120,32 @@ class _CompiledScan:
             if rows:
                 wanted = await consume(rows)
             count = min(4 * count, 4 * BATCH_ROWS_MAX)
+        return wanted
+
+    async def by_search(self, run: Run, consume: Consumer, wanted: int) -> int:
+        """Give the rows that inverted indexes find."""
+        path, table = self._scan.search, self._rows
+        assert path is not None, "of a scan with a search"
+        need = await run_in_thread(path.need, run.values) if run.meter.is_heavy else path.need(run.values)
+        if need == EVERYTHING:
+            return await self.by_spans(run, consume, wanted)
+        if not (spans := self._scan.access.spans(run.values)):
+            return wanted
+        search, count = InvertedSearch(need, table.columns_within(Span(spans[0].start, spans[-1].end)), run), max(wanted, SPAN_ROWS_MIN)
+        await search.begin()
+        while wanted > 0 and not search.is_done:
+            found = await search.next_rows(wanted)
+            run.meter.expect(int(min(len(found), wanted) * LOOKUP_COST))
+            while found and wanted > 0:
+                count = min(count, BATCH_ROWS_MAX)
+                keys, found, count = list(map(table.key_with_columns, found[:count])), found[count:], 4 * count
+                if run.meter.spend(int(len(keys) * LOOKUP_COST)):
+                    await run.pause()
+                rows = self._decoded(await run.reader.get(keys), run)
+                if self._passing is not None:
+                    rows = await self._passing(rows, run)
+                if rows:
+                    wanted = await consume(rows)
         return wanted
 
     async def _next(self, spans: list[Span], count: int, run: Run) -> tuple[list[bytes], list[Span]]:

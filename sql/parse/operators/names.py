@@ -39,7 +39,8 @@ OPERATOR_NODES = {class_: name for name, class_ in _NODES.items()}
 IMAGE_OPERATORS: dict[str, type[exp.Expr]] = {"*=": exp.EQ, "*<>": exp.NEQ, "*<": exp.LT, "*<=": exp.LTE, "*>": exp.GT, "*>=": exp.GTE}
 """The operators that compare rows by how they are stored, each with its comparison."""
 DISTANCE_OPERATORS = frozenset({"<->", "<#>", "<=>", "<+>", "<~>", "<%>"})
-_SPLIT = {*DISTANCE_OPERATORS}
+_TRIGRAM_OPERATORS = ("<%", "%>", "<<%", "%>>", "<<->", "<->>", "<<<->", "<->>>")
+_SPLIT = {*_TRIGRAM_OPERATORS, *DISTANCE_OPERATORS}
 """Operators that the tokenizer may read as several tokens."""
 _SPLIT_BEGINNINGS = frozenset({name[:length] for name in _SPLIT for length in range(1, len(name))})
 _NAMES = frozenset({*_NODES, *IMAGE_OPERATORS, *_SPLIT, "?", "@@"})

@@ -16,6 +16,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.bound import routine_of
 from dsdb.sql.bind.queries.state import UserName
+from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.names import quoted_name
 from dsdb.sql.plan import operators as ops
 from dsdb.sql.plan.explain.formats import Counts, Node
@@ -116,7 +117,7 @@ class Describer:
         for expression, column in scan.index.expressions if scan.index else ():
             own[column.name] = self._printer(node, parameters, own).text(expression)
         printer = self._printer(node, parameters, own)
-        for name, conditions in (("Index Cond", scan.access.taken), ("Filter", scan.conditions)):
+        for name, conditions in (("Index Cond", scan.search.conditions if scan.search else scan.access.taken), ("Filter", scan.conditions)):
             node.details |= {name: printer.conjunction(conditions)} if conditions else {}
         if scan.conditions and (counts := self._counts(scan)) is not None and counts.loops:
             node.details["Rows Removed by Filter"] = counts.of_one_run(counts.rows_read - counts.rows)
@@ -139,7 +140,7 @@ class Describer:
             columns={key: names[key] for key in scan.columns if key in names},
             estimated_read=round(scan.estimate.rows / max(scan.share, 1e-9)),
             estimated_given=round(scan.estimate.rows),
-            index=None if scan.index is None else scan.index.index.name,
+            index=", ".join([index.name for index in _indexes_of(scan)]) or None,
             unused=unusable,
         )
         if counts is not None:
@@ -147,12 +148,13 @@ class Describer:
         return stage
 
     def _scan_title(self, scan: ops.Scan) -> Node:
-        if scan.index is None and not scan.access.taken and not scan.is_ordered:
+        if not _indexes_of(scan) and not scan.access.taken and not scan.is_ordered:
             return self._on("Seq Scan", scan.table.name, scan.columns)
         kind = "Index Only Scan" if scan.is_covering else "Index Scan"
-        index = scan.table.primary if scan.index is None else scan.index.index
-        node = self._on(f"{kind}{' Backward' if scan.is_backwards else ''} using {quoted_name(index.name)}", scan.table.name, scan.columns)
-        node.facts |= {"Node Type": kind, "Scan Direction": "Backward" if scan.is_backwards else "Forward", "Index Name": index.name}
+        indexes = _indexes_of(scan) or [scan.table.primary]
+        names = ", ".join([quoted_name(index.name) for index in indexes])
+        node = self._on(f"{kind}{' Backward' if scan.is_backwards else ''} using {names}", scan.table.name, scan.columns)
+        node.facts |= {"Node Type": kind, "Scan Direction": "Backward" if scan.is_backwards else "Forward", "Index Name": indexes[0].name}
         return node
 
     def _engine_query(self, query: ops.EngineQuery, parameters: Parameters) -> Node:
@@ -330,6 +332,10 @@ class Describer:
 def _join(method: str, kind: ops.JoinKind) -> Node:
     title = method if kind is ops.JoinKind.INNER else f"{method.removesuffix(' Join')} {kind.value} Join"
     return Node(title=title, facts={"Node Type": method, "Join Type": kind.value})
+
+
+def _indexes_of(scan: ops.Scan) -> Sequence[IndexDescriptor]:
+    return scan.search.indexes if scan.search else [scan.index.index] if scan.index else []
 
 
 def _locking(node: Node, wait: RowWait) -> Node:

@@ -58,7 +58,8 @@ class ScalarPrinter(ExpressionPrinter):
         if (called := routine_of(node)) is not None:
             return Printed(f"{quoted_name(called.routine.name)}({self.listed(node.expressions)})")
         if (key := call_of(node)) is not None:
-            return Printed(self._bound_call(node, OVERLOADS[key].name, reads_catalog=OVERLOADS[key].reads_catalog))
+            overload = OVERLOADS[key]
+            return Printed(self._bound_call(node, overload.name, reads_session=overload.reads_catalog or overload.setting is not None))
         return self._plain(node) or super()._printed(node)
 
     def _plain(self, node: exp.Expr) -> Printed | None:
@@ -92,8 +93,8 @@ class ScalarPrinter(ExpressionPrinter):
             return f"({self.listed(operands)} {_SYMBOLS[type(subplan.comparison)]} {subplan.kind.name} ({name}))"
         return f"({name})" if subplan.kind is SubplanKind.VALUE else f"{subplan.kind.name}({name})"
 
-    def _bound_call(self, node: exp.Expr, name: str, *, reads_catalog: bool) -> str:
-        arguments = list(map(self.text, arguments_of(node)[: -1 if reads_catalog else None]))
+    def _bound_call(self, node: exp.Expr, name: str, *, reads_session: bool) -> str:
+        arguments = list(map(self.text, arguments_of(node)[: -1 if reads_session else None]))
         name = "-" if name == "neg" else name
         if name == "ARRAY":
             return f"ARRAY[{_cut(', '.join(arguments))}]"

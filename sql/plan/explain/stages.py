@@ -97,7 +97,7 @@ def unusable_indexes(
     def reason(index: IndexDescriptor) -> str | None:
         if is_outdated(index):
             return "an older version filled it with other results of a function; REINDEX corrects it"
-        if index.predicate is None or index.index_id in whole or index.columns[0].column_id not in wanted:
+        if index.predicate is None or index.method or index.index_id in whole or index.columns[0].column_id not in wanted:
             return None
         try:
             predicate = expression_text(stored_tree(index.predicate, Use.INDEX_PREDICATE, table, None))

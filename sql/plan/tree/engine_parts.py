@@ -28,6 +28,10 @@ ENGINE_COST = 1_000
 """The least cost of a query in the engine, and that of each table in it: about 3 ms."""
 ENGINE_ROWS = 300
 """The engine scans so many rows at the cost of one in the row executor."""
+SEARCHED_ROWS = 50
+"""The same if it looks into texts or arrays.  If it calls Python for that, a row costs as much as in the row executor."""
+UNCOUNTED_ROWS = 100_000
+"""Rows of a table that has an inverted index and no statistics."""
 UNKNOWN = Estimate(1_000.0, 5.0 * ENGINE_COST, 5.0 * ENGINE_COST)
 """Of a query that only the engine can run."""
 
@@ -121,4 +125,8 @@ def adaptive(by_rows: Operator, in_engine: EngineQuery, scope: Scope) -> Operato
         return by_rows
     known = [scope.planning.statistics_of(scan.table) for scan in scans]
     budget = ENGINE_COST * (1 + len(scans)) + sum(statistics.rows for statistics in known if statistics is not None) // ENGINE_ROWS
+    for scan, statistics in zip(scans, known):
+        if scan.search is not None:
+            rows = UNCOUNTED_ROWS if statistics is None else statistics.rows
+            budget += rows if scan.search.is_slow_in_engine else rows // SEARCHED_ROWS
     return Adaptive(columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine, budget=budget)

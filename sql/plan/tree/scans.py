@@ -10,6 +10,7 @@ Invariants:
 import math
 from collections.abc import Sequence
 
+import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import routine_of
@@ -17,6 +18,7 @@ from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.rewriting import column_names, is_effect
 from dsdb.sql.plan.estimate import ROWS_DEFAULT
 from dsdb.sql.plan.index_paths import IndexPath, index_paths
+from dsdb.sql.plan.inverted_paths import InvertedPath, inverted_path
 from dsdb.sql.plan.key_direction import key_direction
 from dsdb.sql.plan.operators import Estimate, Operator, Scan
 from dsdb.sql.plan.spans import NULL_VALUE, Items, KeyAccess, Value, key_access
@@ -31,6 +33,9 @@ SPAN_COST = 8.0
 """Cost of beginning to scan a span."""
 EQUAL_SHARE = 0.005
 """Share of the rows that have one value of a column without statistics, or lie between two bounds.  PostgreSQL assumes the same."""
+SEARCH_SHARE = 0.002
+SEARCH_SPANS = 2
+"""Share of the rows that a search of inverted indexes finds, and the entries that it reads."""
 BOUND_SHARE = 1 / 3
 """Share of the rows beyond one bound."""
 PREDICATE_SHARE = 0.1
@@ -50,16 +55,41 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     immediate = [plan_scalar(each, positions, scope) for each in conditions if is_immediate(each)]
     access = key_access(table, immediate, positions)
     paths: list[IndexPath | None] = [None]
-    statistics = None
+    statistics = search = None
     if not access.is_point or (request.order and not access.is_single):
         indexed = [plan_scalar(each, positions, scope) for each in conditions if may_match_index(each, scope)]
-        paths += index_paths(table, [*immediate, *indexed], positions, source.names) if scope.planning.options.uses_indexes else []
+        if scope.planning.options.uses_indexes:
+            paths += index_paths(table, [*immediate, *indexed], positions, source.names)
+            search = None if access.is_point else inverted_path(table, [*immediate, *indexed], positions, source.names)
         statistics = scope.planning.statistics_of(table)
     scans = [scan for path in paths if (scan := _scan(source, access, path, request.order, statistics, scope)) is not None]
+    if search is not None:
+        # Few rows may match, so a scan in another order could read the whole table for the first of them.
+        searching = [_searching(scan, search, immediate, statistics) for scan in scans if scan.index is None and not scan.is_backwards]
+        scans = [*searching, *[scan for scan in scans if _is_narrowed(scan.access, scan.index)]]
     if not scans:
         raise NoOrderError
-    best = min(scans, key=lambda scan: (not _is_narrowed(scan.access, scan.index), scan.estimate.cost, -len(scan.access.equal)))
+    best = min(scans, key=_rank)
     return filtered(best, [each for each in conditions if not is_immediate(each)], scope)
+
+
+def _rank(scan: Scan) -> tuple[bool, float, int]:
+    return scan.search is None and not _is_narrowed(scan.access, scan.index), scan.estimate.cost, -len(scan.access.equal)
+
+
+def _searching(scan: Scan, search: InvertedPath, conditions: Sequence[exp.Expr], statistics: TableStatistics | None) -> Scan:
+    """Return a scan of a table that finds its rows by inverted indexes.  These give the order of the primary key."""
+    in_spans = _estimate(scan.access, None, False, 1.0, statistics).rows
+    read, startup = max(in_spans * SEARCH_SHARE, 1.0), SEARCH_SPANS * SPAN_COST
+    share = min(scan.share / CONDITION_SHARE ** len(search.conditions), 1.0)
+    return msgspec.structs.replace(
+        scan,
+        search=search,
+        conditions=tuple(conditions),
+        share=share,
+        wanted=scan.wanted | {at for at, name in enumerate(scan.columns) if name in column_names(conditions)},
+        estimate=Estimate(max(read * share, 1.0), startup + read * (1 + LOOKUP_COST), startup),
+    )
 
 
 def may_match_index(condition: exp.Expr, scope: Scope) -> bool:

@@ -26,7 +26,7 @@ from dsdb.sql.execute.ddl.alter.dependents import check_no_view_uses
 from dsdb.sql.execute.roles.policies import compile_condition
 from dsdb.sql.execute.triggers.definitions import check_no_trigger_uses
 from dsdb.sql.parse.tables.alter_actions import SetType
-from dsdb.sql.table.index_table import index_table
+from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.types.sql_type import BIGINT, SqlType
 from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
 
@@ -129,6 +129,9 @@ def check_foreign_keys(alteration: Alteration) -> list[tuple[int, str]]:
 
 def _is_indexed(column: ColumnDescriptor, new_type: SqlType, table: TableDescriptor) -> bool:
     """Tell whether an index has entries with the column whose bytes would change.  Only rows know several layouts."""
+    inverted = {part.column_id for index in table.indexes if is_inverted(index) for part in index.columns}
+    if column.column_id in inverted and column.type.plain != new_type.plain:
+        return True
     if layout_column(column.column_id, column.type) == layout_column(column.column_id, new_type):
         return False
     return any(column.column_id in {part.column_id for part in index_table(table, index).columns} for index in table.indexes)

@@ -1,0 +1,156 @@
+"""The functions and operators of PostgreSQL's pg_trgm, which compare texts by their trigrams.
+
+    'Cat, dog'  ─▶  words in lower case, padded: '  cat ', '  dog '  ─▶  '  c', ' ca', 'cat', 'at ', '  d', ' do', 'dog', 'og '
+
+Invariants:
+- A trigram has three bytes.  One with other characters than ASCII is a hash, the same as in PostgreSQL.
+"""
+
+import struct
+import unicodedata
+import zlib
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+
+from dsdb.sql.functions.registry import Volatility, define
+from dsdb.sql.functions.strings import lower
+from dsdb.sql.functions.unicode_letters import OTHER_LETTERS
+
+SIMILARITY_THRESHOLD = "pg_trgm.similarity_threshold"
+_HASHES_MAX = 1 << 16
+"""Trigrams whose hashes are cached."""
+_CRC_TABLE = [zlib.crc32(bytes([byte]), 0xFFFFFFFF) ^ 0xFFFFFFFF for byte in range(256)]
+_REAL = struct.Struct("f")
+
+
+class _Blanks(dict[int, int]):
+    """A table for `str.translate` that keeps letters and digits, and replaces other characters by blanks."""
+
+    def __missing__(self, code: int) -> int:
+        category = unicodedata.category(chr(code))
+        is_kept = category[0] == "L" or category in ("Nl", "Nd") or any(code in each for each in OTHER_LETTERS)
+        self[code] = code if is_kept else ord(" ")
+        return self[code]
+
+
+_BLANKS = _Blanks()
+
+
+def blanked(text: str) -> str:
+    """Return a text in lower case, with a blank for each character that belongs to no word."""
+    return lower(text).translate(_BLANKS)
+
+
+def trigrams_of_padded(word: str) -> list[bytes]:
+    """Return each three adjacent characters of a word with its blanks."""
+    if word.isascii():
+        encoded = word.encode()
+        return [encoded[at : at + 3] for at in range(len(word) - 2)]
+    return [_compact(word[at : at + 3]) for at in range(len(word) - 2)]
+
+
+@lru_cache(_HASHES_MAX)
+def _compact(trigram: str) -> bytes:
+    """Return three characters as three bytes.  PostgreSQL's hash uses the table of CRC-32 with the bits in the other order."""
+    if trigram.isascii():
+        return trigram.encode()
+    crc = 0xFFFFFFFF
+    for byte in trigram.encode():
+        crc = _CRC_TABLE[(crc >> 24) ^ byte] ^ (crc << 8 & 0xFFFFFFFF)
+    return (crc ^ 0xFFFFFFFF).to_bytes(4, "little")[:3]
+
+
+def _by_words(text: str) -> list[list[bytes]]:
+    return [trigrams_of_padded(f"  {word} ") for word in blanked(text).split()]
+
+
+def trigrams_of(text: str) -> list[bytes]:
+    """Return the trigrams of a text in their order, with repetitions."""
+    if text.isascii():
+        words = [b"  %b " % word for word in blanked(text).encode().split()]
+        return [word[at : at + 3] for word in words for at in range(len(word) - 2)]
+    return [trigram for word in _by_words(text) for trigram in word]
+
+
+def _shown(text: str) -> tuple[str, ...]:
+    trigrams = sorted(set(trigrams_of(text)), key=lambda trigram: struct.unpack("3b", trigram))
+    return tuple([each.decode() if each.replace(b" ", b"0").isalnum() else f"0x{each.hex()}" for each in trigrams])
+
+
+def _real(value: float) -> float:
+    rounded: float = _REAL.unpack(_REAL.pack(value))[0]
+    return rounded
+
+
+def _similarity(one: str, other: str) -> float:
+    left, right = set(trigrams_of(one)), set(trigrams_of(other))
+    return _real(len(left & right) / len(left | right)) if left and right else 0.0
+
+
+def _word_similarity(sought: str, text: str, *, is_strict: bool = False) -> float:
+    """Return the greatest similarity of a text to a run of another's trigrams.  is_strict: the run consists of whole words.
+
+    Like PostgreSQL, it extends the run at its end and then shortens it at its beginning, which may miss the best run.
+    """
+    wanted, words = set(trigrams_of(sought)), _by_words(text)
+    trigrams = [trigram for word in words for trigram in word]
+    begins = [not is_strict or not at for word in words for at in range(len(word))]
+    last_places: dict[bytes, int] = {}
+    """Of the trigrams in the run."""
+    best, first = 0.0, 0
+    for place, trigram in enumerate(trigrams):
+        if not (is_strict or last_places or trigram in wanted):
+            first = place + 1
+            continue
+        last_places[trigram] = place
+        if (place + 1 == len(trigrams) or begins[place + 1]) if is_strict else trigram in wanted:
+            similarity, first = _best_beginning(trigrams, range(first, place + 1), begins, last_places, wanted)
+            last_places = {each: at for each, at in last_places.items() if at >= first}
+            best = max(best, similarity)
+    return _real(best)
+
+
+def _best_beginning(
+    trigrams: Sequence[bytes], run: range, begins: Sequence[bool], last_places: dict[bytes, int], wanted: set[bytes]
+) -> tuple[float, int]:
+    """Return the greatest similarity of a run's ends, and the first place from which they have it."""
+    distinct, common = len(last_places), len(wanted.intersection(last_places))
+    best, first = 0.0, run.start
+    for place in run:
+        if begins[place] and (similarity := common / (len(wanted) + distinct - common)) > best:
+            best, first = similarity, place
+        if last_places[trigrams[place]] == place:
+            distinct, common = distinct - 1, common - (trigrams[place] in wanted)
+    return best, first
+
+
+def _define(signature: str, evaluate: Callable[..., object], **fields: object) -> None:
+    define(signature, engine="{udf}", evaluate=evaluate, **fields)
+
+
+def _define_operators(function: Callable[[str, str], float], setting: str, test: tuple[str, str], distance: tuple[str, str]) -> None:
+    """test, distance: each the operator and its function."""
+
+    def reaches(one: str, other: str, threshold: str) -> bool:
+        return function(one, other) >= float(threshold)
+
+    for name in test:
+        _define(f"{name}(text, text) -> bool", reaches, setting=setting, volatility=Volatility.STABLE)
+    for name in distance:
+        _define(f"{name}(text, text) -> float4", lambda one, other: _real(1 - function(one, other)))
+
+
+def _define_of_words(name: str, function: Callable[[str, str], float], tests: tuple[str, str], distances: tuple[str, str]) -> None:
+    """tests, distances: each the operator, and the one with swapped operands."""
+    setting = f"pg_trgm.{name}_threshold"
+    _define(f"{name}(text, text) -> float4", function)
+    _define_operators(function, setting, (tests[0], f"{name}_op"), (distances[0], f"{name}_dist_op"))
+    swapped = (tests[1], f"{name}_commutator_op"), (distances[1], f"{name}_dist_commutator_op")
+    _define_operators(lambda text, sought: function(sought, text), setting, *swapped)
+
+
+_define("show_trgm(text) -> text[]", _shown)
+_define("similarity(text, text) -> float4", _similarity)
+_define_operators(_similarity, SIMILARITY_THRESHOLD, ("%", "similarity_op"), ("<->", "similarity_dist"))
+_define_of_words("word_similarity", _word_similarity, ("<%", "%>"), ("<<->", "<->>"))
+_define_of_words("strict_word_similarity", lambda *texts: _word_similarity(*texts, is_strict=True), ("<<%", "%>>"), ("<<<->", "<->>>"))

@@ -1,0 +1,112 @@
+"""The entries of an inverted index, computed from the rows of its table.
+
+    row ─▶ the value of each column of the index ─▶ its entries, by the column's operator class ─▶ (entry, primary key) for each
+
+Invariants:
+- NULL has no entry, so no search finds it.
+- An update of a finished index writes only the entries that come or go.
+"""
+
+from collections.abc import AsyncGenerator, Collection, Sequence
+
+import numpy as np
+import pyarrow as pa
+import trio
+
+from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
+from dsdb.sql.ports import Transaction
+from dsdb.sql.slices import SLICE_ROWS_MAX
+from dsdb.sql.table.column_changes import datum_rows
+from dsdb.sql.table.inverted.stored_entries import ENTRY_BYTES, classes_of, stored_entries
+from dsdb.sql.table.table_rows import Row, out_of_range, picker, rows_of
+from dsdb.sql.table.writer import IndexEntries, RowFunction
+from dsdb.storage.errors import ValueRangeError
+
+BATCH_ENTRIES = 262_144
+"""Entries of one record batch: about 6 MB."""
+PAUSE_ENTRIES = 4_096
+"""Entries that are computed between two checkpoints: some milliseconds of work."""
+
+
+class InvertedEntries(IndexEntries):
+    """The entries of one inverted index.  It is never unique, so `row` and `of_included` are not called."""
+
+    extra_width = 64
+
+    def __init__(
+        self,
+        table: TableDescriptor,
+        index: IndexDescriptor,
+        expressions: Sequence[RowFunction] = (),
+        predicate: RowFunction | None = None,
+        operands: Collection[int] = (),
+    ) -> None:
+        super().__init__(table, index, (), predicate, operands)
+        positions = {column.column_id: position for position, column in enumerate(table.columns)}
+        computed = {found.column_id: value for found, value in zip(index.expressions, expressions)}
+        sources = [positions[part.column_id] if part.column_id in positions else computed[part.column_id] for part in index.columns]
+        self._columns = [(place, source, each.entries) for place, (source, each) in enumerate(zip(sources, classes_of(table, index)))]
+        self._key_positions = rows_of(table).key_positions
+        self._row_key = picker(self._key_positions)
+        self._read = frozenset(operands).union([source for source in sources if isinstance(source, int)])
+        """Positions of the columns that decide which entries a row has."""
+        self.inputs = self._read.union(self._key_positions)
+        self.positions = tuple(sorted(self.inputs))
+
+    def reads(self, positions: Collection[int]) -> bool:
+        """See `IndexEntries`."""
+        return not self.inputs.isdisjoint(positions)
+
+    @property
+    def plain_positions(self) -> None:
+        """See `IndexEntries`."""
+        return None
+
+    def _stored(self, row: Row) -> set[bytes]:
+        found: set[bytes] = set()
+        if self._predicate is None or self._predicate(row, ()) is True:
+            for place, source, entries_of in self._columns:
+                if (value := row[source] if isinstance(source, int) else source(row, ())) is not None:
+                    try:
+                        found |= stored_entries(place, entries_of(value))
+                    except ValueRangeError as error:
+                        raise out_of_range(f'a value of index "{self.index.name}"', error) from error
+        return found
+
+    def entries(self, row: Row) -> Sequence[Row]:
+        """See `IndexEntries`."""
+        key = self._row_key(row)
+        return [(entry, *key) for entry in sorted(self._stored(row))]
+
+    def replace(self, old: Row, new: Row, txn: Transaction) -> None:
+        """See `IndexEntries`.  The row keeps its key."""
+        olds, news, key = self._stored(old), self._stored(new) if self.is_kept else set[bytes](), self._row_key(new)
+        for entry in sorted(olds - news):
+            txn.delete(self.rows.key((entry, *key)))
+        for entry in sorted(news - olds if self.index.state is IndexState.PUBLIC else news):
+            txn.put(self.rows.key((entry, *key)), self.rows.value((entry, *key)))
+
+    async def batches(self, rows: pa.RecordBatch) -> AsyncGenerator[pa.RecordBatch, None]:
+        """See `IndexEntries`.  The entries of a row come in no order."""
+        entries, counts, first, size, unpaused = list[bytes](), list[int](), 0, 0, 0
+        for begin in range(0, rows.num_rows, SLICE_ROWS_MAX):
+            for row in datum_rows(self._table_rows.layout.columns, rows.slice(begin, SLICE_ROWS_MAX), self._read):
+                stored = self._stored(row)
+                entries.append(b"".join(stored))
+                counts.append(len(stored))
+                size, unpaused = size + len(stored), unpaused + len(stored) + 4
+                if size >= BATCH_ENTRIES:
+                    yield self._batch(entries, counts, rows.slice(first, len(counts)))
+                    entries, counts, first, size = [], [], first + len(counts), 0
+                if unpaused >= PAUSE_ENTRIES:
+                    unpaused = 0
+                    await trio.lowlevel.checkpoint()
+        if size:
+            yield self._batch(entries, counts, rows.slice(first))
+
+    def _batch(self, entries: Sequence[bytes], counts: Sequence[int], rows: pa.RecordBatch) -> pa.RecordBatch:
+        """Return entries with the keys of their rows.  entries: for each row, all of them joined."""
+        owners = pa.array(np.repeat(np.arange(len(counts)), counts))
+        stored = pa.FixedSizeBinaryArray.from_buffers(pa.binary(ENTRY_BYTES), len(owners), [None, pa.py_buffer(b"".join(entries))])
+        columns = [stored, *[rows.column(position).take(owners) for position in self._key_positions]]
+        return pa.RecordBatch.from_arrays(columns, names=[f"c{at}" for at in range(len(columns))])
