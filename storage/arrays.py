@@ -80,6 +80,13 @@ def map_items(function: Callable[[Any], Any], array: Iterable[Any]) -> Array:
     return shaped_like(array, [None if item is None else function(item) for item in array])
 
 
+def from_wire(value: Any) -> Array:
+    """Return the array that msgpack has decoded without knowing its type, from a trusted sender.  A datum stays as it is."""
+    if type(value) is dict:
+        return make_array(value["items"], value["lengths"], value["firsts"])
+    return value if type(value) is ShapedArray else tuple(value)
+
+
 def nested(array: Array, join: Callable[[list[Any]], Any] = lambda parts: parts) -> Any:
     """Return the items as lists of lists, one level for each dimension.  join: makes something else of each list."""
     parts = list(array)

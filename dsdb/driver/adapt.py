@@ -7,7 +7,7 @@
     str        UNKNOWN: the statement determines the type   timedelta                     INTERVAL
     bytes      BYTEA                                        uuid.UUID                     UUID
     dict       JSONB
-    list       array of its items' type                     tuple                         the same
+    list       array of its items' type, nested or not      tuple, NumPy's array          the same
     None       UNKNOWN                                      tables (`dsdb.driver.tables`) are sent after the statement
 
 Subclasses are converted as their base class, and NumPy's scalars as the Python value that they hold.
@@ -26,6 +26,7 @@ from dsdb.driver.errors import DataError, ProgrammingError
 from dsdb.driver.tables import is_table
 from dsdb.protocol.datums import ARRAY_BIT
 from dsdb.sql.types.sql_type import TypeName
+from dsdb.storage.arrays import from_nested, nested, shaped_like
 from dsdb.storage.datum import DAY_MICROSECONDS, INT64_MAX, INT64_MIN
 
 Dumper: TypeAlias = Callable[[Any], tuple[int, Any]]
@@ -144,7 +145,7 @@ def _dump_list(value: Sequence[Any]) -> tuple[int, Any]:
     dumped = [_dump_one(item) for item in value]
     numbers = {number for number, item in dumped if item is not None}
     if any(number & ARRAY_BIT for number in numbers):
-        raise DataError("arrays of several dimensions are not supported", sqlstate="0A000", hint="Give a list of single values.")
+        return _dump_nested(value)
     if numbers <= {_UNKNOWN}:
         return int(TypeName.TEXT) | ARRAY_BIT, [item for _, item in dumped]
     if len(numbers) == 1:
@@ -156,6 +157,16 @@ def _dump_list(value: Sequence[Any]) -> tuple[int, Any]:
     if numbers <= {_INT, _BIGINT, _DOUBLE}:
         return _DOUBLE | ARRAY_BIT, [None if item is None else float(item) for _, item in dumped]
     raise DataError("the items of a list have different types", sqlstate="42804", hint="Give a list of values of one type.")
+
+
+def _dump_nested(value: Sequence[Any]) -> tuple[int, Any]:
+    """Return an array of several dimensions, whose items get one type."""
+    try:
+        array = from_nested(value, lambda part: isinstance(part, list | tuple) or getattr(part, "ndim", 0) > 0)
+    except ValueError as error:
+        raise DataError(str(error), sqlstate="2202E", hint="Give lists of equal lengths, or JSON.") from None
+    number, items = _dump_list(list(array))
+    return number, nested(shaped_like(array, items))
 
 
 _DUMPERS: dict[type, Dumper] = {
@@ -208,7 +219,7 @@ def plain_value(value: Any) -> Any:
             # pandas' NaT is a datetime that does not equal itself.
             return None if value != value and base is datetime.datetime else to_base(value)
     if type(value).__module__ == "numpy":
-        if getattr(value, "ndim", 0) == 1 and hasattr(value, "tolist"):
+        if getattr(value, "ndim", 0) >= 1 and hasattr(value, "tolist"):
             return value.tolist()
         if hasattr(value, "item") and type(plain := value.item()) in _DUMPERS:
             return plain

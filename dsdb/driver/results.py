@@ -188,8 +188,6 @@ def _loaded_column(column: Column, array: "pa.Array", loader: Loader | None) -> 
             is_zoned = column.type.definition.is_utc
             return [value and value.replace(tzinfo=UTC) for value in values] if is_zoned else values
     datums = array_to_datums(layout_column(0, column.type), array)
-    if loader is None and column.type.element is not None:
-        loader = list  # the datum of an array is a tuple
     return datums if loader is None else [None if value is None else loader(value) for value in datums]
 
 

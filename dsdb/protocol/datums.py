@@ -6,6 +6,7 @@
     DECIMAL                                text: exact, with all its digits
     INTERVAL                               array of months, days, microseconds
     ARRAY ROW                              array of its items
+    an ARRAY that is not flat              in results a map (`ShapedArray`); in parameters nested arrays
     any                                    nil is NULL
 
 Types are sent separately, as a result's columns or one byte per parameter, so values do not carry them.  The byte is the type's number,
@@ -22,6 +23,7 @@ from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
+from dsdb.storage.arrays import from_nested, from_wire, map_items, shaped_like
 from dsdb.storage.datum import DAY_MICROSECONDS, INT64_MAX, INT64_MIN, Datum, Kind
 from dsdb.storage.encoding.composite_codec import composite_decoder, encode_composite
 
@@ -75,7 +77,15 @@ def _parameter(sql_type: SqlType, value: Any) -> Datum:
         return _PARAMETER_FORMS[sql_type.name](value)
     if type(value) is not list:
         raise ProtocolError(f"a parameter holds {type(value).__name__} where an array is expected")
-    return tuple(column_datums(sql_type.element, value))
+    if list not in set(map(type, value)):
+        return tuple(column_datums(sql_type.element, value))
+    # An interval is itself an array of three numbers.
+    is_interval = sql_type.element.kind is Kind.INTERVAL
+    try:
+        array = from_nested(value, lambda part: type(part) is list and not (is_interval and part and type(part[0]) is int))
+    except ValueError as error:
+        raise ProtocolError(f"a parameter holds no array: {error}") from None
+    return shaped_like(array, column_datums(sql_type.element, list(array)))
 
 
 def row_datums(columns: Sequence[Column], rows: list[tuple[Any, ...]]) -> list[tuple[Datum, ...]]:
@@ -94,7 +104,7 @@ def _reader(sql_type: SqlType) -> Callable[[Any], Datum] | None:
     if sql_type.element is None:
         return _ROW_FORMS.get(sql_type.kind)
     read = _reader(sql_type.element)
-    return tuple if read is None else lambda items: tuple([None if item is None else read(item) for item in items])
+    return from_wire if read is None else lambda items: map_items(read, from_wire(items))
 
 
 def _exact_type(wanted: type[bool] | type[float] | type[bytes]) -> Callable[[Any], Datum]:

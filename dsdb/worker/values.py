@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any, assert_never
 
 from dsdb.sql.python.messages import Form, Shape
+from dsdb.storage.arrays import Array, from_nested, map_items
 from dsdb.worker.exceptions import ConversionError
 
 
@@ -46,12 +47,15 @@ def _is_sequence(value: object) -> bool:
     return hasattr(type(value), "__getitem__") and not isinstance(value, Mapping)
 
 
-def _items(value: Any, item: Shape) -> list[Any]:
+def _items(value: Any, item: Shape) -> Array:
     if not _is_sequence(value):
         raise ConversionError("42804", "return value of function with array return type is not a Python sequence")
     if len(value) and isinstance(next(iter(value)), list):
-        raise ConversionError("0A000", "arrays of several dimensions are not supported")
-    return [converted(each, item) for each in value]
+        try:
+            value = from_nested(value)
+        except ValueError as error:
+            raise ConversionError("2202E", str(error)) from None
+    return map_items(lambda each: converted(each, item), value)
 
 
 def _fields(value: Any, names: tuple[str, ...]) -> list[Any]:

@@ -1,6 +1,7 @@
 """Prints types and casts for the engine."""
 
-from dsdb.sql.functions.arrays import engine_array_to_text, engine_text_to_array
+from dsdb.sql.functions.arrays.engine import guarded
+from dsdb.sql.functions.arrays.texts import engine_array_to_text, engine_text_to_array
 from dsdb.sql.functions.casts import CAST_UDFS
 from dsdb.sql.functions.rows.general import ENGINE_ROW_CASTS
 from dsdb.sql.types.sql_type import CASTS, NUMERIC, TEXT, VARBIT, SqlType, TypeName, array_of
@@ -11,15 +12,15 @@ def engine_type(type_: SqlType) -> str:
     return type_.definition.engine_type(type_)
 
 
-def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool = False) -> str:
-    """Print a cast with Postgres's meaning.
+def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool = False, is_flat: bool = False) -> str:
+    """Print a cast with Postgres's meaning.  is_flat: the value is known to be a flat array.
 
     Raises: FeatureNotSupportedError.
     """
     if source != target and ((source.element or source).is_row or (target.element or target).is_row):
         return ENGINE_ROW_CASTS[explicit]([text], [source], target)
     if (source.element is not None or target.element is not None) and (source.name, target.name) not in CASTS:
-        return _array_cast(text, source, target, explicit)
+        return _array_cast(text, source, target, explicit, is_flat)
     if target.has_second_digits and source != target:
         unrounded = text if source.name is target.name else engine_cast(text, source, target.plain)
         return f'"py ROUND_SECONDS({target.name.name.lower()},int4)"({unrounded}, {target.scale})'
@@ -51,19 +52,26 @@ def _narrowed(text: str, source: SqlType, target: SqlType) -> str:
     return f"(CASE WHEN ({cast} <> 0 AND isfinite({cast})) OR {is_zero} THEN {cast} WHEN {text} IS NOT NULL THEN {udf} END)"
 
 
-def _array_cast(text: str, source: SqlType, target: SqlType, explicit: bool) -> str:
+def _array_cast(text: str, source: SqlType, target: SqlType, explicit: bool, is_flat: bool) -> str:
     if source == target:
         return text
     if target.element is None:
         if source.element is not None and source.element.labels is not None:
-            text, source = _array_cast(text, source, array_of(TEXT), explicit), array_of(TEXT)
+            text, source = _array_cast(text, source, array_of(TEXT), explicit, is_flat), array_of(TEXT)
         return _fit_length(engine_array_to_text(text, source), source, target, explicit)
     if source.element is None:
         plain = TEXT if target.element.labels is not None else SqlType(target.element.name)
         text, source = engine_text_to_array(text, plain), array_of(plain)
     assert source.element is not None
     item = engine_cast("i", source.element, target.element, explicit=explicit)
-    return text if item == "i" else f"list_transform({text}, lambda i: {item})"
+    if item == "i":
+        return text
+    return guarded(
+        [text],
+        [] if is_flat else [0],
+        lambda given: f"list_transform({given[0]}, lambda i: {item})",
+        lambda given: ENGINE_ROW_CASTS[explicit](given, [source], target),
+    )
 
 
 def _to_bits(text: str, source: SqlType, target: SqlType, explicit: bool) -> str:

@@ -16,6 +16,7 @@ import pyarrow as pa
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.arrays import Array, ShapedArray
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
@@ -58,19 +59,18 @@ def move_to_table(number: int, value: Datum, type_: SqlType) -> str | None:
     if isinstance(value, str | bytes) and len(value) >= LARGE_VALUE_MIN:
         tables[name] = pa.table({"v": pa.array([value])})
         return f"(SELECT v FROM {name})"
-    if type_.element is None or not isinstance(value, tuple) or not _is_large(value):
+    if type_.element is None or not isinstance(value, tuple | ShapedArray) or not _is_large(value):
         return None
     name = f"{name}_{type_.element.name.name.lower()}s"
     if name not in tables:
         try:
-            items = datums_to_arrow(layout_column(0, type_.element), value)
+            tables[name] = pa.table({"v": datums_to_arrow(layout_column(0, type_), [value])})
         except ValueRangeError:
             return None  # the engine reads it from the text, or names the error
-        tables[name] = pa.table({"v": pa.ListArray.from_arrays([0, len(items)], items)})
     return f"(SELECT CAST(v AS {engine_type(type_)}) FROM {name})"
 
 
-def _is_large(items: tuple[object, ...]) -> bool:
+def _is_large(items: Array) -> bool:
     return len(items) >= LONG_LIST_MIN or sum([len(item) for item in items if isinstance(item, str | bytes)]) >= LARGE_VALUE_MIN
 
 

@@ -157,10 +157,10 @@ class Slot:
         self._digit_uses += not decided.is_integer
         return self._node(self._checked(index, type_), decided)
 
-    def array_of(self, items: Sequence[exp.Expr], type_: SqlType) -> exp.Expr:
-        """Make the node of an array from those of some literals."""
+    def array_of(self, items: Sequence[exp.Expr], type_: SqlType, make: Callable[..., Datum]) -> exp.Expr:
+        """Make the node of an array from those of some literals.  make: returns it for their values."""
         places = [self._place(item) for item in items]
-        index = self._step(None, lambda values: tuple([values[place] for place in places]))
+        index = self._step(None, lambda values: make(*[values[place] for place in places]))
         return Slot(self._literals, index, [item.meta["literal"] for item in items])._node(index, type_)
 
     def items_of(self, array: exp.Expr, element: SqlType) -> list[exp.Expr]:

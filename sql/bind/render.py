@@ -33,10 +33,13 @@ from dsdb.sql.bind.bound import (
 )
 from dsdb.sql.bind.engine_casts import engine_cast, engine_type
 from dsdb.sql.bind.large_values import large_values_in_text, move_to_table
+from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload
+from dsdb.sql.functions.arrays.building import engine_collected
+from dsdb.sql.functions.arrays.engine import engine_items, guarded
 from dsdb.sql.functions.decimals import (
     PRECISION_MAX,
     decimal_of,
@@ -48,7 +51,7 @@ from dsdb.sql.functions.decimals import (
     sum_aggregate_type,
 )
 from dsdb.sql.functions.domains.checks import TESTED_ITEMS
-from dsdb.sql.functions.sort_keys import engine_sort_key
+from dsdb.sql.functions.sort_keys import engine_equality_key, engine_sort_key
 from dsdb.sql.types.sql_type import DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 from dsdb.sql.types.text_format import render_constant as render_constant
 from dsdb.storage.datum import Datum
@@ -120,11 +123,11 @@ def _has_own_key(type_: SqlType) -> bool:
     return type_.has_spellings and not type_.is_numeric
 
 
-def _comparable(*nodes: exp.Expr) -> list[str]:
-    """Print values so that the engine compares them correctly with one another."""
+def _comparable(*nodes: exp.Expr, key: Callable[[str, SqlType], str] = engine_equality_key) -> list[str]:
+    """Print values so that the engine compares them correctly with one another.  key: `engine_sort_key` if it orders them."""
     narrow = [_narrow_constant(node) for node in nodes]
     if _has_own_key(type_of(nodes[0])) or type_of(nodes[0]).is_array:
-        return [engine_sort_key(render(node), type_of(node)) for node in nodes]
+        return [key(render(node), type_of(node)) for node in nodes]
     if all(type_of(node) != NUMERIC for node in narrow):
         return [render(node) for node in narrow]
     return _compared_as_numbers(narrow) or [_comparison_key(render(node), type_of(node)) for node in narrow]
@@ -163,10 +166,10 @@ def _comparison_key(text: str, type_: SqlType) -> str:
     return f"numeric_key({engine_cast(text, type_, NUMERIC)})"
 
 
-def _comparable_query(left: exp.Expr, query: exp.Expr) -> tuple[str, str]:
+def _comparable_query(left: exp.Expr, query: exp.Expr, key: Callable[[str, SqlType], str] = engine_equality_key) -> tuple[str, str]:
     """Print a value and a query so that the engine compares the value correctly with the query's values."""
-    if _has_own_key(type_of(left)):
-        return engine_sort_key(render(left), type_of(left)), f"(SELECT {engine_sort_key('v', type_of(query))} FROM {_query(query)} AS q(v))"
+    if _has_own_key(type_of(left)) or type_of(left).is_array:
+        return key(render(left), type_of(left)), f"(SELECT {key('v', type_of(query))} FROM {_query(query)} AS q(v))"
     if NUMERIC not in (type_of(left), type_of(query)):
         return render(left), _query(query)
     return _comparison_key(render(left), type_of(left)), f"(SELECT {_comparison_key('v', type_of(query))} FROM {_query(query)} AS q(v))"
@@ -264,8 +267,13 @@ def _render_tested(node: exp.Expr, test: exp.Expr) -> str:
     named = {f"{TESTED}{number}": each for number, each in enumerate(passed, start=1)}
     holds = render(test.transform(lambda part: named[part.name].copy() if isinstance(part, exp.Column) and part.name in named else part))
     if call_of(node) == TESTED_ITEMS:
-        return f"coalesce(list_bool_and(list_transform({render(value)}, lambda {TESTED}: {holds})), TRUE)"
+        return f"coalesce(list_bool_and(list_transform({_render_items(value)}, lambda {TESTED}: {holds})), TRUE)"
     return f"list_transform([{render(value)}], lambda {TESTED}: CASE WHEN {holds} THEN {TESTED} END)[1]"
+
+
+def _render_items(array: exp.Expr) -> str:
+    """Print the list of an array's items."""
+    return render(array) if is_flat(array) else engine_items(render(array))
 
 
 def _render_call(node: exp.Expr, clause: str) -> str:
@@ -300,16 +308,17 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         total = engine_cast(total, sum_aggregate_type([type_of(fixed)], ()), NUMERIC)
         return total if overload.name == "sum" else engine_quotient(total, f"count({distinct}{render(fixed)}){clause}")
     arguments = _render_arguments(overload.name, nodes, is_template=isinstance(overload.engine, str))
+    if overload.any_shape is not None:
+        return _render_guarded(overload, arguments, nodes, type_of(node))
+    if node.meta.get("distinct") and overload.name == "array_agg" and (types[0].has_spellings or types[0].is_array):
+        return engine_collected(_render_distinct_items(node, clause), types[0])
     if node.meta.get("distinct") and types[0].has_spellings:
         if overload.name in ("sum", "avg"):
             return engine_distinct(overload.name, arguments[0], clause)
-        if overload.name == "array_agg":
-            return _render_distinct_items(node, clause)
         if overload.name == "count":
             arguments[0] = engine_sort_key(arguments[0], types[0])
-    if overload.name in ("percentile_disc", "PERCENTILES_DISC", "mode") and type_of(node).has_spellings:
-        name = overload.name.lower().replace("percentiles", "percentile")
-        raise FeatureNotSupportedError(f"{name} of {type_of(node)} without precision is not supported", hint="cast it to DECIMAL(p,s)")
+    if overload.name in ("percentile_disc", "PERCENTILES_DISC", "mode") and (ordered := _render_ordered_set(node, arguments, clause)):
+        return ordered
     template = overload.engine
     if callable(template):
         if overload.kind is FunctionKind.SCALAR:
@@ -325,6 +334,32 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         fields |= {"d": distinct, "o": "" if order is None else f" ORDER BY {_render_order(order)}", "c": clause}
         fields["t"] = engine_type(type_of(node))
     return template.format(*arguments, **fields)
+
+
+def _render_guarded(overload: Overload, arguments: Sequence[str], nodes: Sequence[exp.Expr], result: SqlType) -> str:
+    """Print a call whose own SQL is right for flat arrays only."""
+    types, engine, any_shape = list(map(type_of, nodes)), overload.engine, overload.any_shape
+    assert engine is not None and any_shape is not None, overload.key  # noqa: PT018
+    return guarded(
+        arguments,
+        [place for place, node in enumerate(nodes) if not is_flat(node)],
+        lambda given: engine.format(*given, all=", ".join(given)) if isinstance(engine, str) else engine(given, types, result),
+        lambda given: any_shape(given, types, result),
+    )
+
+
+def _render_ordered_set(node: exp.Expr, arguments: Sequence[str], clause: str) -> str | None:
+    """Print percentile_disc or mode of values that have a key; None for others.  The engine then chooses among pairs of both."""
+    [item] = node.args["order"].expressions
+    value = render(item.this)
+    if (key := _sort_key(item.this, value)) == value:
+        return None
+    pair = mark(exp.Var(this=f"(CASE WHEN {value} IS NOT NULL THEN struct_pack(k := {key}, v := {value}) END)"), DOUBLE)
+    order = _render_order(exp.Order(expressions=[exp.Ordered(**{**item.args, "this": pair})]))
+    chosen = f"{'percentile_disc' if arguments else 'mode'}({', '.join(arguments)}) WITHIN GROUP (ORDER BY {order}){clause}"
+    if node.name != "PERCENTILES_DISC":
+        return f"struct_extract({chosen}, 'v')"
+    return engine_collected(f"list_transform({chosen}, lambda pair: pair.v)", type_of(item.this))
 
 
 def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
@@ -465,12 +500,14 @@ def _binary(symbol: str) -> Callable[[exp.Expr], str]:
 
 
 def _render_comparison(symbol: str) -> Callable[[exp.Expr], str]:
+    key = engine_sort_key if symbol in ("<", "<=", ">", ">=") else engine_equality_key
+
     def printed(node: exp.Expr) -> str:
         right = node.args["expression"]
         if isinstance(right, exp.Any | exp.All):
-            value, query = _comparable_query(node.this, right.this)
+            value, query = _comparable_query(node.this, right.this, key)
             return f"({value} {symbol} {'ANY' if isinstance(right, exp.Any) else 'ALL'} {query})"
-        one, other = _comparable(node.this, right)
+        one, other = _comparable(node.this, right, key=key)
         return f"({one} {symbol} {other})"
 
     return printed
@@ -517,7 +554,7 @@ def _render_in_array(operand: exp.Expr, array: exp.Expr, *, is_negated: bool) ->
     if number is None or move_to_table(number, items, type_of(given)) is None:
         return _render_in_items(operand, items, is_negated=is_negated) if given is array else None
     value, item = _comparable(operand, mark(exp.Var(this="v"), type_of(array).element or type_of(operand)))
-    return f"({value} {'NOT IN' if is_negated else 'IN'} (SELECT {item} FROM (SELECT unnest({render(array)}) AS v)))"
+    return f"({value} {'NOT IN' if is_negated else 'IN'} (SELECT {item} FROM (SELECT unnest({_render_items(array)}) AS v)))"
 
 
 def _render_in_items(operand: exp.Expr, items: Any, *, is_negated: bool) -> str:
@@ -538,7 +575,8 @@ def _render_coalesce(node: exp.Expr) -> str:
 
 
 def _render_cast(node: exp.Expr) -> str:
-    return engine_cast(render(node.this), type_of(node.this), type_of(node), explicit=bool(node.meta.get("explicit")))
+    explicit = bool(node.meta.get("explicit"))
+    return engine_cast(render(node.this), type_of(node.this), type_of(node), explicit=explicit, is_flat=is_flat(node.this))
 
 
 _RENDERERS: dict[type[exp.Expr], Callable[[exp.Expr], str]] = {
@@ -563,7 +601,7 @@ _RENDERERS: dict[type[exp.Expr], Callable[[exp.Expr], str]] = {
     exp.Filter: _render_filter,
     exp.Window: _render_window,
     exp.Subquery: lambda node: _query(node),
-    exp.Array: lambda node: f"ARRAY{_query(node.expressions[0])}",
+    exp.Array: lambda node: engine_collected(f"ARRAY{_query(node.expressions[0])}", type_of(node.expressions[0])),
     exp.Paren: lambda node: render(node.this),
     exp.Var: lambda node: node.name,
 }

@@ -89,7 +89,7 @@ class BitLengthError(SqlError):
 
 
 class ArraySubscriptError(SqlError):
-    """The place of a bit is outside of its string, or a slice has other bounds than its new items."""
+    """The place of a bit is outside of its string, or subscripts or dimensions do not fit an array."""
 
     sqlstate = "2202E"
 

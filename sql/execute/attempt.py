@@ -17,11 +17,12 @@ from dsdb.sql.execute.result import Parameter, Result, value_of_parameter
 from dsdb.sql.execute.services import BlockNeededError, Execution, Plan
 from dsdb.sql.execute.setting_changes import MissingRoleError
 from dsdb.sql.execute.transactions.as_of import check_rows_stayed, is_of_past
-from dsdb.sql.functions.arrays import forget_hashed_arrays
+from dsdb.sql.functions.arrays.search import forget_hashed_arrays
 from dsdb.sql.memory_budget import hold_items
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports import DeadlineExceededError, TransactionRetryError
 from dsdb.sql.worker_thread import are_heavy, mark_statement, run_in_thread
+from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.errors import UnknownLayoutError
 
 
@@ -59,7 +60,7 @@ async def run_attempt(
         session.caller.reader = StatementReader(execution)
         if is_heavy:
             execution.parameters = await run_in_thread(cached.values, parameters, last)
-            arrays = hold_items(sum([len(value) for value in execution.parameters if type(value) is tuple]))
+            arrays = hold_items(sum([len(value) for value in execution.parameters if type(value) in (tuple, ShapedArray)]))
         else:
             execution.parameters = cached.values(parameters, last)
         # Some plans choose casts while they run, for instance when they see the types of the client's rows.

@@ -5,7 +5,6 @@ Start with `registry`, which defines what an overload is.  Importing this packag
 
 from dsdb.sql.functions import (
     aggregates,
-    arrays,
     bit_strings,
     conditional,
     enums,
@@ -24,6 +23,10 @@ from dsdb.sql.functions import (
     to_char,
     vectors,
 )
+from dsdb.sql.functions.arrays import building as array_building
+from dsdb.sql.functions.arrays import search as array_search
+from dsdb.sql.functions.arrays import subscripts
+from dsdb.sql.functions.arrays import texts as array_texts
 from dsdb.sql.functions.domains import checks
 from dsdb.sql.functions.extensions import accents, digests, uuids
 from dsdb.sql.functions.network import macaddr
@@ -55,7 +58,10 @@ TABLES = (
     uuids,
     catalog_functions,
     json,
-    arrays,
+    subscripts,
+    array_building,
+    array_search,
+    array_texts,
     effects,
     sets,
     routines,

@@ -33,6 +33,7 @@ from dsdb.sql.types.sql_type import (
 )
 from dsdb.sql.types.sql_type import CastContext as CastContext
 from dsdb.sql.types.text_format import text_reader
+from dsdb.storage.arrays import map_items
 
 
 def cast_context(source: SqlType, target: SqlType) -> CastContext | None:
@@ -94,7 +95,7 @@ def _chained(first: Conversion | None, second: Conversion | None) -> Conversion 
 
 def _of_items(cast: Conversion | None) -> Conversion | None:
     """Return the cast of an array, from that of its items."""
-    return None if cast is None else lambda items: tuple([None if item is None else cast(item) for item in items])
+    return None if cast is None else partial(map_items, cast)
 
 
 def comparison_key(type_: SqlType) -> Conversion | None:

@@ -33,7 +33,7 @@ def _engine_extreme(name: str, choose: Callable[..., Any]) -> Callable[[Sequence
     pair = define_udf(f"{name}(interval,interval)", [INTERVAL, INTERVAL], INTERVAL, _extreme(choose)([INTERVAL], INTERVAL), strict=False)
 
     def printed(arguments: Sequence[str], _: Sequence[SqlType], result: SqlType) -> str:
-        if result.has_spellings:
+        if result.has_spellings or result.is_array:
             keys = (f"{{'k': {engine_sort_key(text, result)}, 'v': {text}}}" for text in arguments)
             pairs = (f"(CASE WHEN {text} IS NOT NULL THEN {key} END)" for text, key in zip(arguments, keys))
             return f"({name}({', '.join(pairs)})).v"

@@ -16,6 +16,7 @@ Not here: text, which is parsed as in INSERT.
 
 from collections.abc import Callable
 from decimal import Context, Decimal
+from functools import partial
 from math import isfinite
 from typing import Any
 
@@ -26,6 +27,7 @@ from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.types.builtin.numeric import fit_decimal
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
+from dsdb.storage.arrays import map_items
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _FLOAT_DIGITS = {TypeName.REAL: Context(prec=7), TypeName.DOUBLE: Context(prec=15)}
@@ -40,7 +42,7 @@ def exact_cast(source: SqlType, target: SqlType, cast: Callable[[Any], Any]) -> 
     if source.element is not None and target.element is not None:
         single = cast_function(source.element, target.element, explicit=False) or (lambda value: value)
         exact = exact_cast(source.element, target.element, single)
-        return lambda items: tuple([None if item is None else exact(item) for item in items])
+        return partial(map_items, exact)
     if source.is_numeric and target.is_numeric:
         return _exact_number(source, target, cast)
     is_same = _SAME_TIMES.get((source.name, target.name))

@@ -27,7 +27,8 @@ import msgspec
 from dsdb.sql.errors import AmbiguousFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.functions.infinite_times import INFINITIES, with_infinities
-from dsdb.sql.functions.python_udfs import ColumnFunction, define_udf
+from dsdb.sql.functions.python_udfs import UDF_CALLS, ColumnFunction, define_udf
+from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
 from dsdb.sql.types.sql_type import DEFINITIONS, OBJECT_NAMES, SqlType, TypeName, array_of
 
 TYPE_CODES: Mapping[str, TypeName] = {each.entry.name: name for name, each in sorted(DEFINITIONS.items()) if not each.is_generic}
@@ -76,6 +77,7 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
 
     engine: its SQL, as a template or a function that returns it, or None if queries cannot call it.  In a template {0}, {1}, … are the
     arguments, {all} is the whole list, and {udf} is a call of `evaluate` as a Python UDF; for the fields of aggregates see `aggregates`.
+    The template {python} calls `evaluate` for any types, which is slower (`rows.engine`).
     evaluate: the Python function.  typed: `evaluate` instead returns the function for (argument types, result type).
     result_rule: determines the precision of a numeric result.
     """
@@ -92,6 +94,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True):
     volatility: Volatility = Volatility.IMMUTABLE
     kind: FunctionKind = FunctionKind.SCALAR
     result_rule: ResultRule | None = None
+    any_shape: EngineRule | None = None
+    """The SQL for arrays that are not flat, if `engine` is not right for them.  By default it calls `evaluate` (`arrays.engine`)."""
     fold: FoldMaker | None = None
     """Makes the Python function of an aggregate (`aggregates.folds`)."""
     elements: Callable[..., Iterable[Any]] | None = None
@@ -165,9 +169,27 @@ def define(signature: str, **fields: Any) -> None:
     has_udf = overload.kind is FunctionKind.SCALAR and overload.evaluate is not None and overload.plain_function is None
     if has_udf and "numeric" in (*arguments, match[3]):
         overload = msgspec.structs.replace(overload, plain_function=_define_plain_udf(overload))
+    if overload.engine == "{python}":
+        overload = msgspec.structs.replace(overload, engine=_python_rule(overload))
+    elif "any_shape" not in fields and _reads_lists(overload):
+        overload = msgspec.structs.replace(overload, any_shape=_python_rule(overload))
     assert overload.key not in OVERLOADS, f"{overload.key} is defined twice"
     OVERLOADS[overload.key] = overload
     BY_NAME.setdefault(overload.name, []).append(overload)
+
+
+def _reads_lists(overload: Overload) -> bool:
+    """Return whether the SQL of a scalar overload takes arrays apart itself."""
+    if overload.evaluate is None or overload.engine is None or (isinstance(overload.engine, str) and UDF_CALLS.match(overload.engine)):
+        return False
+    return any(code == "anyarray" or code.endswith("[]") for code in overload.arguments)
+
+
+def _python_rule(overload: Overload) -> EngineRule:
+    evaluate = overload.evaluate
+    assert evaluate is not None, overload.key
+    make = evaluate if overload.typed else lambda *_: evaluate
+    return engine_rule(overload.key, strict_maker(make) if overload.strict else make)
 
 
 def _define_plain_udf(overload: Overload) -> str:

@@ -6,7 +6,6 @@ from dsdb.sql.errors import ProgramLimitError
 
 RESULT_CHARS_MAX = 64 << 20
 RESULT_ITEMS_MAX = 8 << 20
-TOO_MANY_ITEMS = f"array size exceeds the maximum allowed ({RESULT_ITEMS_MAX})"
 
 
 def check_length(length: int) -> None:
@@ -15,10 +14,10 @@ def check_length(length: int) -> None:
         raise ProgramLimitError(f"requested length too large: a function returns at most {RESULT_CHARS_MAX} characters")
 
 
-def check_items(count: int) -> None:
+def check_items(count: float) -> None:
     """Check the number of an array's items before building it.  Raises ProgramLimitError."""
     if count > RESULT_ITEMS_MAX:
-        raise ProgramLimitError(TOO_MANY_ITEMS)
+        raise ProgramLimitError(f"array size exceeds the maximum allowed ({RESULT_ITEMS_MAX})")
 
 
 def concatenate(left: Any, right: Any) -> Any:

@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.errors import InvalidParameterError
+from dsdb.sql.functions.arrays.engine import after_header
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.registry import OVERLOADS, FunctionKind, define
 from dsdb.sql.types.sql_type import INTERVAL
@@ -53,9 +54,9 @@ for _signature, _list, _elements in (
     ("SERIES(int8, int8, int8) -> int8", "generate_series({all})", _integers),
     ("SERIES(timestamp, timestamp, interval) -> timestamp", "generate_series({all})", _moments),
     ("SERIES(timestamptz, timestamptz, interval) -> timestamptz", "generate_series({all})", _moments),
-    ("UNNEST(anyarray) -> any", "{0}", tuple),
     ("UNPACK(text) -> text", """from_json({0}, '["VARCHAR"]')""", msgspec.json.decode),
     ("UNPACK_ARRAYS(text) -> text[]", """from_json({0}, '[["VARCHAR"]]')""", _arrays),
     ("ORDINALITY() -> int8", "[]", tuple),
 ):
     define(_signature, kind=FunctionKind.SET, engine=_list, elements=_elements)
+define("UNNEST(anyarray) -> any", kind=FunctionKind.SET, engine="{0}", any_shape=lambda given, *_: after_header(given[0]), elements=tuple)

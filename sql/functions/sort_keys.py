@@ -2,6 +2,7 @@
 
     DECIMAL without precision    numeric_key('1.50')         1.5 equals 1.50, and 9 is less than 10
     types with `key_bytes`       "py jsonb key"('[1.0]')     [1.0] equals [1], and null is less than "a"
+    an array                     its items and its shape     its list may begin with a header
 
 Not here: the keys in Python (`casts.comparison_key`).
 """
@@ -9,6 +10,7 @@ Not here: the keys in Python (`casts.comparison_key`).
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from dsdb.sql.functions.arrays.engine import engine_array_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.rows.general import engine_row_key, ordered_bytes
@@ -23,10 +25,10 @@ _KEY_UDFS = {
 
 def engine_sort_key(text: str, type_: SqlType) -> str:
     """Print the key of an expression, which is the expression itself for most types."""
+    if (element := type_.element) is not None:
+        return engine_array_key(text, lambda items: engine_item_keys(items, element))
     if not type_.has_spellings:
         return text
-    if type_.element is not None:
-        return f"list_transform({text}, lambda k: {engine_sort_key('k', type_.element)})"
     return f"numeric_key({text})" if type_.is_numeric else _engine_bytes([text], [type_], BYTEA)
 
 
@@ -43,8 +45,19 @@ def _bytes(types: Sequence[SqlType], result: SqlType) -> Callable[[Any], bytes]:
 define("KEY_BYTES(each) -> bytea", engine=_engine_bytes, evaluate=_bytes, typed=True)
 
 
+def engine_equality_key(text: str, type_: SqlType) -> str:
+    """Print a key that only tells which values are equal.  For most arrays it costs less than the key of their order."""
+    return engine_sort_key(text, type_) if type_.has_spellings else text
+
+
+def engine_item_keys(items: str, element: SqlType) -> str:
+    """Print the keys of a list of items."""
+    key = engine_sort_key("k", element)
+    return items if key == "k" else f"list_transform({items}, lambda k: {key})"
+
+
 def engine_extreme(name: str, argument: str, type_: SqlType, clause: str = "") -> str:
     """Print min() or max()."""
-    if not type_.has_spellings:
+    if not type_.has_spellings and not type_.is_array:
         return f"{name}({argument}){clause}"
     return f"arg_{name}({argument}, {engine_sort_key(argument, type_)}){clause}"

@@ -20,6 +20,7 @@ from dsdb.sql.types.time_errors import ZoneOffsetError
 from dsdb.sql.types.time_fields import BadFormatError
 from dsdb.sql.types.time_format import format_interval, format_timestamp, parse_timestamp
 from dsdb.sql.types.time_zone import TimeZone, fixed_zone, offset_text, time_zone
+from dsdb.storage.arrays import Array, map_items
 from dsdb.storage.datum import Interval
 
 
@@ -109,9 +110,9 @@ ZONE_CASTS: Mapping[tuple[str, str], Callable[[str, Any], Any]] = {
 """The casts that depend on a time zone, by source and target.  All others that do go through one of these."""
 
 
-def cast_items(cast: Callable[[str, Any], Any], zone: str, items: Sequence[Any]) -> tuple[Any, ...]:
+def cast_items(cast: Callable[[str, Any], Any], zone: str, items: Array) -> Array:
     """Apply one of ZONE_CASTS to the items of an array."""
-    return tuple([None if item is None else cast(zone, item) for item in items])
+    return map_items(lambda item: cast(zone, item), items)
 
 
 def _zone_or_offset(name: str) -> TimeZone:

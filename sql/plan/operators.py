@@ -70,6 +70,7 @@ class SubplanKind(enum.Enum):
     VALUE = enum.auto()
     EXISTS = enum.auto()
     ARRAY = enum.auto()
+    ARRAY_OF_ARRAYS = enum.auto()
     ANY = enum.auto()
     ALL = enum.auto()
 

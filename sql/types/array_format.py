@@ -1,14 +1,17 @@
-"""The text form of arrays, as PostgreSQL reads and writes it: `{1,NULL,"a b"}`.
+"""The text form of arrays, as PostgreSQL reads and writes it: `{1,NULL,"a b"}`, `{{1,2},{3,4}}`, `[0:1]={7,8}`.
 
 Not here: the text form of the items (`text_format`).
 """
 
 import re
 from collections.abc import Sequence
+from typing import Any
 
 import msgspec
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
+from dsdb.sql.errors import ArraySubscriptError, InvalidTextError, ProgramLimitError
+from dsdb.storage.arrays import DIMENSIONS_MAX, Array, ShapedArray, firsts_of, from_nested, lengths_of, make_array, nested, shaped_like
+from dsdb.storage.datum import INT32_MAX
 
 
 def repeated(pattern: str) -> str:
@@ -28,6 +31,7 @@ _ITEM = re.compile(
     )?{_BLANK}(?P<end>[,{{}}"]|$)""",
     re.DOTALL | re.VERBOSE | re.ASCII,
 )
+_AFTER_LIST = re.compile(rf"{_BLANK}(.?)", re.DOTALL)
 _IN_QUOTES = repeated(r'[^"\\]++|\\.')
 _USUAL_ITEM = re.compile(rf'"{_IN_QUOTES}"|NULL(?=[,}}])|(?![nN][uU][lL][lL][,}}])[^"\\{{}},\s]++', re.DOTALL)
 _USUAL = re.compile(rf"\{{(?:{_USUAL_ITEM.pattern}){repeated(f',(?:{_USUAL_ITEM.pattern})')}\}}", re.DOTALL)
@@ -45,53 +49,66 @@ def text_of_json(text: str) -> str:
     if not text.startswith("["):
         return text
     try:
-        items = [bytes(item) for item in _decode_items(text)]
-        return text_of_items([None if item == b"null" else _decode_text(item) if item[:1] == b'"' else item.decode() for item in items])
-    except msgspec.MsgspecError:
+        return text_of_items(from_nested(_json_words(text.encode(), 1)))
+    except (msgspec.MsgspecError, ValueError):
         return text
 
 
-def items_of_text(text: str) -> list[str | None]:
-    """Return the texts of an array's items.
+def _json_words(data: bytes, depth: int) -> list[Any]:
+    def word(item: bytes) -> Any:
+        if item[:1] == b"[" and depth <= DIMENSIONS_MAX:
+            return _json_words(item, depth + 1)
+        return None if item == b"null" else _decode_text(item) if item[:1] == b'"' else item.decode()
 
-    Raises: InvalidTextError; FeatureNotSupportedError for several dimensions, and for a first subscript other than 1.
-    """
+    return [word(bytes(item)) for item in _decode_items(data)]
+
+
+def items_of_text(text: str) -> Array:
+    """Return the array of the texts of an array's items.  Raises InvalidTextError, ArraySubscriptError, ProgramLimitError."""
     if _USUAL.fullmatch(text):
         if '"' not in text:
-            return [None if item == "NULL" else item for item in text[1:-1].split(",")]
+            return tuple([None if item == "NULL" else item for item in text[1:-1].split(",")])
         found_items = _USUAL_ITEM.findall(text)
-        return [None if item == "NULL" else _unquoted(item) if item[0] == '"' else item for item in found_items]
+        return tuple([None if item == "NULL" else _unquoted(item) if item[0] == '"' else item for item in found_items])
     bounds = _BOUNDS.match(text)
     at = bounds.end() if bounds else len(text) - len(text.lstrip())
     if text[at : at + 1] != "{":
         raise _malformed(text, 'Array value must start with "{" or dimension information.')
-    items: list[str | None] = []
-    at += 1
+    parts, at = _read_list(text, at + 1, 1)
+    if text[at:].strip():
+        raise _malformed(text, "Junk after closing right brace.")
+    try:
+        array = from_nested(parts)
+    except ValueError:
+        raise _malformed(text, "Multidimensional arrays must have sub-arrays with matching dimensions.") from None
+    return _with_bounds(text, bounds[1], array) if bounds else array
+
+
+def _read_list(text: str, at: int, depth: int) -> tuple[list[Any], int]:
+    """Read the items or the lists that follow an opening brace.  Return them, and the place after the closing brace."""
+    check_dimensions(depth)
+    parts: list[Any] = []
     while True:
         found = _ITEM.match(text, at)
         if found is None:
             raise _malformed(text, "Unexpected end of input.")
-        quoted, plain, end = found["quoted"], found["plain"], found["end"]
-        at = found.end()
-        if quoted is None and plain is None:
-            if end == "{":
-                raise several_dimensions()
-            if end != "}" or items:
-                raise _unexpected(text, end)
-            break
+        quoted, plain, end, at = found["quoted"], found["plain"], found["end"], found.end()
+        if quoted is not None:
+            parts.append(_ESCAPED.sub(r"\1", quoted))
+        elif plain is not None:
+            parts.append(None if plain.rstrip().lower() == "null" else _ESCAPED.sub(r"\1", _trimmed(plain)))
+        elif end == "{":
+            inner, at = _read_list(text, at, depth + 1)
+            following = _AFTER_LIST.match(text, at)
+            assert following is not None, "the pattern matches the empty text"
+            end, at = following[1], following.end()
+            parts.append(inner)
+        elif end != "}" or parts or depth > 1:
+            raise _unexpected(text, end)
         if end not in (",", "}"):
             raise _unexpected(text, end)
-        if quoted is not None:
-            items.append(_ESCAPED.sub(r"\1", quoted))
-        else:
-            items.append(None if plain.rstrip().lower() == "null" else _ESCAPED.sub(r"\1", _trimmed(plain)))
         if end == "}":
-            break
-    if text[at:].strip():
-        raise _malformed(text, "Junk after closing right brace.")
-    if bounds:
-        _check_bounds(text, bounds[1], len(items))
-    return items
+            return parts, at
 
 
 def _unquoted(item: str) -> str:
@@ -105,29 +122,36 @@ def _trimmed(plain: str) -> str:
     return kept + plain[len(kept) : len(kept) + 1] if backslashes % 2 else kept
 
 
-def _check_bounds(text: str, bounds: str, count: int) -> None:
-    found = re.findall(r"\[([+-]?\d+)(?::([+-]?\d+))?\]", bounds)
-    if len(found) > 1:
-        raise several_dimensions()
-    first, last = (int(number) for number in (found[0] if found[0][1] else ("1", found[0][0])))
-    if last - first + 1 != count:
+def _with_bounds(text: str, written: str, array: Array) -> Array:
+    try:
+        bounds = [(int(first or 1), int(last)) for first, last in re.findall(r"\[(?:([+-]?\d+):)?([+-]?\d+)\]", written)]
+    except ValueError:
+        raise _malformed(text, "Array bound is out of integer range.") from None
+    lengths, firsts = tuple([last - first + 1 for first, last in bounds]), [first for first, _ in bounds]
+    check_shape(lengths, firsts)
+    if min(lengths) < 1:
+        raise ArraySubscriptError("upper bound cannot be less than lower bound")
+    if lengths != lengths_of(array):
         raise _malformed(text, "Specified array dimensions do not match array contents.")
-    if first != 1:
-        raise other_first_subscript(first)
+    return make_array(array, lengths, firsts)
 
 
-def several_dimensions() -> FeatureNotSupportedError:
-    """Return the error for an array of arrays."""
-    return FeatureNotSupportedError("arrays of several dimensions are not supported", hint="Use an array of one dimension, or rows.")
+def check_dimensions(count: int) -> None:
+    """Check the number of an array's dimensions, or of subscripts.  Raises ProgramLimitError."""
+    if count > DIMENSIONS_MAX:
+        raise ProgramLimitError(f"number of array dimensions ({count}) exceeds the maximum allowed ({DIMENSIONS_MAX})")
 
 
-def other_first_subscript(first: int) -> FeatureNotSupportedError:
-    """Return the error for an array whose first subscript is not 1."""
-    return FeatureNotSupportedError(f"an array that begins at subscript {first} is not supported", hint="Arrays begin at 1.")
+def check_shape(lengths: Sequence[int], firsts: Sequence[int]) -> None:
+    """Check that an array has few enough dimensions, and subscripts that are INTs.  Raises ProgramLimitError."""
+    check_dimensions(len(lengths))
+    for length, first in zip(lengths, firsts):
+        if first < -INT32_MAX - 1 or first + length > INT32_MAX:
+            raise ProgramLimitError(f"array lower bound is too large: {first}")
 
 
 def _unexpected(text: str, end: str) -> InvalidTextError:
-    if end == '"':
+    if end not in ",{}":
         return _malformed(text, "Unexpected array element.")
     return _malformed(text, f'Unexpected "{end}" character.' if end else "Unexpected end of input.")
 
@@ -136,9 +160,22 @@ def _malformed(text: str, detail: str) -> InvalidTextError:
     return InvalidTextError(f'malformed array literal: "{text}"', detail=detail)
 
 
-def text_of_items(items: Sequence[str | None]) -> str:
+def text_of_items(items: Array | list[Any]) -> str:
     """Return the text of an array from those of its items."""
-    return "{" + ",".join(["NULL" if item is None else _quoted(item) if _QUOTED.search(item) else item for item in items]) + "}"
+    words = ["NULL" if item is None else _quoted(item) if _QUOTED.search(item) else item for item in items]
+    if not isinstance(items, ShapedArray):
+        return _braced(words)
+    text: str = nested(shaped_like(items, words), _braced)
+    return text if set(items.firsts) == {1} else f"{text_of_bounds(items)}={text}"
+
+
+def text_of_bounds(array: Array) -> str:
+    """Return the bounds of all dimensions, such as `[0:1][1:3]`."""
+    return "".join([f"[{first}:{first + length - 1}]" for first, length in zip(firsts_of(array), lengths_of(array))])
+
+
+def _braced(words: list[str]) -> str:
+    return "{" + ",".join(words) + "}"
 
 
 def _quoted(item: str) -> str:

@@ -30,10 +30,10 @@ def parse_long_array(text: str, type_: SqlType) -> Datum:
     ):
         return None
     if element.name in (TypeName.TEXT, TypeName.VARCHAR):
-        return tuple(items_of_text(text))
-    if not has_usual_texts(element):
+        return items_of_text(text)
+    if not has_usual_texts(element) or not isinstance(words := items_of_text(text), tuple):
         return None
-    texts = pa.array(items_of_text(text), pa.string())
+    texts = pa.array(words, pa.string())
     values = parse_usual(texts, element, None)
     if values is None or values.null_count > texts.null_count:
         return None

@@ -66,7 +66,7 @@ class TypeName(enum.IntEnum):
     RECORD = 21
     """A row as a value.  `SqlType.fields` describes it."""
     ARRAY = 22
-    """An array of one dimension.  `SqlType.element` is the type of its items."""
+    """An array of any shape.  `SqlType.element` is the type of its items."""
     JSON = 23
     JSONB = 24
     ENUM = 25

@@ -28,7 +28,6 @@ SCRIPTS = Path(__file__).with_name("scripts")
 RESULTS = ROOT / "build" / "applications"
 SCRIPT_S = 900
 LACKING = {
-    "langgraph_checkpoints": "arrays of several dimensions",
     "pgvector_search": "the extension vector",
 }
 """Scripts that need a feature which dsdb lacks, with the feature."""

@@ -11,7 +11,6 @@ from dsdb.sql.limits import NESTING_MAX
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.plpgsql.statements import parse_program
 from dsdb.sql.parse.plpgsql.tokens import tokens_of
-from dsdb.sql.parse.plpgsql.zero_based import with_zero_based
 
 SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("plpgsql_*.sql"))
 BODIES = [body for path in SCRIPTS for body in re.findall(r"\$\$(.*?)\$\$", path.read_text(), re.DOTALL)]
@@ -40,11 +39,6 @@ def test_nesting_is_limited(opening: str, closing: str) -> None:
     parse_program(f"BEGIN {opening * (NESTING_MAX - 1)}{closing * (NESTING_MAX - 1)}END")
     with pytest.raises(StatementTooComplexError):
         parse_program(f"BEGIN {opening * 2_000}{closing * 2_000}END")
-
-
-def test_subscripts_of_one_array_count_from_zero() -> None:
-    text = "SELECT V[v[0]::int], v[:n[1]], 'v[0]', array_upper(v, 1)"
-    assert with_zero_based(text, "v") == "SELECT V[1 + (v[1 + (0)]::int)], v[:1 + (n[1])], 'v[0]', (array_upper(v, 1) - 1)"
 
 
 def test_mutated_bodies_are_parsed_or_refused() -> None:

@@ -3,6 +3,7 @@
 Not here: the forms of each type (`dsdb.sql.types.builtin`).
 """
 
+import math
 import struct
 from collections.abc import Callable
 from functools import partial
@@ -19,7 +20,7 @@ from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, Pro
 from dsdb.sql.functions.strings import escaped
 from dsdb.sql.functions.time_zones import text_in_zone
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.types.array_format import other_first_subscript, several_dimensions, text_of_items
+from dsdb.sql.types.array_format import check_dimensions, check_shape, text_of_items
 from dsdb.sql.types.long_arrays import parse_long_array
 from dsdb.sql.types.record_format import row_writer
 from dsdb.sql.types.sql_type import (
@@ -37,6 +38,7 @@ from dsdb.sql.types.sql_type import (
 from dsdb.sql.types.text_format import format_text, parse_text, text_writer
 from dsdb.sql.types.type_ids import entry_of, type_modifier
 from dsdb.sql.types.utf8 import decode_value
+from dsdb.storage.arrays import firsts_of, lengths_of, make_array, map_items
 from dsdb.storage.datum import CALENDAR_BOUNDS, Datum, Kind
 
 _WITHOUT_VALUES = frozenset({TypeName.UNKNOWN, *OBJECT_NAMES})
@@ -49,7 +51,9 @@ _SQL_TYPES = {
 _SQL_TYPES |= {item.definition.entry.array: array_of(item) for item in _SQL_TYPES.values()}
 _XML_ID, _UNKNOWN_ID = 142, 705
 _LENGTH = struct.Struct(">i")
-_ARRAY_HEAD_BYTES = 20
+_DIMENSION = struct.Struct(">ii")
+"""The length and the first subscript."""
+_ARRAY_HEAD_BYTES = 12
 _BULK_ITEMS_MIN = 32
 """For shorter arrays the calls of NumPy cost more than they save."""
 
@@ -113,11 +117,11 @@ def _row_encoder(type_: SqlType, formats: Formats, *, is_binary: bool) -> Callab
 def _array_encoder(element: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[Any], bytes]:
     encode = encoder(element, formats, is_binary=is_binary)
     if not is_binary:
-        return lambda items: text_of_items([None if item is None else encode(item).decode() for item in items]).encode()
+        return lambda items: text_of_items(map_items(lambda item: encode(item).decode(), items)).encode()
 
     def encode_items(items: Any) -> bytes:
-        head = struct.pack(">iii", 1 if items else 0, None in items, type_oid(element))
-        parts = [head, struct.pack(">ii", len(items), 1)] if items else [head]
+        lengths = lengths_of(items)
+        parts = [struct.pack(">iii", len(lengths), None in items, type_oid(element)), *map(_DIMENSION.pack, lengths, firsts_of(items))]
         for item in items:
             data = b"" if item is None else encode(item)
             parts += [struct.pack(">i", -1 if item is None else len(data)), data]
@@ -188,13 +192,15 @@ def _decode_array(element: SqlType, decode: Callable[[bytes], Datum], data: byte
         if dimensions < 0 or flags not in (0, 1):
             raise InvalidBinaryError("incorrect binary data format for an array")
         _check_item_type(item_id, element)
-        if dimensions > 1:
-            raise several_dimensions()
-        count, first, at = (*struct.unpack_from(">ii", data, 12), 20) if dimensions else (0, 1, 12)
-        if first != 1:
-            raise other_first_subscript(first)
-        if (numbers := _decode_numbers(element, data, count)) is not None:
-            return numbers
+        check_dimensions(dimensions)
+        numbers = struct.unpack_from(f">{2 * dimensions}i", data, _ARRAY_HEAD_BYTES)
+        lengths, firsts, at = numbers[::2], numbers[1::2], _ARRAY_HEAD_BYTES + dimensions * _DIMENSION.size
+        if min(lengths, default=0) < 0:
+            raise InvalidBinaryError("incorrect binary data format for an array")
+        check_shape(lengths, firsts)
+        count = math.prod(lengths or (0,))
+        if (values := _decode_numbers(element, memoryview(data)[at:], count)) is not None:
+            return make_array(values, lengths, firsts)
         read_length = _LENGTH.unpack_from
         for _ in range(count):
             (length,) = read_length(data, at)
@@ -205,18 +211,18 @@ def _decode_array(element: SqlType, decode: Callable[[bytes], Datum], data: byte
         at = -1
     if at != len(data):
         raise InvalidBinaryError("incorrect binary data format for an array")
-    return tuple(items)
+    return make_array(items, lengths, firsts)
 
 
-def _decode_numbers(element: SqlType, data: bytes, count: int) -> Datum:
+def _decode_numbers(element: SqlType, data: memoryview, count: int) -> list[Any] | None:
     """Decode a long array of numbers or times in bulk.  Return None if it has a NULL, or an item that needs a closer look."""
     form, shift = element.definition.bulk_form or ("", 0)
     if not form or count < _BULK_ITEMS_MIN:
         return None
     layout = np.dtype([("length", ">i4"), ("value", form)])
-    if len(data) != _ARRAY_HEAD_BYTES + count * layout.itemsize:
+    if len(data) != count * layout.itemsize:
         return None
-    items = np.frombuffer(data, layout, offset=_ARRAY_HEAD_BYTES)
+    items = np.frombuffer(data, layout)
     values = items["value"]
     if (items["length"] != values.itemsize).any():
         return None
@@ -225,7 +231,7 @@ def _decode_numbers(element: SqlType, data: bytes, count: int) -> Datum:
         if int(values.min()) + shift < least or int(values.max()) + shift > most:
             return None
         values = values + shift
-    return tuple(values.tolist())
+    return list(values.tolist())
 
 
 def _check_item_type(item_id: int, element: SqlType) -> None:

@@ -1,24 +1,26 @@
-"""Rules that bind arrays: ARRAY[…], ARRAY(SELECT …), a[1], a[1:2], and comparisons with ANY and ALL of an array.
+"""Rules that bind arrays: ARRAY[…], ARRAY(SELECT …), a[1], a[1][2], a[1:2], and comparisons with ANY and ALL of an array.
 
 x = ANY (ARRAY[1, 2])     ─▶  x IN (1, 2)
 x = ANY ($1)              ─▶  a call of `=ANY(any,anyarray)`, which also gives key spans
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import constant, constant_of, is_constant, is_literal, mark, type_of
+from dsdb.sql.bind.bound import call_of, constant, constant_of, is_constant, is_literal, mark, type_of
 from dsdb.sql.bind.literal_parameters import Slot
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import arguments_of, make_call
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, WrongObjectTypeError
+from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.types.array_format import several_dimensions
-from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, array_of
+from dsdb.sql.types.array_format import check_dimensions
+from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, TypeName, array_of
 from dsdb.storage.datum import INT32_MAX
+from dsdb.storage.encoding.array_header import listed
 
 
 @rule(exp.Array)
@@ -37,57 +39,74 @@ def _bind_array(node: exp.Expr, binder: Binder) -> exp.Expr:
 
 def array_of_items(items: list[exp.Expr], position: int | None, convert: Callable[[exp.Expr], exp.Expr]) -> exp.Expr:
     """Make an array of bound items.  convert: changes each of them before their common type is determined."""
-    if any(type_of(item).is_array for item in items):
-        raise several_dimensions()
-    made = make_call("ARRAY", [convert(item) for item in items], position)
+    items = list(map(convert, items))
+    known = {type_of(item).is_array: type_of(item) for item in items if not is_unknown(item)}
+    if len(known) > 1:
+        raise DatatypeMismatchError(f"ARRAY types {' and '.join(map(str, known.values()))} cannot be matched", position=position)
+    made = make_call("ARRAY_OF_ARRAYS" if True in known else "ARRAY", items, position)
+    make = OVERLOADS[made.meta["call"]].evaluate
+    assert make is not None, made
     if all(map(is_literal, made.expressions)):
         slot: Slot = made.expressions[0].meta["literal"]
-        return slot.array_of(made.expressions, type_of(made))
+        return slot.array_of(made.expressions, type_of(made), make)
     if sum(map(is_constant, made.expressions)) == len(items):  # pins all at once
-        return constant(tuple([constant_of(item) for item in made.expressions]), type_of(made), position=position)
+        return constant(make(*map(constant_of, made.expressions)), type_of(made), position=position)
     return made
 
 
 def _array_of_query(query: exp.Expr, binder: Binder) -> exp.Expr:
     bound = binder.bind_subquery(query)
-    if type_of(bound).is_array:
-        raise several_dimensions()
-    return mark(exp.Array(expressions=[bound]), array_of(type_of(bound)), nullable=False)
+    return mark(exp.Array(expressions=[bound]), array_of(type_of(bound).element or type_of(bound)), nullable=False)
 
 
 @rule(exp.Bracket)
 def _bind_bracket(node: exp.Expr, binder: Binder) -> exp.Expr:
-    position, operand = position_of(node), binder.bind(node.this)
-    if type_of(operand).is_json:
-        return make_call("JSON_SUBSCRIPT", [operand, binder.bind(node.expressions[0])], position)
-    if type_of(operand) == NAME and len(node.expressions) == 1 and not isinstance(node.expressions[0], exp.Slice):
+    position, subscripts = position_of(node), list[exp.Expr]()
+    while isinstance(node, exp.Bracket):
+        if len(node.expressions) != 1:
+            raise SqlSyntaxError('syntax error at or near ","', position=position)
+        subscripts.insert(0, node.expressions[0])
+        node = node.this
+    operand = binder.bind(node)
+    while subscripts:
+        # All subscripts of an array are its own, except for the keys of an item that is a document.
+        element = type_of(operand).element
+        keys = (at for at, each in enumerate(subscripts) if at and (element is None or (element.is_json and each.is_string)))
+        count = next(keys, len(subscripts))
+        operand, subscripts = _subscripted(operand, subscripts[:count], binder, position), subscripts[count:]
+    return operand
+
+
+def _subscripted(operand: exp.Expr, subscripts: Sequence[exp.Expr], binder: Binder, position: int | None) -> exp.Expr:
+    type_, is_slice = type_of(operand), any(isinstance(subscript, exp.Slice) for subscript in subscripts)
+    if type_.is_json:
+        return make_call("JSON_SUBSCRIPT", [operand, binder.bind(subscripts[0])], position)
+    if type_ == NAME and not is_slice:
         # A name is an array of "char" whose first subscript is 0.
-        at = make_call("+", [_subscript(node.expressions[0], binder), constant(1, INT)], position)
+        at = make_call("+", [_subscript(subscripts[0], binder), constant(1, INT)], position)
         return cast(make_call("substr", [operand, at, constant(1, INT)], position), INTERNAL_CHAR, explicit=True)
-    if (
-        isinstance(node.this, exp.Bracket)
-        and isinstance(node.this.expressions[0], exp.Slice | exp.Literal)
-        and not type_of(operand).is_array
-    ):
-        raise several_dimensions()
-    if not type_of(operand).is_array:
-        raise DatatypeMismatchError(f"cannot subscript type {type_of(operand)} because it does not support subscripting", position=position)
-    if len(node.expressions) != 1:
-        raise SqlSyntaxError('syntax error at or near ","', position=position)
-    [subscript] = node.expressions
+    if not type_.is_array:
+        raise DatatypeMismatchError(f"cannot subscript type {type_} because it does not support subscripting", position=position)
+    check_dimensions(len(subscripts))
+    plural = "S" * (len(subscripts) > 1)
+    if is_slice:
+        widest = (-INT32_MAX - 1, INT32_MAX)
+        ends = [(end, limit) for subscript in subscripts for end, limit in zip(slice_ends(subscript), widest)]
+        bounds = [constant(limit, INT) if end is None else _subscript(end, binder) for end, limit in ends]
+        return make_call(f"SLICE{plural}", [operand, *bounds], position)
+    places = [_subscript(subscript, binder) for subscript in subscripts]
+    if type_.name in VECTORS:
+        places[0] = make_call("+", [places[0], constant(1, INT)], position)  # their first subscript is 0
+    return make_call(f"SUBSCRIPT{plural}", [operand, *places], position)
+
+
+def slice_ends(subscript: exp.Expr) -> tuple[exp.Expr | None, exp.Expr | None]:
+    """Return the parsed bounds of a slice in one dimension, None for an omitted one.  Beside a slice, `[n]` means `[1:n]`."""
     if not isinstance(subscript, exp.Slice):
-        at = _subscript(subscript, binder)
-        if type_of(operand).name in VECTORS:
-            at = make_call("+", [at, constant(1, INT)], position)  # their first subscript is 0
-        return make_call("SUBSCRIPT", [operand, at], position)
+        return exp.Literal.number(1), subscript
     if subscript.args.get("step") is not None:
-        raise FeatureNotSupportedError("a slice has two bounds", position=position)
-    first, last = subscript.this, subscript.args.get("expression")
-    bounds = [
-        constant(1, INT) if first is None else _subscript(first, binder),
-        constant(INT32_MAX, INT) if last is None else _subscript(last, binder),
-    ]
-    return make_call("SLICE", [operand, *bounds], position)
+        raise FeatureNotSupportedError("a slice has two bounds", position=position_of(subscript))
+    return subscript.this, subscript.args.get("expression")
 
 
 def _subscript(node: exp.Expr, binder: Binder) -> exp.Expr:
@@ -104,6 +123,23 @@ def items_of(array: exp.Expr) -> list[exp.Expr] | None:
         values = constant_of(array)
         return None if values is None or element is None else [constant(item, element) for item in values]  # type: ignore[union-attr]
     return arguments_of(array) if array.meta.get("call") == "ARRAY(any...)" else None
+
+
+def is_flat(node: exp.Expr) -> bool:
+    """Return whether a bound value is known to have no header in the engine: it is no array, or a flat one in all rows."""
+    if type_of(node).name is not TypeName.ARRAY:
+        return True
+    if is_constant(node):
+        value = constant_of(node)
+        return value is None or (isinstance(value, tuple) and listed(value, True) is value)
+    if isinstance(node, exp.Cast | exp.Paren | exp.Filter | exp.Window):
+        return type_of(node.this).is_array and is_flat(node.this)
+    is_of_items = isinstance(node, exp.Array) or (call_of(node) is not None and node.name in _OF_ITEMS)
+    return is_of_items and not type_of(node.expressions[0]).is_array
+
+
+_OF_ITEMS = frozenset({"ARRAY", "array_agg", "string_to_array", "regexp_split_to_array", "regexp_match"})
+"""Functions that return a flat array, unless they take arrays."""
 
 
 def as_array(node: exp.Expr, item: exp.Expr) -> exp.Expr:

@@ -22,7 +22,7 @@ from dsdb.sql.bind.scalars.row_values import items_of_row, joined_row
 from dsdb.sql.bind.scalars.session_formats import define_formatted, formatted_call, text_printer
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.functions.json.building import PIECES
+from dsdb.sql.functions.json.building import PIECES, json_array
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.json_text import quoted
 from dsdb.sql.types.record_format import row_function
@@ -66,7 +66,7 @@ def json_writer(type_: SqlType) -> Callable[[Any], str]:
         return row_function(type_, json_writer, _json_object)
     if type_.element is not None:
         write = json_writer(type_.element)
-        return lambda items: f"[{','.join(['null' if item is None else write(item) for item in items])}]"
+        return lambda items: json_array(items, write)
     if type_.name is TypeName.BOOL:
         return lambda value: "true" if value else "false"
     text_of, piece = text_printer(type_), PIECES[_piece_function(type_)]

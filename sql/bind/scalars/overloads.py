@@ -24,11 +24,10 @@ from dsdb.sql.bind.scalars.coerce import (
 )
 from dsdb.sql.bind.scalars.session_formats import call_in_zone, session_zone
 from dsdb.sql.catalog.kinds.named_types import types_within
-from dsdb.sql.errors import AmbiguousFunctionError, FeatureNotSupportedError, UndefinedFunctionError
+from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, OVERLOADS, POSTGRES_FUNCTIONS, TYPE_CODES, Overload, choose
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.registry import type_of_code
-from dsdb.sql.types.array_format import several_dimensions
 from dsdb.sql.types.sql_type import NUMERIC, TEXT, SqlType, TypeName, array_of
 
 
@@ -45,6 +44,9 @@ def choose_overload(name: str, arguments: Sequence[exp.Expr], position: int | No
         raise
     if overload is not None:
         return overload
+    if name in ("WITH_ITEM", "WITH_SLICE"):
+        wanted = types[0] if name == "WITH_SLICE" else types[0].element
+        raise DatatypeMismatchError(f"subscripted assignment requires type {wanted} but expression is of type {types[1]}")
     shown = ", ".join(str(type_) for type_ in types)
     if not (name[0].isalpha() or name[0] == "_"):
         operands = f"{types[0]} {name} {types[1]}" if len(types) == 2 else f"{name} {shown}"
@@ -142,9 +144,7 @@ def result_type(overload: Overload, arguments: Sequence[exp.Expr], common: SqlTy
         return array_of(SqlType(TYPE_CODES[overload.result.removesuffix("[]")]))
     if overload.result == "anyarray":
         assert common is not None, overload.key
-        if common.is_array:
-            raise several_dimensions()
-        return array_of(common)
+        return common if common.is_array else array_of(common)
     if overload.result == "any":
         assert common is not None, overload.key
         is_kept = common.name is not TypeName.VARCHAR or overload.name in ("greatest", "least")

@@ -34,6 +34,7 @@ from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeN
 from dsdb.sql.types.text_format import text_reader, text_writer
 from dsdb.sql.types.time_format import round_seconds
 from dsdb.sql.types.time_zone import UTC, TimeZone, time_zone
+from dsdb.storage.arrays import map_items
 from dsdb.storage.datum import Datum
 
 DEFAULT_FORMATS = ("UTC", "hex")
@@ -117,7 +118,7 @@ def text_parser(type_: SqlType) -> Callable[[str], Datum]:
         return row_reader(type_, text_parser)
     if type_.element is not None and type_.element.name in (TypeName.TIMESTAMPTZ, TypeName.RECORD):
         parse = text_parser(type_.element)
-        return lambda text: tuple([None if item is None else parse(item) for item in items_of_text(text)])
+        return lambda text: map_items(parse, items_of_text(text))
     zone = session_zone() if type_.name is TypeName.TIMESTAMPTZ else None
     if zone is None:
         return text_reader(type_)
@@ -132,7 +133,7 @@ def text_printer(type_: SqlType) -> Callable[[Any], str]:
         return row_writer(type_, text_printer)
     if type_.element is not None and type_.element.name in _FORMATTED:
         write = text_printer(type_.element)
-        return lambda items: text_of_items([None if item is None else write(item) for item in items])
+        return lambda items: text_of_items(map_items(write, items))
     return (assignment_function(type_, TEXT) if type_.name in _FORMATTED else None) or text_writer(type_)
 
 
@@ -154,7 +155,7 @@ def _is_formatted(type_: SqlType) -> bool:
 def _row_assignment(source: SqlType, target: SqlType) -> Callable[[Any], Any]:
     if source.element is not None and target.element is not None:
         cast = _row_assignment(source.element, target.element)
-        return lambda items: tuple([None if item is None else cast(item) for item in items])
+        return partial(map_items, cast)
     if source.is_text:
         return text_parser(target)
     if not target.is_text:

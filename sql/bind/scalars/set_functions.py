@@ -1,6 +1,6 @@
 """Binds set-returning functions as expressions over the few that the executors know (`dsdb.sql.functions.sets`).
 
-    generate_subscripts(a, 1)  ─▶  SERIES(1, array_length(a, 1), 1)
+    generate_subscripts(a, 1)  ─▶  SERIES(array_lower(a, 1), array_upper(a, 1), 1)
     jsonb_each(d)              ─▶  UNPACK_ARRAYS(MEMBERS(d))[1], UNPACK_ARRAYS(MEMBERS(d))[2]
     aclexplode(a)              ─▶  CAST(split_part(UNNEST(ACCESS_RIGHTS(a)), ',', 1) AS oid), …
 
@@ -214,7 +214,7 @@ def _subscripts(name: str, arguments: list[exp.Expr], position: int | None) -> C
     _check_array(name, arguments, position)
     if len(arguments) not in (2, 3):
         raise FeatureNotSupportedError(f"{name} takes an array and its dimension", position=position)
-    first, last = constant(1, INT), make_call("array_length", arguments[:2], position)
+    first, last = (make_call(bound, [each.copy() for each in arguments[:2]], position) for bound in ("array_lower", "array_upper"))
     if type_of(arguments[0]).name in VECTORS:
         first, last = constant(0, INT), make_call("-", [last, first], position)
     if len(arguments) == 2:

@@ -61,19 +61,21 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> exp.Expr:
     if node.args.get("format") is not None or node.args.get("default") is not None:
         raise FeatureNotSupportedError("CAST takes only a type", position=position_of(node))
     target = type_from(node.args["to"], binder.context.find_type)
-    items = node.this.unnest()
-    if (
-        target.element is not None
-        and isinstance(items, exp.Array)
-        and items.expressions
-        and not isinstance(items.expressions[0], exp.Query)
-    ):
-        # Each item is cast by itself, as in ARRAY[1.5, '-infinity']::real[], so they need no common type.
-        element, position = target.element.base, position_of(node)
-        return cast_to(
-            array_of_items([binder.bind(item) for item in items.expressions], position, lambda item: cast_to(item, element)), target
-        )
+    if target.element is not None and _is_written_out(node.this):
+        return cast_to(_array_as(node.this, target.element.base, binder), target)
     return cast_to(binder.bind(node.this), target)
+
+
+def _is_written_out(node: exp.Expr) -> bool:
+    items = node.unnest()
+    return isinstance(items, exp.Array) and bool(items.expressions) and not isinstance(items.expressions[0], exp.Query | exp.Values)
+
+
+def _array_as(node: exp.Expr, element: SqlType, binder: Binder) -> exp.Expr:
+    """Bind ARRAY[…] in a cast.  Each item is cast by itself, as in ARRAY[1.5, '-infinity']::real[], so they need no common type."""
+    items = [_array_as(item, element, binder) if _is_written_out(item) else binder.bind(item) for item in node.unnest().expressions]
+    wanted = array_of(element) if any(type_of(item).is_array for item in items) else element
+    return array_of_items(items, position_of(node), lambda item: cast_to(item, wanted))
 
 
 def cast_to(operand: exp.Expr, target: SqlType) -> exp.Expr:

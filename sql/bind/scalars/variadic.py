@@ -6,9 +6,13 @@
 A call has a fixed number of arguments.  So if the array's length is not known, a function that takes the whole array replaces the call.
 """
 
+import itertools
+import math
+
 from sqlglot import exp
 
 from dsdb.sql.bind.bound import constant, constant_of, is_constant, type_of
+from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
@@ -16,6 +20,7 @@ from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, Und
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.sql_type import JSON, JSONB, TEXT, array_of
+from dsdb.storage.arrays import Numbers, ShapedArray, firsts_of, lengths_of
 
 ITEMS_MAX = 100
 """As many as PostgreSQL allows listed arguments.  Each of them binds the array again."""
@@ -40,15 +45,19 @@ def listed_arguments(call: exp.Expr, arguments: list[exp.Expr], binder: Binder) 
     bound = binder.bind(array)
     if not type_of(bound).is_array and not is_unknown(bound):
         raise DatatypeMismatchError("VARIADIC argument must be an array", position=position)
-    length = _length(array, bound)
-    if not 0 < length <= ITEMS_MAX:
+    lengths, firsts = _shape(array, bound)
+    if not lengths or math.prod(lengths) > ITEMS_MAX:
         whole = coerce(bound, array_of(TEXT)) if is_unknown(bound) else bound
         if (found := _of_whole_array(call.name, list(map(binder.bind, arguments)), whole, position)) is not None:
             return found
         message = f"VARIADIC in {call.name} is only supported for ARRAY[...] and constant arrays, of 1 to {ITEMS_MAX} items"
         raise FeatureNotSupportedError(message, hint="List the arguments.", position=position)
-    items = [exp.Bracket(this=exp.Paren(this=array.copy()), expressions=[exp.Literal.number(at + 1)]) for at in range(length)]
-    return [*arguments, *items]
+    for place in itertools.product(*[range(first, first + length) for first, length in zip(firsts, lengths)]):
+        item: exp.Expr = exp.Paren(this=array.copy())
+        for at in place:
+            item = exp.Bracket(this=item, expressions=[exp.Literal.number(at)])
+        arguments.append(item)
+    return arguments
 
 
 def _of_whole_array(name: str, before: list[exp.Expr], array: exp.Expr, position: int | None) -> exp.Expr | None:
@@ -63,12 +72,12 @@ def _of_whole_array(name: str, before: list[exp.Expr], array: exp.Expr, position
     return None
 
 
-def _length(array: exp.Expr, bound: exp.Expr) -> int:
-    """Return the number of items; 0 if it is not known yet."""
+def _shape(array: exp.Expr, bound: exp.Expr) -> tuple[Numbers, Numbers]:
+    """Return the length and the first subscript of each dimension; none if they are not known yet."""
     if is_constant(bound):
         items = constant_of(bound)
-        return len(items) if isinstance(items, tuple) else 0
+        return (lengths_of(items), firsts_of(items)) if isinstance(items, tuple | ShapedArray) else ((), ())
     while isinstance(array, exp.Cast | exp.Paren):
         array = array.this
-    is_listed = isinstance(array, exp.Array) and array.find(exp.Query, exp.Values, exp.Variadic) is None
-    return len(array.expressions) if is_listed else 0
+    is_listed = isinstance(array, exp.Array) and array.find(exp.Query, exp.Values, exp.Variadic) is None and is_flat(bound)
+    return ((len(array.expressions),), (1,)) if is_listed else ((), ())

@@ -29,6 +29,7 @@ from dsdb.sql.types.array_format import items_of_text
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType, TypeName, array_of
 from dsdb.sql.types.text_format import format_text
+from dsdb.storage.arrays import map_items
 
 FindType: TypeAlias = Callable[[Sequence[str]], SqlType | None]
 """Returns a user's type by its dotted name."""
@@ -160,7 +161,7 @@ def _literal_of(node: exp.Expr) -> exp.Expr | None:
 def _convert(literal: exp.Expr, type_name: exp.Expr, convert: Callable[[str], str | int], result: SqlType) -> None:
     """Convert the value of a literal, or each item of its array."""
     if isinstance(type_name.parent, exp.DataType):
-        items = tuple([None if item is None else convert(item) for item in items_of_text(literal.name)])
+        items = map_items(convert, items_of_text(literal.name))
         literal.set("this", format_text(items, array_of(result)))
     else:
         literal.set("this", str(convert(literal.name)))

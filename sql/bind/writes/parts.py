@@ -1,7 +1,8 @@
 """Assignments to parts of a column: fields of a row, items of an array, members of a document.
 
     SET c.f = 1, c.g.h = 2       ─▶  WITH_FIELD(WITH_FIELD(c, 1, 'f'), 2, 'g', 'h')
-    SET a[1].f = 5               ─▶  WITH_ITEM(a, 1, WITH_FIELD(a[1], 5, 'f'))
+    SET a[1].f = 5               ─▶  WITH_ITEM(a, WITH_FIELD(a[1], 5, 'f'), 1)
+    SET a[1:2][3:4] = b          ─▶  WITH_SLICE(a, b, 1, 2, 3, 4)
     SET doc['k'][0] = '1'        ─▶  WITH_MEMBER(doc, 'k', ARRAY['0'], '1')
     INSERT (c.f, c.g) …          ─▶  the same, beginning with NULL
 
@@ -14,9 +15,12 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedColumnError
+from dsdb.sql.bind.scalars.arrays import slice_ends
+from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError
+from dsdb.sql.functions.arrays.subscripts import OMITTED
 from dsdb.sql.parse.parser import parse_type, position_of
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.array_format import check_dimensions
+from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
 
 Step: TypeAlias = str | exp.Expr
 """The name of a field, or a subscript."""
@@ -39,7 +43,7 @@ def with_part(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step], v
     """Return the call that replaces a part of a value.  name: of its column or field.  Raises SqlErrors."""
     if not steps:
         return value
-    first, *rest = steps
+    first = steps[0]
     if isinstance(first, str):
         return _with_field(old, name, type_, steps, value)
     subscripts = [step for step in steps if not isinstance(step, str)]
@@ -48,14 +52,24 @@ def with_part(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step], v
     if type_.element is None:
         message = f"cannot subscript type {type_.plain} because it does not support subscripting"
         raise DatatypeMismatchError(message, position=position_of(first))
-    if rest and (isinstance(first, exp.Slice) or not isinstance(rest[0], str)):
-        raise FeatureNotSupportedError("arrays of several dimensions are not supported", position=position_of(first))
-    if not isinstance(first, exp.Slice):
-        item = exp.Bracket(this=exp.Paren(this=old.copy()), expressions=[first.copy()]) if rest else value
-        return exp.Anonymous(this="WITH_ITEM", expressions=[old, first, with_part(item, name, type_.element, rest, value)])
-    if first.this is None or first.args.get("expression") is None:
-        raise FeatureNotSupportedError("a slice in SET needs both bounds", position=position_of(first))
-    return exp.Anonymous(this="WITH_SLICE", expressions=[old, first.this, first.args["expression"], value])
+    return _with_items(old, name, type_.element, steps, value)
+
+
+def _with_items(old: exp.Expr, name: str, element: SqlType, steps: Sequence[Step], value: exp.Expr) -> exp.Expr:
+    subscripts = [step for step in takewhile(lambda step: not isinstance(step, str), steps) if not isinstance(step, str)]
+    rest = steps[len(subscripts) :]
+    check_dimensions(len(subscripts))
+    if any(isinstance(subscript, exp.Slice) for subscript in subscripts):
+        ends = [exp.Literal.number(OMITTED) if end is None else _as_int(end) for each in subscripts for end in slice_ends(each)]
+        return exp.Anonymous(this="WITH_SLICE", expressions=[old, with_part(old, name, array_of(element), rest, value), *ends])
+    item: exp.Expr = exp.Paren(this=old.copy()) if rest else value
+    for subscript in subscripts if rest else ():
+        item = exp.Bracket(this=item, expressions=[subscript.copy()])
+    return exp.Anonymous(this="WITH_ITEM", expressions=[old, with_part(item, name, element, rest, value), *map(_as_int, subscripts)])
+
+
+def _as_int(subscript: exp.Expr) -> exp.Expr:
+    return exp.Cast(this=subscript, to=parse_type("int"))
 
 
 def _with_field(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[Step], value: exp.Expr) -> exp.Expr:

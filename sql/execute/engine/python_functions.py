@@ -20,6 +20,7 @@ from duckdb.func import FunctionNullHandling, PythonUDFType
 from dsdb.sql.bind.engine_casts import engine_type
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import ProgramLimitError, SqlError
+from dsdb.sql.functions.arrays.engine import ARRAY_MACROS
 from dsdb.sql.functions.decimals import ENGINE_MACROS
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS, UDF_CALLS, PythonUdf
 from dsdb.sql.types.sql_type import SqlType, TypeName
@@ -30,7 +31,8 @@ BATCH_LENGTH_MAX = 128 * 1024 * 1024
 """Total characters or bytes that a function may return for the rows of one call."""
 
 _ENGINE_BOOL = pa.bool8()
-_MACRO_CALLS = re.compile(rf"\b({'|'.join(macro.partition('(')[0] for macro in ENGINE_MACROS)})\(")
+_MACROS = (*ENGINE_MACROS, *ARRAY_MACROS)
+_MACRO_CALLS = re.compile(rf"\b({'|'.join(macro.partition('(')[0] for macro in _MACROS)})\(")
 
 
 def calls_functions(sql: str) -> bool:
@@ -49,7 +51,7 @@ class EngineFunctions:
         """root: the connection that is closed last, because the engine drops functions with the connection that registered them."""
         self._root = root
         self._known: set[str] = set()
-        for macro in ENGINE_MACROS:
+        for macro in _MACROS:
             root.execute(f"CREATE OR REPLACE MACRO {macro}")
 
     def prepare(self, sql: str) -> None:

@@ -22,6 +22,7 @@ from dsdb.sql.execute.operators.batching import call_in_step
 from dsdb.sql.execute.operators.effects import effect_of
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, collect
 from dsdb.sql.functions import OVERLOADS
+from dsdb.sql.functions.arrays.building import accumulated
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.plan.operators import Operator, Subplan, SubplanKind, subplan_of, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
@@ -205,6 +206,8 @@ def _result_of(subplan: Subplan) -> Callable[[Sequence[Row]], Any]:
             return bool
         case SubplanKind.ARRAY:
             return lambda rows: tuple([row[0] for row in rows])
+        case SubplanKind.ARRAY_OF_ARRAYS:
+            return lambda rows: accumulated([row[0] for row in rows])
         case SubplanKind.ANY | SubplanKind.ALL:
             assert subplan.comparison is not None, "as planned"
             return _quantified(subplan.comparison, decisive=subplan.kind is SubplanKind.ANY)

@@ -19,6 +19,7 @@ from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.sets import ORDINALITY
 from dsdb.sql.plan.operators import ProjectSet
 from dsdb.sql.table.table_rows import Row
+from dsdb.storage.arrays import ShapedArray
 
 CHARS_PER_VALUE = 20
 """A text that is taken apart counts as one value for so many characters."""
@@ -85,4 +86,4 @@ async def _rows(call: exp.Expr, arguments: Row, run: Run) -> Sequence[Any]:
 
 
 def _size(value: object) -> int:
-    return len(value) if isinstance(value, tuple) else len(value) // CHARS_PER_VALUE if isinstance(value, str) else 0
+    return len(value) if isinstance(value, tuple | ShapedArray) else len(value) // CHARS_PER_VALUE if isinstance(value, str) else 0

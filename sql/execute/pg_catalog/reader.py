@@ -28,6 +28,7 @@ from dsdb.sql.execute.sequences.functions import current_value, last_value
 from dsdb.sql.execute.services import Execution
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
 from dsdb.sql.names import name_parts, quoted_name
+from dsdb.storage.arrays import map_items
 
 FETCHING_FUNCTIONS = frozenset({*SIZE_FUNCTIONS, "pg_blocking_pids", "system_timestamp"})
 """The functions whose results need other nodes."""
@@ -58,7 +59,7 @@ class StatementReader:
 
 
 def _of_items(function: Callable[..., Any]) -> Callable[..., Any]:
-    return lambda shown, kind, items: tuple([None if item is None else function(shown, kind, item) for item in items])
+    return lambda shown, kind, items: map_items(lambda item: function(shown, kind, item), items)
 
 
 def _index(shown: Shown, oid: int, part: int = 0, is_pretty: bool = False) -> str | None:

@@ -16,6 +16,7 @@ from dsdb.sql.execute.routines.frame import Frame
 from dsdb.sql.execute.routines.nesting import RunningCall
 from dsdb.sql.memory_budget import Holding
 from dsdb.sql.types.sql_type import OBJECT_NAMES, TEXT, SqlType
+from dsdb.storage.arrays import ShapedArray
 
 FOUND_SLOT = 0
 UNCOUNTED_BYTES = 4096
@@ -145,7 +146,7 @@ def extra_check(settings: Mapping[str, str], check: str, error: SqlError) -> Not
 
 def size_of(value: Any) -> int:
     """Estimate the memory of a value."""
-    if type(value) is not tuple or not value:
+    if type(value) not in (tuple, ShapedArray) or not value:
         return sys.getsizeof(value)
     sample = value[:: len(value) // SAMPLED_ITEMS + 1]
     return sys.getsizeof(value) + sum(map(size_of, sample)) * len(value) // len(sample)

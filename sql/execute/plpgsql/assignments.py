@@ -1,17 +1,20 @@
 """Compiles `target := value`, where the target may be a part of a variable: `a[i]`, `a[i:j]`, `r.a[i].f`, `document['key']`."""
 
 from collections.abc import Sequence
+from itertools import takewhile
 from typing import Any, NamedTuple
 
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedColumnError
+from dsdb.sql.errors import DatatypeMismatchError, UndefinedColumnError
 from dsdb.sql.execute.plpgsql.activation import Activation, Step, Typed
 from dsdb.sql.execute.plpgsql.queries import Expression
 from dsdb.sql.execute.plpgsql.scopes import Reference, Scope
 from dsdb.sql.execute.plpgsql.variables import check_assignable, converted, nulls_of, reader_of, reference_target
-from dsdb.sql.functions.arrays import with_slice
+from dsdb.sql.functions.arrays.subscripts import OMITTED, item_at, with_item, with_slice
 from dsdb.sql.functions.json.editing import with_member
 from dsdb.sql.parse.plpgsql import syntax
+from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.sql_type import INT, JSONB, UNKNOWN, SqlType, array_of
+from dsdb.storage.arrays import Array
 
 
 class _Subscript(NamedTuple):
@@ -57,7 +60,7 @@ async def _with_part(run: Activation, type_: SqlType, old: Any, path: Sequence[s
     elif type_.base == JSONB:
         changed = await _with_member(run, old, path, new)
     elif type_.element is not None:
-        changed = await _with_items(run, type_.element, old or (), step, rest, new)
+        changed = await _with_items(run, type_.element, old or (), path, new)
     else:
         raise DatatypeMismatchError(f"cannot subscript type {type_.plain} because it does not support subscripting")
     return changed if type_.domain is None else await run.frame.convert(changed, type_.base, type_)
@@ -73,17 +76,20 @@ async def _with_field(run: Activation, type_: SqlType, old: Any, name: str, rest
     return tuple(row)
 
 
-async def _with_items(
-    run: Activation, item_type: SqlType, items: tuple[Any, ...], step: _Subscript, rest: Sequence[str | _Subscript], new: Typed
-) -> Any:
-    if rest and not isinstance(rest[0], str):
-        raise FeatureNotSupportedError("arrays of several dimensions are not supported")
-    first = 1 if step.lower is None else await step.lower.value_as(run, INT)
-    if step.is_slice:
-        last = len(items) if step.upper is None else await step.upper.value_as(run, INT)
-        return with_slice(items, first, last, await _with_part(run, array_of(item_type), None, rest, new))
-    old = items[first - 1] if first is not None and 1 <= first <= len(items) else None
-    return with_slice(items, first, first, (await _with_part(run, item_type, old, rest, new),))
+async def _with_items(run: Activation, item_type: SqlType, array: Array, path: Sequence[str | _Subscript], new: Typed) -> Any:
+    subscripts = [step for step in takewhile(lambda step: not isinstance(step, str), path) if not isinstance(step, str)]
+    rest, is_slice = path[len(subscripts) :], any(step.is_slice for step in subscripts)
+    check_dimensions(len(subscripts))
+    ends: list[Any] = []
+    for step in subscripts:
+        # Beside a slice, `[n]` means `[1:n]`.
+        ends += [1] if is_slice and not step.is_slice else []
+        for bound in (step.lower, step.upper) if step.is_slice else (step.lower,):
+            ends.append(OMITTED if bound is None else await bound.value_as(run, INT))
+    if is_slice:
+        return with_slice(array, await _with_part(run, array_of(item_type), None, rest, new), *ends)
+    old = item_at(array, *ends) if rest and None not in ends else None
+    return with_item(array, await _with_part(run, item_type, old, rest, new), *ends)
 
 
 async def _with_member(run: Activation, old: str | None, path: Sequence[str | _Subscript], new: Typed) -> Any:

@@ -25,6 +25,7 @@ from dsdb.sql.execute.services import Execution
 from dsdb.sql.names import quoted_name
 from dsdb.sql.parse.plpgsql.statements import parse_program
 from dsdb.sql.types.sql_type import BOOL, INT, NAME, OID, RECORD, TEXT, TRIGGER, VOID, SqlType, array_of
+from dsdb.storage.arrays import make_array
 from dsdb.storage.datum import Datum
 
 VARIANTS_MAX = 8
@@ -40,7 +41,7 @@ _TRIGGER_VARIABLES: dict[str, tuple[SqlType, Callable[[TriggerEvent], Any]]] = {
     "tg_table_name": (NAME, lambda event: event.table.name),
     "tg_table_schema": (NAME, lambda event: event.schema),
     "tg_nargs": (INT, lambda event: len(event.arguments)),
-    "tg_argv": (array_of(TEXT), lambda event: event.arguments or None),
+    "tg_argv": (array_of(TEXT), lambda event: make_array(event.arguments, [len(event.arguments)], [0]) or None),
 }
 _NEW_SLOT, _OLD_SLOT = 1, 2
 

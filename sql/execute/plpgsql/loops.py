@@ -7,6 +7,7 @@ Invariants:
 - Only a part of a large result is Python values at a time.
 """
 
+import math
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from typing import assert_never
@@ -23,6 +24,7 @@ from dsdb.sql.execute.routines.frame import no_query
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
 from dsdb.sql.types.sql_type import BOOL, INT, RECORD
+from dsdb.storage.arrays import firsts_of, lengths_of, make_array
 
 Turns = Callable[[Activation], AsyncGenerator[None, None]]
 CompileBody = Callable[[tuple[syntax.Statement, ...], Scope], Step]
@@ -159,15 +161,20 @@ def _over_array(head: syntax.OverArray, scope: Scope) -> Turns:
             raise NullNotAllowedError("FOREACH expression must not be null")
         if type_.element is None:
             raise DatatypeMismatchError(f"FOREACH expression must yield an array, not type {type_}")
-        if head.dimensions > bool(items):
-            raise ArraySubscriptError(f"slice dimension ({head.dimensions}) is out of the valid range 0..{int(bool(items))}")
+        lengths, firsts = lengths_of(items), firsts_of(items)
+        if head.dimensions > len(lengths):
+            raise ArraySubscriptError(f"slice dimension ({head.dimensions}) is out of the valid range 0..{len(lengths)}")
         if (is_single and read(run)[0].is_array) != bool(head.dimensions):
             raise DatatypeMismatchError(
                 "FOREACH ... SLICE loop variable must be of an array type"
                 if head.dimensions
                 else "FOREACH loop variable must not be of an array type"
             )
-        for item in (items,) if head.dimensions else items:
+        if head.dimensions:
+            lengths, firsts = lengths[-head.dimensions :], firsts[-head.dimensions :]
+            size = math.prod(lengths)
+            items = [make_array(items[at : at + size], lengths, firsts) for at in range(0, len(items), size)]
+        for item in items:
             await assign(run, type_ if head.dimensions else type_.element, item)
             yield
 

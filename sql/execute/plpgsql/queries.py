@@ -20,8 +20,7 @@ from dsdb.sql.execute.plpgsql.scopes import Scope
 from dsdb.sql.execute.plpgsql.variables import Reader, converted, reader_of
 from dsdb.sql.execute.result import Parameter, Result
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.parse.plpgsql.zero_based import with_zero_based
-from dsdb.sql.types.sql_type import BOOL, INT, TEXT, TRIGGER, SqlType, row_of
+from dsdb.sql.types.sql_type import BOOL, INT, TEXT, SqlType, row_of
 from dsdb.sql.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 
 T = TypeVar("T")
@@ -129,8 +128,7 @@ class Query(Source):
 
     def _parse(self) -> NestedStatement:
         scope = self._scope
-        text = self._text if scope.unit.call.result != TRIGGER else with_zero_based(self._text, "tg_argv")
-        (statement,) = nested_statements(text, is_variable=self._is_variable, conflict=scope.unit.conflict)
+        (statement,) = nested_statements(self._text, is_variable=self._is_variable, conflict=scope.unit.conflict)
         statement = statement if self._is_cursor else for_variables(statement)
         self._readers = [reader_of(scope.reference(syntax.Name(parts, 0))) for parts in statement.variables]
         self._names = [parts[-1] for parts in statement.variables]

@@ -9,6 +9,7 @@ from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.python.messages import Form, Shape, decimal_value
 from dsdb.sql.types.record_format import described_row
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DOUBLE, INT, OID, REAL, RECORD, SMALLINT, VOID, SqlType, array_of, row_of
+from dsdb.storage.arrays import from_wire, map_items, nested
 from dsdb.storage.datum import Kind
 
 Convert: TypeAlias = Callable[[Any], Any]
@@ -32,7 +33,7 @@ def to_python(type_: SqlType, formats: Formats) -> Convert:
         return _or_none(decimal_value)
     if type_.element is not None:
         item = to_python(type_.element, formats)
-        return _or_none(lambda items: list(map(item, items)))
+        return _or_none(lambda items: nested(map_items(item, items)))
     if type_.fields is not None:
         names, fields = type_.fields.names, [to_python(each, formats) for each in type_.fields.types]
         return _or_none(lambda row: {name: field(value) for name, field, value in zip(names, fields, row)})
@@ -71,7 +72,7 @@ def from_python(type_: SqlType, formats: Formats) -> Convert:
         return lambda value: value
     if type_.element is not None:
         item = from_python(type_.element, formats)
-        return _or_none(lambda items: tuple(map(item, items)))
+        return _or_none(lambda items: map_items(item, from_wire(items)))
     with in_formats(formats):
         parse = text_parser(type_)
     if type_.fields is None:

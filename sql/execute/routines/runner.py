@@ -55,6 +55,7 @@ from dsdb.sql.ports import Isolation, RowLockedError, StatementRetryError
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.sql.worker_thread import are_heavy, is_statement_heavy, mark_statement
+from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
 
 STATEMENT_WORK = 25
@@ -195,7 +196,7 @@ class NestedStatements:
 
 def _take_long_arrays(values: Sequence[Datum], nesting: Nesting) -> bool:
     """Tell whether the only heavy values are arrays of moderate length, and count their work.  A thread would slow loops over them."""
-    items = sum([len(value) for value in values if type(value) is tuple])
+    items = sum([len(value) for value in values if type(value) in (tuple, ShapedArray)])
     if items > INLINE_ITEMS_MAX or are_heavy([value for value in values if type(value) is not tuple]):
         return False
     nesting.work += items // ITEMS_PER_WORK

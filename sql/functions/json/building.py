@@ -5,6 +5,7 @@ Users cannot call the functions in capitals, because function names are folded t
 
 import re
 from collections.abc import Callable, Sequence
+from typing import Any
 
 from dsdb.sql.errors import ArraySubscriptError, InvalidParameterError, NullNotAllowedError
 from dsdb.sql.functions.aggregates import folds
@@ -15,6 +16,7 @@ from dsdb.sql.functions.registry import Fold, FoldMaker, FunctionKind, define, t
 from dsdb.sql.functions.sort_keys import engine_sort_key
 from dsdb.sql.types.json_text import normalised, quoted
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
+from dsdb.storage.arrays import Array, lengths_of, nested, shaped_like
 
 _NO_NUMBERS = "('NaN', 'Infinity', '-Infinity')"
 _ASCENDING = "'ASC'"
@@ -39,9 +41,15 @@ def _time(text: str) -> str:
 PIECES: dict[str, Callable[[str], str]] = {"": str, "JSON_NUMBER": _number, "JSON_TIME": _time, "JSON_STRING": quoted}
 
 
-def _items(texts: Sequence[str | None], piece: str) -> str:
+def json_array(array: Array, write: Callable[[Any], str]) -> str:
+    """Return the JSON of an array, with one level for each dimension.  write: returns the JSON of an item."""
+    pieces = shaped_like(array, ["null" if item is None else write(item) for item in array])
+    return str(nested(pieces, lambda parts: f"[{','.join(parts)}]"))
+
+
+def _items(texts: Array, piece: str) -> str:
     """Return the JSON array of an array, whose items were cast to text.  piece: the function that makes JSON of each."""
-    return f"[{','.join(['null' if text is None else PIECES[piece](text) for text in texts])}]"
+    return json_array(texts, PIECES[piece])
 
 
 def _in_lines(text: str, is_wanted: bool) -> str:
@@ -56,9 +64,14 @@ def _in_lines(text: str, is_wanted: bool) -> str:
     return _STRUCTURE.sub(replaced, text) if is_wanted else text
 
 
-def _object(keys: Sequence[str | None], values: Sequence[str | None] | None = None) -> str:
-    """Return the JSON object of json_object(): of keys and values in turn, or in two arrays."""
+def _object(keys: Array, values: Array | None = None) -> str:
+    """Return the JSON object of json_object(): of keys and values in turn, in pairs, or in two arrays."""
+    lengths = lengths_of(keys)
+    if len(lengths) > (2 if values is None else 1) or (values is not None and len(lengths_of(values)) != len(lengths)):
+        raise ArraySubscriptError("wrong number of array subscripts")
     if values is None:
+        if lengths[1:] not in ((), (2,)):
+            raise ArraySubscriptError("array must have two columns")
         if len(keys) % 2:
             raise ArraySubscriptError("array must have even number of elements")
         keys, values = keys[::2], keys[1::2]

@@ -8,6 +8,7 @@ its types.  So one UDF for each kind of argument and one for each kind of result
 
 import base64
 import functools
+import itertools
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
@@ -17,6 +18,7 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.types import sql_type
 from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import BYTEA, TEXT, SqlType, array_of
+from dsdb.storage.arrays import Array, map_items
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.composite_codec import composite_decoder, encode_composite
 
@@ -48,13 +50,33 @@ def engine_rule(name: str, make: Maker) -> Callable[[Sequence[str], Sequence[Sql
     _MAKERS[name] = make
 
     def printed(arguments: Sequence[str], types: Sequence[SqlType], result: SqlType) -> str:
-        call = base64.b64encode(encode_composite((name, types, result))).decode()
-        encoded = ", ".join(map(_encoded, arguments, types))
-        value = f"{_APPLIERS[_form(result)]}('{call}', CAST([{encoded}] AS BLOB[]))"
-        own = result.definition.engine_type(result)
-        return value if own.removesuffix("[]") == _CARRIERS[_form(result)[0]][1] else f"CAST({value} AS {own})"
+        return _applied(name, f"[{', '.join(map(_encoded, arguments, types))}]", types, result)
 
     return printed
+
+
+def engine_list_rule(name: str, function: Callable[[Sequence[Any]], Any]) -> Callable[[str, SqlType, SqlType], str]:
+    """Register a function of any number of values.  Return the rule that prints its call for (their list, their type, result type)."""
+    assert name not in _MAKERS, name
+    _MAKERS[name] = lambda *_: lambda *values: function(values)
+    return lambda values, type_, result: _applied(name, f"list_transform({values}, lambda i: {_encoded('i', type_)})", [type_], result)
+
+
+def strict_maker(make: Maker) -> Maker:
+    """Return the maker of a function that returns NULL if an argument is NULL."""
+
+    def strict_function(types: Sequence[SqlType], result: SqlType) -> Callable[..., Any]:
+        function = make(types, result)
+        return lambda *values: None if None in values else function(*values)
+
+    return strict_function
+
+
+def _applied(name: str, encoded: str, types: Sequence[SqlType], result: SqlType) -> str:
+    call = base64.b64encode(encode_composite((name, types, result))).decode()
+    value = f"{_APPLIERS[_form(result)]}('{call}', CAST({encoded} AS BLOB[]))"
+    own = result.definition.engine_type(result)
+    return value if own.removesuffix("[]") == _CARRIERS[_form(result)[0]][1] else f"CAST({value} AS {own})"
 
 
 def _form(type_: SqlType) -> tuple[Kind, bool]:
@@ -73,16 +95,16 @@ def _function(call: str) -> Callable[[Sequence[bytes | None]], Any]:
     has_rows = (result.element or result).is_row
 
     def apply(arguments: Sequence[bytes | None]) -> Any:
-        value = function(*[None if data is None else decode(data) for decode, data in zip(decoders, arguments)])
+        value = function(*[None if data is None else decode(data) for decode, data in zip(itertools.cycle(decoders), arguments)])
         if value is None or not has_rows:
             return value
-        return tuple([None if row is None else encode_composite(row) for row in value]) if result.is_array else encode_composite(value)
+        return map_items(encode_composite, value) if result.is_array else encode_composite(value)
 
     return apply
 
 
-def _encode_rows(rows: Sequence[bytes | None]) -> bytes:
-    return encode_composite([None if row is None else msgspec.Raw(row) for row in rows])
+def _encode_rows(rows: Array) -> bytes:
+    return encode_composite(map_items(msgspec.Raw, rows))
 
 
 _ENCODERS: dict[tuple[Kind, bool], str] = {}

@@ -5,8 +5,9 @@ from typing import Any, TypeAlias
 
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError
 from dsdb.sql.functions.json.access import as_text, elements, members
-from dsdb.sql.types.array_format import several_dimensions
+from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.arrays import Array, from_nested, map_items
 from dsdb.storage.datum import Datum
 
 Reader: TypeAlias = Callable[[str, Any], Datum]
@@ -29,7 +30,7 @@ def json_reader(type_: SqlType, parser: Callable[[SqlType], Callable[[str], Datu
         if is_string or not (fields is not None or type_.is_array):
             return parse(text if type_.is_json and not has_json_texts else plain)
         if fields is None:
-            return tuple([readers[0](item, None) for item in _items(text, type_)])
+            return map_items(lambda item: readers[0](item, None), _items(text, type_, has_json_texts))
         found, olds = object_members(text, "populate_composite"), base or (None,) * len(readers)
         return tuple([old if name not in found else each(found[name], old) for name, each, old in zip(fields.names, readers, olds)])
 
@@ -44,14 +45,26 @@ def object_members(text: str, caller: str) -> dict[str, str]:
     return found
 
 
-def _items(text: str, type_: SqlType) -> list[str]:
+def _items(text: str, type_: SqlType, has_json_texts: bool) -> Array:
+    """Return the array of the JSON texts of the items.  As in PostgreSQL, the first item tells the number of dimensions."""
     items = elements(text)
     if items is None:
         raise InvalidTextError("expected JSON array")
     assert type_.element is not None, type_
-    if not type_.element.is_json and any(item.startswith("[") for item in items):
-        lengths = {None if (inner := elements(item)) is None else len(inner) for item in items}
-        if items[0].startswith("[") and len(lengths) > 1:
-            raise InvalidTextError("malformed JSON array", detail="Multidimensional arrays must have sub-arrays with matching dimensions.")
-        raise several_dimensions()
-    return items
+    if not items or not items[0].startswith("[") or (type_.element.is_json and has_json_texts):
+        return tuple(items)
+    depth = text[: len(text) - len(text.lstrip("[ \t\n\r"))].count("[")
+    check_dimensions(depth)
+    try:
+        return from_nested(_lists(text, depth))
+    except ValueError:
+        raise InvalidTextError(
+            "malformed JSON array", detail="Multidimensional arrays must have sub-arrays with matching dimensions."
+        ) from None
+
+
+def _lists(text: str, depth: int) -> list[Any]:
+    items = elements(text)
+    if items is None:
+        raise InvalidTextError("expected JSON array")
+    return items if depth == 1 else [_lists(item, depth - 1) for item in items]

@@ -11,10 +11,11 @@ from typing import Any
 from dsdb.sql.functions.casts import cast_function, comparison_key
 from dsdb.sql.functions.decimals import canonical
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.rows.engine import Maker, engine_rule
+from dsdb.sql.functions.rows.engine import Maker, engine_rule, strict_maker
 from dsdb.sql.types.json_text import canonical_numbers
 from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.storage.arrays import map_items
 from dsdb.storage.encoding import key_parts
 from dsdb.storage.encoding.composite_codec import encode_composite
 from dsdb.storage.keys import escape
@@ -22,16 +23,8 @@ from dsdb.storage.keys import escape
 
 def define_of_rows(signature: str, make: Maker, *, strict: bool = True) -> None:
     """Register an overload that takes or returns rows.  make: returns its function for (argument types, result type)."""
-    rule = engine_rule(signature.partition("(")[0], _strict(make) if strict else make)
-    define(signature, engine=rule, evaluate=make, typed=True, strict=strict)
-
-
-def _strict(make: Maker) -> Maker:
-    def strict_function(types: Sequence[SqlType], result: SqlType) -> Callable[..., Any]:
-        function = make(types, result)
-        return lambda *values: None if None in values else function(*values)
-
-    return strict_function
+    rule = engine_rule(signature.partition("(")[0], strict_maker(make) if strict else make)
+    define(signature, engine=rule, evaluate=make, any_shape=None, typed=True, strict=strict)
 
 
 def _is_null(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, bool], bool]:
@@ -55,7 +48,7 @@ def _canonical(type_: SqlType) -> Callable[[Any], Any] | None:
         return (lambda value: value + 0.0) if type_.is_float else None
     if type_.element is not None:
         of_item = _canonical(type_.element) or (lambda item: item)
-        return lambda items: tuple([None if item is None else of_item(item) for item in items])
+        return partial(map_items, of_item)
     if type_.is_row:
         return None if type_.fields is None else row_function(type_, _canonical, lambda _, items: tuple(items))
     return canonical if type_.name is TypeName.DECIMAL else canonical_numbers
@@ -94,7 +87,7 @@ def _image(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], bytes]:
 
 
 def _cast(*, explicit: bool) -> Maker:
-    return _strict(lambda types, result: cast_function(types[0], result, explicit=explicit) or (lambda value: value))
+    return strict_maker(lambda types, result: cast_function(types[0], result, explicit=explicit) or (lambda value: value))
 
 
 define_of_rows("ROW(each...) -> any", lambda *_: lambda *values: values, strict=False)
@@ -103,7 +96,7 @@ define_of_rows("ROW_WITH_FIELD(each, int4[], each) -> any", lambda types, _: par
 define_of_rows("ROW_IS_NULL(each, bool) -> bool", _is_null, strict=False)
 define_of_rows("ROW_CANONICAL(each) -> any", lambda types, _: _canonical(types[0]) or (lambda value: value))
 define_of_rows("ROW_IMAGE(each) -> bytea", _image)
-engine_row_key = engine_rule("ROW_KEY", _strict(ordered_bytes))
+engine_row_key = engine_rule("ROW_KEY", strict_maker(ordered_bytes))
 """Prints the BLOB by which the engine compares a row."""
 ENGINE_ROW_CASTS = {explicit: engine_rule("ROW_CAST" if explicit else "ROW_ASSIGN", _cast(explicit=explicit)) for explicit in (True, False)}
 """Print a cast from or to rows, by whether it is explicit."""

@@ -96,7 +96,7 @@ class ScalarPrinter(ExpressionPrinter):
     def _bound_call(self, node: exp.Expr, name: str, *, reads_session: bool) -> str:
         arguments = list(map(self.text, arguments_of(node)[: -1 if reads_session else None]))
         name = "-" if name == "neg" else name
-        if name == "ARRAY":
+        if name in ("ARRAY", "ARRAY_OF_ARRAYS"):
             return f"ARRAY[{_cut(', '.join(arguments))}]"
         if name.isidentifier() or len(arguments) > 2:
             listed = ", ".join(arguments) or ("*" if name == "count" else "")

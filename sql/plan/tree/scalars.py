@@ -50,7 +50,8 @@ def _of_subquery(node: exp.Expr, columns: Collection[str], scope: Scope) -> exp.
     elif isinstance(right, exp.Any | exp.All):
         kind, query, comparison = SubplanKind.ANY if isinstance(right, exp.Any) else SubplanKind.ALL, right.this, type(node)
     elif isinstance(node, exp.Array):
-        kind, query = SubplanKind.ARRAY, node.expressions[0]
+        query = node.expressions[0]
+        kind = SubplanKind.ARRAY_OF_ARRAYS if type_of(query).is_array else SubplanKind.ARRAY
     elif isinstance(node, exp.Exists | exp.Subquery):
         kind, query = SubplanKind.EXISTS if isinstance(node, exp.Exists) else SubplanKind.VALUE, node.this
     else:

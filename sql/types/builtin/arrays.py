@@ -1,4 +1,4 @@
-"""Arrays of one dimension, and the catalogue's vectors.  A value is a tuple, and each form is made of the forms of its items.
+"""Arrays of any shape (`dsdb.storage.arrays`), and the catalogue's vectors.  Each form is made of the forms of the items.
 
 Not here: the binary form, which names the oid of the items' type (`dsdb.protocol.postgres.values`).
 """
@@ -9,7 +9,20 @@ from typing import Any
 from dsdb.sql.types.array_format import items_of_text, text_of_items
 from dsdb.sql.types.sql_type import INT2VECTOR, OIDVECTOR, Conversion, SqlType, TypeDefinition, TypeName, define_types
 from dsdb.sql.types.text_format import render_constant
+from dsdb.storage.arrays import ShapedArray, from_wire, map_items, nested, shape_key
 from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.encoding.array_header import listed
+
+_ENGINE_FILLERS = {
+    Kind.TEXT: "''",
+    Kind.DATE: "'epoch'",
+    Kind.TIME: "'00:00'",
+    Kind.TIMESTAMP: "'epoch'",
+    Kind.INTERVAL: "'0 days'",
+    Kind.UUID: f"'{'0' * 32}'",
+    **dict.fromkeys((Kind.BYTES, Kind.ROW), "unhex('90')"),
+}
+"""The fillers of headers (`array_header.FILLERS`) in the engine's SQL, where they are not 0."""
 
 
 class _Array(TypeDefinition):
@@ -25,25 +38,36 @@ class _Array(TypeDefinition):
     def parse(self, text: str, type_: SqlType) -> Datum:
         item = _item(type_)
         parse = item.definition.parse
-        return tuple([None if word is None else parse(word, item) for word in items_of_text(text)])
+        return map_items(lambda word: parse(word, item), items_of_text(text))
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         write = _item(type_).definition.writer(_item(type_))
-        return lambda items: text_of_items([None if item is None else write(item) for item in items])
+        return lambda items: text_of_items(map_items(write, items))
 
     def sort_key(self, type_: SqlType) -> Conversion | None:
         key = _item(type_).definition.sort_key(_item(type_)) or (lambda item: item)
-        return lambda items: tuple([(item is None, None if item is None else key(item)) for item in items])
+        return lambda items: (tuple([(item is None, None if item is None else key(item)) for item in items]), shape_key(items))
 
     def loader(self, type_: SqlType) -> Conversion | None:
         load = _item(type_).definition.loader(_item(type_))
-        return None if load is None else lambda items: [None if item is None else load(item) for item in items]
+
+        def loaded(value: Any) -> Any:
+            if type(value) in (dict, ShapedArray):
+                array = from_wire(value)
+                return nested(array if load is None else map_items(load, array))
+            return list(value) if load is None else [None if item is None else load(item) for item in value]
+
+        return loaded
 
     def engine_type(self, type_: SqlType) -> str:
         return f"{_item(type_).definition.engine_type(_item(type_))}[]"
 
     def engine_constant(self, value: Any, type_: SqlType) -> str:
-        return f"CAST([{', '.join([render_constant(item, _item(type_)) for item in value])}] AS {self.engine_type(type_)})"
+        item = _item(type_)
+        places = listed(value, True)
+        filler = f"CAST({_ENGINE_FILLERS.get(item.kind, 0)} AS {item.definition.engine_type(item)})"
+        header = [filler if place else "NULL" for place in places[: len(places) - len(value)]]
+        return f"CAST([{', '.join([*header, *[render_constant(each, item) for each in value]])}] AS {self.engine_type(type_)})"
 
 
 class _Vector(_Array):

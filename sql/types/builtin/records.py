@@ -32,7 +32,7 @@ class _Record(TypeDefinition):
         return row_function(type_, lambda field: field.definition.sort_key(field), _described_key if type_.fields is None else _key)
 
     def loader(self, type_: SqlType) -> Conversion | None:
-        return row_function(type_, _field_loader, lambda _, items: tuple(items))
+        return row_function(type_, lambda field: field.definition.loader(field), lambda _, items: tuple(items))
 
     def engine_constant(self, value: Any, type_: SqlType) -> str:
         return f"unhex('{encode_composite(value).hex()}')"
@@ -45,10 +45,6 @@ def _key(_: RowFields, keys: list[Any]) -> tuple[Any, ...]:
 def _described_key(fields: RowFields, keys: list[Any]) -> tuple[Any, ...]:
     """Return the key of a value of RECORD.  Other values may have other types in a field, so their shapes decide first."""
     return tuple([(True,) if key is None else (False, encode_composite(shape_of(type_)), key) for type_, key in zip(fields.types, keys)])
-
-
-def _field_loader(type_: SqlType) -> Conversion | None:
-    return type_.definition.loader(type_) or (list if type_.is_array else None)
 
 
 define_types(_Record(TypeName.RECORD, "record", "record 2249 2287 -1 P f d x 0 2290 2291 2402 2403"))

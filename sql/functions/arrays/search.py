@@ -1,0 +1,218 @@
+"""Searches arrays: positions of items, containment, and comparisons with ANY and ALL.  Only positions depend on an array's shape."""
+
+import bisect
+from collections.abc import Callable, Sequence
+from contextvars import ContextVar
+from typing import Any
+
+from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, NullNotAllowedError
+from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.regex import matches
+from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.sort_keys import engine_item_keys, engine_sort_key
+from dsdb.sql.functions.strings import like
+from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, array_of
+from dsdb.storage.arrays import Array, firsts_of, lengths_of
+
+Types = Sequence[SqlType]
+
+
+def item_key(type_: SqlType) -> Callable[[Any], Any]:
+    """Return the function whose results are equal if the items of an array type are.  It accepts NULL."""
+    key = comparison_key(type_.element or type_)
+    return (lambda item: item) if key is None else lambda item: None if item is None else key(item)
+
+
+def engine_keys(text: str, type_: SqlType) -> str:
+    """Print a flat array, or an item, so that the engine compares items as SQL does."""
+    return engine_sort_key(text, type_) if type_.element is None else engine_item_keys(text, type_.element)
+
+
+# ---- Search -------------------------------------------------------------------------------------------------------------------------
+
+
+def _positions(types: Types, _: SqlType) -> Callable[..., Any]:
+    key = item_key(types[0])
+
+    def evaluate(array: Array | None, wanted: Any) -> Array | None:
+        if not array:
+            return array
+        first, *others = firsts_of(array)
+        if others:
+            raise FeatureNotSupportedError("searching for elements in multidimensional arrays is not supported")
+        return tuple([at for at, item in enumerate(array, start=first) if key(item) == key(wanted)])
+
+    return evaluate
+
+
+def _engine_positions(arguments: Sequence[str], types: Types, _: SqlType) -> str:
+    items, wanted = engine_keys(arguments[0], types[0]), engine_keys(arguments[1], types[1])
+    found = f"list_transform({items}, lambda i, n: CASE WHEN i IS NOT DISTINCT FROM {wanted} THEN CAST(n AS INTEGER) END)"
+    return f"list_filter({found}, lambda n: n IS NOT NULL)"
+
+
+def _position(types: Types, result: SqlType) -> Callable[..., Any]:
+    positions = _positions(types, result)
+
+    def evaluate(items: Array | None, wanted: Any, start: int | None = 1) -> int | None:
+        if start is None:
+            raise NullNotAllowedError("initial position must not be null")
+        return next((at for at in positions(items, wanted) or () if at >= start), None)
+
+    return evaluate
+
+
+def _engine_position(arguments: Sequence[str], types: Types, result: SqlType) -> str:
+    found = _engine_positions(arguments[:2], types, result)
+    if len(arguments) > 2:
+        found = f"list_filter({found}, lambda n: n >= {arguments[2]})"
+    return f"list_extract({found}, 1)"
+
+
+define("array_position(anyarray, any) -> int4", engine=_engine_position, evaluate=_position, typed=True, strict=False)
+define("array_position(anyarray, any, int4) -> int4", engine=_engine_position, evaluate=_position, typed=True, strict=False)
+define("array_positions(anyarray, any) -> int4[]", engine=_engine_positions, evaluate=_positions, typed=True, strict=False)
+
+
+def _bucket(types: Types, _: SqlType) -> Callable[[Any, Array], int]:
+    key = item_key(types[1])
+
+    def evaluate(value: Any, thresholds: Array) -> int:
+        if len(lengths_of(thresholds)) > 1:
+            raise ArraySubscriptError("thresholds must be one-dimensional array")
+        if None in thresholds:
+            raise NullNotAllowedError("thresholds array must not contain NULLs")
+        return bisect.bisect_right(thresholds, key(value), key=key)
+
+    return evaluate
+
+
+define("width_bucket(any, anyarray) -> int4", engine="{python}", evaluate=_bucket, typed=True)
+
+
+def _contains(types: Types, _: SqlType) -> Callable[[Array, Array], bool]:
+    key = item_key(types[0])
+
+    def evaluate(whole: Array, part: Array) -> bool:
+        return None not in part and {key(item) for item in part} <= {key(item) for item in whole}
+
+    return evaluate
+
+
+def _overlaps(types: Types, _: SqlType) -> Callable[[Array, Array], bool]:
+    key = item_key(types[0])
+    return lambda one, other: not {key(item) for item in one if item is not None}.isdisjoint([key(item) for item in other])
+
+
+def _engine_contains(arguments: Sequence[str], types: Types, _: SqlType) -> str:
+    whole, part = (engine_keys(text, type_) for text, type_ in zip(arguments, types))
+    return f"(CASE WHEN {whole} IS NOT NULL THEN list_has_all({whole}, {part}) AND list_count({part}) = len({part}) END)"
+
+
+def _engine_overlaps(arguments: Sequence[str], types: Types, _: SqlType) -> str:
+    one, other = (engine_keys(text, type_) for text, type_ in zip(arguments, types))
+    return f"list_has_any({one}, {other})"
+
+
+define("@>(anyarray, anyarray) -> bool", engine=_engine_contains, evaluate=_contains, typed=True)
+define(
+    "<@(anyarray, anyarray) -> bool",
+    engine=lambda arguments, types, result: _engine_contains(arguments[::-1], types[::-1], result),
+    evaluate=lambda types, result: lambda part, whole: _contains(types, result)(whole, part),
+    typed=True,
+)
+define("&&(anyarray, anyarray) -> bool", engine=_engine_overlaps, evaluate=_overlaps, typed=True)
+
+
+# ---- ANY and ALL --------------------------------------------------------------------------------------------------------------------
+
+_COMPARE: dict[str, Callable[[Any, Any], bool]] = {
+    "=": lambda one, other: bool(one == other),
+    "<>": lambda one, other: bool(one != other),
+    "<": lambda one, other: bool(one < other),
+    "<=": lambda one, other: bool(one <= other),
+    ">": lambda one, other: bool(one > other),
+    ">=": lambda one, other: bool(one >= other),
+}
+
+
+_HASHED_ITEMS_MIN = 200
+_hashed: ContextVar[tuple[tuple[Array, object, frozenset[Any]], ...]] = ContextVar("hashed arrays", default=())
+_HASHED_MAX = 4
+
+
+def _keys_of(items: Array, key: Callable[[Any], Any]) -> frozenset[Any]:
+    """Return the keys of an array's items as a set.  The task keeps its latest ones, because each row is compared with the same array."""
+    known = _hashed.get()
+    found = next((keys for array, made_by, keys in known if array is items and made_by is key), None)
+    if found is None:
+        found = frozenset([None if item is None else key(item) for item in items])
+        _hashed.set(((items, key, found), *known[: _HASHED_MAX - 1]))
+    return found
+
+
+def forget_hashed_arrays() -> None:
+    """Free the sets of `_keys_of`, at the end of a statement."""
+    _hashed.set(())
+
+
+def _quantified(compare: Callable[[Any, Any], bool], *, is_all: bool) -> Callable[[Types, SqlType], Callable[..., Any]]:
+    def make(types: Types, _: SqlType) -> Callable[..., Any]:
+        key = comparison_key(types[0]) or (lambda item: item)
+        is_membership = compare is _COMPARE["<>" if is_all else "="] and not (types[0].is_float or types[0].is_array)
+
+        def evaluate(value: Any, items: Array | None) -> bool | None:
+            if not items:
+                return None if items is None else is_all
+            if value is None:
+                return None
+            wanted = key(value)
+            if is_membership and len(items) >= _HASHED_ITEMS_MIN:
+                keys = _keys_of(items, key)
+                return not is_all if wanted in keys else None if None in keys else is_all
+            if any(item is not None and compare(wanted, key(item)) is not is_all for item in items):
+                return not is_all
+            return None if None in items else is_all
+
+        return evaluate
+
+    return make
+
+
+def _engine_quantified(symbol: str, *, is_all: bool) -> Callable[[Sequence[str], Types, SqlType], str]:
+    decisive, other = ("false", "true") if is_all else ("true", "false")
+
+    def printed(arguments: Sequence[str], types: Types, _: SqlType) -> str:
+        value, items = engine_keys(arguments[0], types[0]), engine_keys(arguments[1], types[1])
+        found = f"list_transform({items}, lambda i: {value} {symbol} i)"
+        if symbol == "=" and not is_all:
+            is_decided, is_known = f"list_contains({items}, {value})", f"{value} IS NOT NULL AND list_count({items}) = len({items})"
+        else:
+            is_decided, is_known = f"list_contains({found}, {decisive})", f"list_count({found}) = len({found})"
+        return f"(CASE WHEN len({items}) = 0 THEN {other} WHEN {is_decided} THEN {decisive} WHEN {is_known} THEN {other} END)"
+
+    return printed
+
+
+for _symbol, _compare in _COMPARE.items():
+    for _word in ("ANY", "ALL"):
+        define(
+            f"{_symbol}{_word}(any, anyarray) -> bool",
+            engine=_engine_quantified(_symbol, is_all=_word == "ALL"),
+            evaluate=_quantified(_compare, is_all=_word == "ALL"),
+            typed=True,
+            strict=False,
+        )
+
+
+def _define_patterns() -> None:
+    """Define LIKE ANY and alike."""
+    for symbol, match in {"~~": like(False), "~~*": like(True), "~": matches(False), "~*": matches(True)}.items():
+        for word in ("ANY", "ALL"):
+            evaluate = _quantified(match, is_all=word == "ALL")([TEXT], BOOL)
+            udf = define_udf(f"{symbol}{word}(text,text[])", [TEXT, array_of(TEXT)], BOOL, evaluate, strict=False)
+            define(f"{symbol}{word}(any, anyarray) -> bool", engine=udf + "({0}, {1})", evaluate=evaluate, strict=False)
+
+
+_define_patterns()
