@@ -49,7 +49,7 @@ def test_a_list_is_one_parameter(connection: Connection) -> None:
     assert connection.execute("SELECT id FROM arrays WHERE id <> ALL(?) AND u[1] IS NOT NULL", [[]]).fetchall() == [(1,)]
     assert connection.execute("EXPLAIN SELECT id FROM arrays WHERE id = ANY(?)", [[1]]).fetchall()[1][0].startswith("  Index Cond")
     assert connection.execute("SELECT ?, ?", [[1, 2.5], [Decimal("1.50")]]).fetchone() == ([1.0, 2.5], [Decimal("1.50")])
-    grids = [[[1, None], [2**40, 3]], [[Decimal("1.5")], [Decimal(2)]], [[datetime.timedelta(1)]], [[["a"]]]]
+    grids = [[[1, None], [2**40, 3]], [[Decimal("1.5")], [Decimal(2)]], [[dt.timedelta(1)]], [[["a"]]]]
     assert connection.execute("SELECT ?, ?, ?, ?", grids).fetchone() == tuple(grids)
     with pytest.raises(dsdb.DataError, match="matching dimensions"):
         connection.execute("SELECT ?", [[[1], [2, 3]]])

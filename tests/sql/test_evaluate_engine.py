@@ -23,7 +23,9 @@ from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload, Volatility
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
 from dsdb.sql.types.json_text import jsonb_text
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName, array_of
+from dsdb.storage.arrays import Array, make_array
 from dsdb.storage.datum import DAY_MICROSECONDS
+from dsdb.storage.encoding.array_header import unlisted
 
 FENCE = (
     "SET integer_division = true",
@@ -52,6 +54,13 @@ _SCALARS = st.one_of(
     st.sampled_from([Decimal("1.50"), Decimal("-0.001"), Decimal("123456789012345678901.5")]),
 )
 _DOCUMENTS = st.dictionaries(st.sampled_from(["a", "b c", "é"]), _SCALARS | st.lists(_SCALARS, max_size=2), max_size=3)
+
+
+def _in_any_shape(items: list[int | None]) -> st.SearchStrategy[Array]:
+    count = len(items)
+    return st.sampled_from([tuple(items), tuple(items), make_array(items, [count], [0]), make_array(items, [1, count])])
+
+
 VALUES: dict[str, st.SearchStrategy[Any]] = {
     "bool": st.booleans(),
     "int2": st.one_of(st.integers(-20, 20), st.sampled_from([-(2**15), 2**15 - 1])),
@@ -73,7 +82,8 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "bit": st.text("01", max_size=4),
     "varbit": st.text("01", max_size=4),
     "jsonb": (_DOCUMENTS | st.lists(_SCALARS, max_size=2) | _SCALARS).map(jsonb_text),
-    "anyarray": st.lists(st.none() | st.integers(-3, 3), max_size=4).map(tuple),
+    "anyarray": st.lists(st.none() | st.integers(-3, 3), max_size=4).flatmap(_in_any_shape),
+    "int4[]": st.lists(st.integers(0, 2), max_size=2).map(tuple),
     "text[]": st.lists(st.none() | _TEXTS, max_size=4).map(tuple),
 }
 TYPES = {
@@ -86,7 +96,7 @@ TYPES = {
     )
 }  # fmt: skip
 """One column type for each type code."""
-TYPES |= {"anyarray": array_of(TYPES["int4"]), "text[]": array_of(TEXT)}
+TYPES |= {"anyarray": array_of(TYPES["int4"]), "int4[]": array_of(TYPES["int4"]), "text[]": array_of(TEXT)}
 
 FIELDS = [
     "year",
@@ -186,7 +196,7 @@ def normal(value: Any, type_: SqlType) -> Any:
     if isinstance(value, datetime.time):
         return ((value.hour * 60 + value.minute) * 60 + value.second) * 1_000_000 + value.microsecond
     if isinstance(value, list):
-        return tuple(value)
+        return unlisted(tuple(value))
     if isinstance(value, uuid.UUID):
         return value.bytes
     if isinstance(value, decimal.Decimal):

@@ -14,7 +14,7 @@ from dsdb.sql.bind.scalars.session_formats import DEFAULT_FORMATS
 from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError
 from dsdb.sql.execute.result import Parameter
 from dsdb.sql.execute.session_state import SessionState
-from dsdb.sql.functions import arrays
+from dsdb.sql.functions.arrays import search
 from dsdb.sql.memory_budget import ACCOUNT
 from dsdb.sql.plan import long_lists
 from dsdb.sql.types.long_arrays import parse_long_array
@@ -130,7 +130,7 @@ def test_a_long_list_of_keys_is_scanned_and_finds_the_same_rows(monkeypatch: pyt
         assert len(database.runner.stages[-1].scan.spans) == 1
         assert len(database.runner.stages[-1].sql or "") < 500
         monkeypatch.setattr(long_lists, "KEYS_MIN", 1_000)
-        monkeypatch.setattr(arrays, "_HASHED_ITEMS_MIN", 1_000)
+        monkeypatch.setattr(search, "_HASHED_ITEMS_MIN", 1_000)
         assert found == [await rows(*query) for query in queries]
 
     run(test)

@@ -1,4 +1,4 @@
-# An array has one dimension and begins at 1.  Its text form is PostgreSQL's.
+# Flat arrays.  Their text form is PostgreSQL's.
 
 CREATE TABLE t (id INT PRIMARY KEY, a INT[], b TEXT[] DEFAULT '{x}', n NUMERIC ARRAY, v VARCHAR(3)[4]);
 ---
@@ -38,18 +38,21 @@ detail: Unexpected end of input.
 
 SELECT '{{1,2},{3,4}}'::int[];
 ---
-0A000 arrays of several dimensions are not supported
-hint: Use an array of one dimension, or rows.
+int4
+{{1,2},{3,4}}
+SELECT 1
 
 SELECT '[0:1]={1,2}'::int[];
 ---
-0A000 an array that begins at subscript 0 is not supported
-hint: Arrays begin at 1.
+int4
+[0:1]={1,2}
+SELECT 1
 
 SELECT ARRAY[ARRAY[1]];
 ---
-0A000 arrays of several dimensions are not supported
-hint: Use an array of one dimension, or rows.
+array
+{{1}}
+SELECT 1
 
 # Arrays are compared item by item.  NULL is the greatest item.
 
@@ -199,8 +202,7 @@ UPDATE 1
 
 UPDATE t SET a[2] = 1 WHERE id = 2;
 ---
-0A000 an array that begins at subscript 2 is not supported
-hint: Arrays begin at 1.
+UPDATE 1
 
 CREATE INDEX ON t (a);
 ---

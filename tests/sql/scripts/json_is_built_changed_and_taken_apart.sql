@@ -187,8 +187,7 @@ SELECT 1
 # An array whose sub-arrays differ in length is malformed.
 SELECT * FROM json_to_record('{"a": [[1], 2]}') AS x(a int[]);
 ---
-22P02 malformed JSON array
-detail: Multidimensional arrays must have sub-arrays with matching dimensions.
+22P02 expected JSON array
 
 SELECT * FROM json_to_record('{"a": [[1], [2, 3]]}') AS x(a int[]);
 ---
