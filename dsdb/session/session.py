@@ -271,9 +271,16 @@ class Session:
         self._text, self._has_failed, self._runs = text, False, 1
         self._statement = text[: self._limits.shown_statement_chars_max]
         self._began = self._now()
-        timeout_ms = timeout_ms or state.settings.statement_timeout_ms
-        self._deadline = self._began + timeout_ms / 1000 if timeout_ms else NEVER
+        self._set_deadline(self._began, timeout_ms)
         self._running_statements.statement_began(self)
+
+    def restart_timeout(self) -> None:
+        """Give the next statement of a text its own time, by the setting as it is now."""
+        self._set_deadline(self._now(), 0)
+
+    def _set_deadline(self, began: float, timeout_ms: int) -> None:
+        timeout_ms = timeout_ms or self.state.settings.statement_timeout_ms
+        self._deadline = began + timeout_ms / 1000 if timeout_ms else NEVER
 
     def count_next_runs(self, runs: int) -> None:
         """Record that the statement has also run for so many further lists of parameters."""

@@ -246,3 +246,10 @@ def test_a_statement_that_has_run_is_answered_whole_before_its_session_ends() ->
             await client.stream.aclose()
 
     run_with(test)
+
+
+def test_each_statement_of_a_text_has_the_timeout_that_is_set_when_it_begins() -> None:
+    async def test(client: Client) -> None:
+        assert await client.ask(query("SET statement_timeout = 50; SELECT pg_sleep(30)")) == ["C SET", "E 57014", "Z I"]
+
+    run_session(test)

@@ -185,6 +185,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
             result = await self.session.executor.run(self._state, statement, parameters, begin=message.begin)
             await self._answer(message, result, more=left > 0)
             if left:
+                if not message.timeout_ms:
+                    self.session.restart_timeout()
                 # They may all run without waiting, so let other tasks run in between.
                 await trio.lowlevel.checkpoint()
                 self._state.has_committed = False

@@ -326,6 +326,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 result = await self.run_statement(statement, (), is_last=not left)
                 tag = await self._answer(result, (result.is_binary,), is_described=result.has_rows)
             if left:
+                self.session.restart_timeout()
                 # They may all run without waiting, so let other tasks run in between.
                 await trio.lowlevel.checkpoint()
             elif self._is_implicit:
