@@ -4,8 +4,8 @@
     └────── prefix ────────────┘└──────── rows ──────┘└── suffix ──┘
 
 Invariants:
-- The result equals the general parser's.  If the rows contain an expression, comment, parameter, cast or escape string,
-  `read_values` returns None and the general parser reads the whole text.
+- The result equals the general parser's.  If the rows contain an expression, comment or parameter, `read_values` returns None and
+  the general parser reads the whole text.  So it does for casts and escape strings, unless `is_typed` asks for those that drivers write.
 """
 
 import decimal
@@ -28,10 +28,14 @@ _ITEM = re.compile(
     r"\s*+(\)\s*+,\s*+\(|[,)])",
     re.IGNORECASE,
 )
+_TYPED_ITEM = re.compile(
+    r"\s*+(?:'([^']*+(?:''[^']*+)*+)'|e'([^'\\]*+(?:(?:''|\\\\)[^'\\]*+)*+)'|null)(?:::([a-z_][a-z0-9_]{0,62}(?:\[\])?))?"
+    r"\s*+(\)\s*+,\s*+\(|[,)])",
+    re.IGNORECASE,
+)
+"""A string or NULL with a cast to a type without modifiers, or a string whose only escapes are doubled backslashes."""
 _PREFIX_CHARS_MAX = 64 * 1024
 """Longest text before the rows that is searched for VALUES: room for the names of some thousand columns."""
-_INTEGER, _STRING, _DECIMAL, _NULL, _TRUE, _FALSE, _SEPARATOR = 1, 2, 3, 4, 5, 6, 7
-_CONSTANTS: dict[int, Datum] = {_NULL: None, _TRUE: True, _FALSE: False}
 
 
 class ValuesText(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,15 +43,17 @@ class ValuesText(msgspec.Struct, frozen=True, kw_only=True):
 
     rows: one tuple per row.  An int, Decimal, bool or None is a constant of that type.  A str is a quoted literal, whose type is the
     column's.
+    stand_in: a row of NULLs for the general parser, with the casts that values at the same positions have.
     """
 
     prefix: str
     rows: list[tuple[Datum, ...]]
     suffix: str
+    stand_in: str
 
 
-def read_values(sql: str) -> ValuesText | None:
-    """Parse a bulk INSERT of plain literals.  Return None if the text is anything else."""
+def read_values(sql: str, *, is_typed: bool = False) -> ValuesText | None:
+    """Parse a bulk INSERT of plain literals.  Return None if the text is anything else.  is_typed: also read `_TYPED_ITEM`s."""
     head = _PREFIX.match(sql, 0, _PREFIX_CHARS_MAX)
     if head is None:
         return None
@@ -55,12 +61,20 @@ def read_values(sql: str) -> ValuesText | None:
     match_item = _ITEM.match
     rows: list[tuple[Datum, ...]] = []
     row: list[Datum] = []
+    casts: dict[int, str] = {}
     while True:
-        item = match_item(sql, position)
-        if item is None:
+        if (item := match_item(sql, position)) is not None:
+            # Exactly one of the literal groups matched; the separator group always does.
+            integer, string, number, _, true, false, separator = item.groups()
+        elif is_typed and (item := _TYPED_ITEM.match(sql, position)) is not None:
+            string, escaped, cast, separator = item.groups()
+            integer = number = true = false = None
+            if escaped is not None:
+                string = escaped.replace("\\\\", "\\")
+            if cast is not None and casts.setdefault(len(row), cast) != cast:
+                return None
+        else:
             return None
-        # Exactly one of the literal groups matched; the separator group always does.
-        integer, string, number, _, _, _, separator = item.groups()
         position = item.end()
         if integer is not None:
             row.append(int(integer))
@@ -69,10 +83,11 @@ def read_values(sql: str) -> ValuesText | None:
         elif number is not None:
             row.append(decimal.Decimal(number))
         else:
-            row.append(next(value for group, value in _CONSTANTS.items() if item.group(group) is not None))
+            row.append(True if true else False if false else None)
         if separator != ",":
             rows.append(tuple(row))
             if separator == ")":
                 break
             row = []
-    return ValuesText(prefix=sql[: head.end()], rows=rows, suffix=sql[position:])
+    nulls = ", ".join(f"NULL::{casts[at]}" if at in casts else "NULL" for at in range(max(casts, default=0) + 1))
+    return ValuesText(prefix=sql[: head.end()], rows=rows, suffix=sql[position:], stand_in=f"({nulls})")

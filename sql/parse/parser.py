@@ -172,7 +172,7 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     """One statement.
 
     text: its part of the text that the client sent.  parameters: the highest parameter number.
-    rows: the rows of a bulk INSERT, as `bulk_values.ValuesText` describes them; the tree has a single row with a NULL in their place.
+    rows: the rows of a bulk INSERT, as `bulk_values.ValuesText` describes them; the tree has its `stand_in` in their place.
     as_of: the text after AS OF SYSTEM TIME, which the tree lacks.
     start: the offset of its text when it was parsed.  literals: if the tree is that of another text of its fingerprint (`text_cache`).
     key: identifies it in the cache of plans, if its text does not.
@@ -239,13 +239,18 @@ def parse_statements(sql: str) -> list[ParsedStatement]:
     Raises: SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError (for statements that only Postgres has).
     """
     check_text(sql)
-    if len(sql) > _BULK_CHARS_MIN:
-        bulk = read_values(sql)
-        if bulk is not None:
-            statements = parse_general(f"{bulk.prefix}(NULL){bulk.suffix}", shift_after=len(bulk.prefix), shift=len(sql))
-            text = sql if len(statements) == 1 else statements[0].text
-            return [msgspec.structs.replace(statements[0], rows=bulk.rows, text=text), *statements[1:]]
-    return parse_general(sql)
+    bulk = read_values(sql) if len(sql) > _BULK_CHARS_MIN else None
+    if bulk is None:
+        try:
+            return parse_general(sql)
+        except ProgramLimitError:
+            # Only now, because a bulk INSERT takes no other casts than those to the types of its columns.
+            bulk = read_values(sql, is_typed=True)
+            if bulk is None:
+                raise
+    statements = parse_general(bulk.prefix + bulk.stand_in + bulk.suffix, shift_after=len(bulk.prefix), shift=len(sql))
+    text = sql if len(statements) == 1 else statements[0].text
+    return [msgspec.structs.replace(statements[0], rows=bulk.rows, text=text), *statements[1:]]
 
 
 _BULK_CHARS_MIN = 1_000

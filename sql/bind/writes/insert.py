@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import column, constant
+from dsdb.sql.bind.bound import column, constant, type_of
 from dsdb.sql.bind.queries.query import cast_query
 from dsdb.sql.bind.queries.row_comparisons import EXACT_COLUMNS
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
@@ -29,7 +29,7 @@ from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.errors import SqlSyntaxError
+from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.writes.parts import IS_OVERRIDING
 from dsdb.sql.table.table_rows import Row
@@ -53,7 +53,7 @@ def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, literals
     if node.args.get("default"):
         source = _of_values(listed, [[]], outer)
     elif literals is not None:
-        source = _of_literals(listed, literals)
+        source = _of_literals(listed, literals, values.expressions[0].expressions)
     elif isinstance(values, exp.Values) and not any(values.args.get(name) for name in ("with_", "order", "limit", "offset")):
         source = _of_values(listed, [row.expressions if isinstance(row, exp.Tuple) else [row] for row in values.expressions], outer)
     else:
@@ -179,10 +179,20 @@ def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: En
     return _Source(tree, positions, write.insertion(given, numbered))
 
 
-def _of_literals(listed: ColumnList, rows: Sequence[Row]) -> _Source:
+def _of_literals(listed: ColumnList, rows: Sequence[Row], stand_in: Sequence[exp.Expr]) -> _Source:
     positions = listed.positions(len(rows[0]))
     if len(set(map(len, rows))) > 1:
         raise SqlSyntaxError("VALUES lists must all be the same length")
+    for at, node in zip(positions, stand_in):
+        if isinstance(node, exp.Null):
+            continue
+        # A literal with a cast to the type of its column has the same value without the cast.
+        found, cast = listed.given(at), type_of(listed.write.state.scalar(node, QueryScope((), ()), Clause.VALUES))
+        if cast != found.type.plain and not (cast == TEXT and found.type.is_text):
+            raise ProgramLimitError(
+                f'the INSERT is too long for values of type {cast} in column "{found.name}" of type {found.type}',
+                hint="Send fewer rows at a time, or cast the values to the type of their column.",
+            )
     tree, given = _rows(listed.write, [[constant(None, listed.given(at).type) for at in positions]], positions)
     return _Source(tree, positions, listed.write.insertion(given))
 
