@@ -245,8 +245,7 @@ def parse_statements(sql: str) -> list[ParsedStatement]:
             return parse_general(sql)
         except ProgramLimitError:
             # Only now, because a bulk INSERT takes no other casts than those to the types of its columns.
-            bulk = read_values(sql, is_typed=True)
-            if bulk is None:
+            if (bulk := read_values(sql, is_typed=True)) is None:
                 raise
     statements = parse_general(bulk.prefix + bulk.stand_in + bulk.suffix, shift_after=len(bulk.prefix), shift=len(sql))
     text = sql if len(statements) == 1 else statements[0].text
