@@ -14,7 +14,7 @@ Invariants:
 import itertools
 import logging
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -25,12 +25,13 @@ import trio
 from dsdb.env import Clock
 from dsdb.flow.exchange import JOIN_PARTS, Cut, JoinedHeader, JoinInput, PartJoiner, PartJoinRequest
 from dsdb.flow.fragment import FRAGMENT, FragmentOutput, FragmentRequest, FragmentRunner, decode_chunk
-from dsdb.flow.leaders import LeaderLookup
+from dsdb.flow.leaders import ANSWER_S, LeaderLookup
 from dsdb.flow.local_scan import LocalReader
 from dsdb.flow.older_nodes import RemoteScanner
 from dsdb.flow.scanning import Piece
+from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound, Unavailable
-from dsdb.kv.ids import NodeId
+from dsdb.kv.ids import NodeId, StoreId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.ranges import CachedRange, Router
 from dsdb.rpc import CallFailed, NotSent, Peers, ReplyLost, RpcError
@@ -266,9 +267,19 @@ class Gatherer:
         if entry.leaseholder is None or entry.desc.replica_on(entry.leaseholder) is None:
             reply = await self._router.send(entry.start_key, lambda desc: DescribeRequest(desc.range_id))
             assert isinstance(reply, DescribeReply)
-            entry = self._router.cache.update(reply.descriptor, reply.leaseholder)
+            entry = self._router.cache.update(reply.descriptor, reply.leaseholder or await self._leader_by_others(reply.descriptor))
         replica = entry.desc.replica_on(entry.leaseholder) if entry.leaseholder is not None else None
         return (replica or entry.desc.voters[0]).node_id
+
+    async def _leader_by_others(self, desc: RangeDescriptor) -> StoreId | None:
+        """Ask the voters after the first for the leader.  The first may never learn of it, if its disk is full or it is cut off."""
+        for voter in desc.voters[1:]:
+            with suppress(KvError):
+                reply = await self._router.ask(voter, DescribeRequest(desc.range_id), timeout_s=ANSWER_S)
+                assert isinstance(reply, DescribeReply)
+                if reply.leaseholder is not None:
+                    return reply.leaseholder
+        return None
 
     def engine_node(self, node: NodeId, sql: str | None) -> NodeId:
         """Return the node that runs a query over the rows of `node`: this one if the other's version may lack functions of the query."""
