@@ -143,7 +143,8 @@ class Cleanup:
         span = prefix_span(index_prefix(garbage.database_id, garbage.table_id, garbage.index_id))
         for entry, piece in await self._router.split_spans([span]):
             range_id = entry.desc.range_id
-            collected = await self._router.send(piece.start, lambda _, r=range_id: CollectGarbageRequest(r, threshold))  # type: ignore[misc]
+            raising = CollectGarbageRequest(range_id, threshold, is_one_step=True)
+            collected = await self._router.send(piece.start, lambda _, r=raising: r)  # type: ignore[misc]
             assert isinstance(collected, CollectGarbageReply)
             cleared = await self._router.send(piece.start, lambda _, r=range_id, p=piece: ClearSpanRequest(r, Span(*p)))  # type: ignore[misc]
             assert isinstance(cleared, ClearSpanReply)

@@ -287,6 +287,8 @@ class CollectGarbageRequest(msgspec.Struct, frozen=True, array_like=True, tag=Tr
 
     range_id: RangeId
     threshold: Timestamp
+    is_one_step: bool = False
+    """Stop after the first step, which raises the threshold.  All steps may take minutes.  Older nodes ignore it."""
 
 
 class CollectGarbageReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

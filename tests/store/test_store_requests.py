@@ -237,6 +237,18 @@ def test_garbage_is_collected_and_reads_below_are_refused() -> None:
     on_one_store(body, StoreConfig(garbage_chunk_rows=16))
 
 
+def test_one_step_of_a_collection_raises_the_threshold_of_the_whole_range() -> None:
+    async def body(desk: Desk) -> None:
+        for number in range(80):
+            await desk.store.serve(desk.commit(Write(b"\x10%02d" % (number // 2), b"%d" % number)))
+        threshold = desk.now()
+        reply = await desk.store.serve(CollectGarbageRequest(TABLES, threshold, is_one_step=True))
+        assert reply.removed == 8  # type: ignore[union-attr]
+        assert await desk.refusal(ReadRequest(TABLES, (b"\x1039",), Timestamp(1000))) == BelowThreshold(threshold)
+
+    on_one_store(body, StoreConfig(garbage_chunk_rows=16))
+
+
 def test_garbage_of_large_rows_is_collected_a_few_at_a_time() -> None:
     async def body(desk: Desk) -> None:
         for number in range(30):

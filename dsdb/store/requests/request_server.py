@@ -555,7 +555,10 @@ class RequestServer:
             span = Span(start, descriptor.end_key if end is None else end)
             reply = await self._collect_span(replica, span, request.threshold)
             assert isinstance(reply, CollectGarbageReply), reply
-            removed, start, began = removed + reply.removed, end, await self._context.pacer.rest(began)
+            removed += reply.removed
+            if request.is_one_step:
+                break
+            start, began = end, await self._context.pacer.rest(began)
         return CollectGarbageReply(replica.machine.state.threshold, removed)
 
     async def _collect_span(self, replica: Replica, span: Span, threshold: Timestamp) -> Reply:
