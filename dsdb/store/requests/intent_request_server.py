@@ -63,6 +63,8 @@ UNPACKED_MAX = 2
 """Block intents unpacked by one request, about a second of work.  The reply lists the spans that are left."""
 BLOCKS_AT_ONCE = 16
 """Exclusive block intents resolved by one command, which takes a millisecond or two to apply."""
+MERGED_AT_ONCE = 6
+"""Other block intents resolved by one command while no small statements run.  A block that two of them change is rewritten once."""
 SPANS_KEYS_MAX = 8_192
 SPANS_ROWS_MAX = 200_000
 """Intents and entries processed by one request about spans, half a second of work.  The reply lists the spans that are left."""
@@ -288,8 +290,8 @@ class IntentRequestServer:
             while blocks := replica.machine.provisional.own_in(span, request.attempt)[:BLOCKS_AT_ONCE]:
                 if self._context.clock.now() > until:
                     return SpansReply(request.spans)
-                names = [block.first_key for block in blocks if block.is_exclusive] or [blocks[0].first_key]
-                item = ResolveItem(request.attempt, tuple(names), request.commit_ts)
+                named = [block for block in blocks if block.is_exclusive] or blocks[: 1 if pacer.is_yielding else MERGED_AT_ONCE]
+                item = ResolveItem(request.attempt, tuple(sorted({block.first_key for block in named})), request.commit_ts)
                 if request.commit_ts is None or any(block.is_exclusive for block in blocks):
                     await self._clearer.resolve(replica, (item,), only_existing=True)
                 elif pacer.is_yielding and pacer.now() < self._merge_at:
