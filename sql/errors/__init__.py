@@ -58,6 +58,12 @@ class DatetimeOverflowError(SqlError):
     sqlstate = "22008"
 
 
+class ZeroLengthStringError(SqlError):
+    """A function does not take an empty text."""
+
+    sqlstate = "2200F"
+
+
 class NullNotAllowedError(SqlError):
     """A function does not take this NULL."""
 

@@ -18,10 +18,11 @@ import msgspec
 
 from dsdb.sql.catalog.cluster_settings import ISOLATION_MODES
 from dsdb.sql.catalog.search_path import parse_search_path
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, UndefinedObjectError
 from dsdb.sql.parse.transaction_statements import LEVELS
 from dsdb.sql.types.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.encodings import ENCODINGS
+from dsdb.sql.types.search.configurations import configuration_named
 from dsdb.sql.types.time_zone import fixed_zone, named_zone
 
 INTEGER_MAX = 2**31 - 1
@@ -140,6 +141,13 @@ def _extra_checks(text: str) -> str | None:
     return ", ".join(words) if is_valid else None
 
 
+def _search_configuration(text: str) -> str | None:
+    try:
+        return f"pg_catalog.{configuration_named(text)}"
+    except UndefinedObjectError:
+        return None
+
+
 def _search_path(text: str) -> str:
     parse_search_path(text)
     return text
@@ -188,6 +196,9 @@ SETTINGS: Mapping[str, Setting] = {
     "datestyle": Setting("ISO, MDY", "How dates are written and read.", read=_date_style, allowed=("ISO, MDY",)),
     "default_table_access_method": _only("heap", "How tables are stored."),
     "default_tablespace": _only("", "Always the one of the nodes."),
+    "default_text_search_config": Setting(
+        "pg_catalog.english", "Language of full-text search where a call names none.", read=_search_configuration
+    ),
     "default_transaction_deferrable": _bool("off", "Without effect, because reads never wait for writes."),
     "default_transaction_isolation": Setting(
         "serializable", "Level of new transactions; read committed by default if isolation_mode is postgres.", "enum", words=LEVELS

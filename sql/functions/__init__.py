@@ -15,6 +15,7 @@ from dsdb.sql.functions import (
     math,
     number_format,
     operators,
+    search,
     sets,
     strings,
     texts,
@@ -63,6 +64,7 @@ TABLES = (
     array_search,
     array_texts,
     effects,
+    search,
     sets,
     routines,
 )

@@ -6,7 +6,7 @@ _NAMES = """
     pg_current_snapshot pg_snapshot_xmin pg_snapshot_xmax pg_snapshot_xip pg_visible_in_snapshot pg_xact_status
     range_agg int4range numrange tsrange daterange lower_inc upper_inc isempty crypt gen_salt
     encrypt decrypt encrypt_iv decrypt_iv pgp_sym_encrypt pgp_sym_decrypt pgp_pub_encrypt pgp_pub_decrypt armor dearmor
-    ts_rank to_tsvector to_tsquery plainto_tsquery netmask masklen network
+    ts_rewrite ts_stat netmask masklen network
     sind cosd tand cotd asind acosd atand atan2d to_ascii pg_size_bytes pg_sleep_for pg_sleep_until row_security_active
     oidvectortypes pg_describe_object pg_identify_object pg_sequence_last_value
 """

@@ -18,3 +18,4 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     uuids,
     vectors,
 )
+from dsdb.sql.types.search import configurations, query_type  # noqa: F401

@@ -19,6 +19,7 @@
     INT[], TEXT[], …         ARRAY            list of the item's type    INTEGER[], VARCHAR[], …
     a row                    ROW              binary                     BLOB, see `composite_codec`
     VECTOR(n) HALFVEC(n)     BYTES            binary                     BLOB, see `builtin.vectors`
+    TSVECTOR TSQUERY         TEXT             string                     VARCHAR, see `search`
     an enum                  INT              dictionary                 BIGINT, see `enum_labels`
 
 Invariants:
@@ -97,6 +98,9 @@ class TypeName(enum.IntEnum):
     ANYCOMPATIBLEARRAY = 45
     ANYCOMPATIBLENONARRAY = 46
     MACADDR = 47
+    TSVECTOR = 52
+    TSQUERY = 53
+    REGCONFIG = 54
     VECTOR = 55
     HALFVEC = 56
 

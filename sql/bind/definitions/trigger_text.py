@@ -5,7 +5,6 @@ from dsdb.sql.bind.stored.showing import Display, display_for_dumps
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.triggers import (
     FIRING_WORDS,
-    SUPPRESS_REDUNDANT_UPDATES,
     Firing,
     TriggerDescriptor,
 )
@@ -36,7 +35,7 @@ def trigger_text(table: TableDescriptor, trigger: TriggerDescriptor, display: Di
 
 def action_text(trigger: TriggerDescriptor, display: Display) -> str:
     """Return the clause EXECUTE FUNCTION of a trigger."""
-    names, name = display.names, SUPPRESS_REDUNDANT_UPDATES
+    names, name = display.names, trigger.built_in
     if (routine := names.catalog.routine_by_id(trigger.routine_id)) is not None:
         is_visible = any(each.routine_id == routine.routine_id for each in names.routines((routine.name,)))
         name = ".".join(map(quoted_name, [routine.name] if is_visible else [names.schema_of(routine), routine.name]))

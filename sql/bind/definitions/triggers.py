@@ -9,6 +9,7 @@ from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.code.triggers import (
     AFTER,
     BEFORE,
+    BUILT_IN_FUNCTIONS,
     INSTEAD_OF,
     NEW,
     OLD,
@@ -45,7 +46,8 @@ def read_trigger(statement: CreateTriggerStatement, table: TableDescriptor, bind
         timing=statement.timing,
         commands=statement.commands,
         is_row=statement.is_row,
-        routine_id=_function_id(statement, binder),
+        routine_id=(routine_id := _function_id(statement, binder)),
+        built_in=SUPPRESS_REDUNDANT_UPDATES if routine_id else statement.function[-1],
         arguments=statement.arguments,
         update_columns=_update_columns(statement, table),
         condition=condition,
@@ -137,7 +139,7 @@ def _condition(
 
 def _function_id(statement: CreateTriggerStatement, binder: StatementBinder) -> int:
     parts = statement.function
-    if parts in ((SUPPRESS_REDUNDANT_UPDATES,), ("pg_catalog", SUPPRESS_REDUNDANT_UPDATES)):
+    if parts[-1] in BUILT_IN_FUNCTIONS and parts[:-1] in ((), ("pg_catalog",)):
         return 0
     found = next((each for each in binder.names.routines(parts) if not each.inputs), None)
     if found is None:

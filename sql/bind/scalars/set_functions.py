@@ -35,6 +35,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.types.search.documents import TSVECTOR
 from dsdb.sql.types.sql_type import (
     BIGINT,
     BOOL,
@@ -43,6 +44,7 @@ from dsdb.sql.types.sql_type import (
     JSON,
     JSONB,
     OID,
+    SMALLINT,
     TEXT,
     TIMESTAMP,
     TIMESTAMPTZ,
@@ -204,6 +206,8 @@ def _check_array(name: str, arguments: Sequence[exp.Expr], position: int | None)
 
 
 def _unnest(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    if list(map(type_of, arguments)) == [TSVECTOR]:
+        return _of_search(name, arguments, position)
     _check_array(name, arguments, position)
     if any(type_of(argument).element is None for argument in arguments):
         raise UndefinedFunctionError("unnest takes arrays only", hint="Cast the arguments to arrays.", position=position)
@@ -287,10 +291,34 @@ def _of_json(name: str, arguments: list[exp.Expr], position: int | None) -> Colu
     return [(column, mark(part, type_ or document)) for (column, type_), part in zip(columns, parts)]
 
 
+_TEXTS = array_of(TEXT)
+_SEARCH_PARTS: dict[str, tuple[str, dict[str, SqlType]]] = {
+    UNNEST: ("LEXEMES", {"lexeme": TEXT, "positions": array_of(SMALLINT), "weights": _TEXTS}),
+    "ts_token_type": ("TS_TOKEN_TYPE", {"tokid": INT, "alias": TEXT, "description": TEXT}),
+    "ts_parse": ("TS_PARSE", {"tokid": INT, "token": TEXT}),
+    "ts_debug": (
+        "TS_DEBUG",
+        {"alias": TEXT, "description": TEXT, "token": TEXT, "dictionaries": _TEXTS, "dictionary": TEXT, "lexemes": _TEXTS},
+    ),
+}
+"""The function that returns the texts of all rows as a JSON array, and the types of the columns."""
+
+
+def _of_search(name: str, arguments: list[exp.Expr], position: int | None) -> Columns:
+    function, columns = _SEARCH_PARTS[name]
+    try:
+        row = _set_call("UNPACK_ARRAYS", [make_call(function, arguments, position)], _TEXTS)
+    except UndefinedFunctionError:
+        raise _no_such_function(name, arguments, position) from None
+    parts = [make_call("SUBSCRIPT", [row.copy(), constant(at + 1, INT)], position) for at in range(len(columns))]
+    return [(column, cast(part, type_, explicit=True)) for (column, type_), part in zip(columns.items(), parts)]
+
+
 SET_FUNCTIONS: dict[str, Callable[[str, list[exp.Expr], int | None], Columns]] = {
     "generate_series": _series,
     "pg_partition_ancestors": _partition_ancestors,
     "pg_listening_channels": _listening_channels,
+    **dict.fromkeys(_SEARCH_PARTS, _of_search),
     UNNEST: _unnest,
     "generate_subscripts": _subscripts,
     PAIRS: _pairs,

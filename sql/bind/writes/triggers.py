@@ -15,7 +15,7 @@ from dsdb.sql.bind.queries.scope import QueryScope, Relation
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree, trigger_condition
 from dsdb.sql.bind.writes.target_table import TableBinder, Target
 from dsdb.sql.catalog.code.routines import RoutineCall
-from dsdb.sql.catalog.code.triggers import BEFORE, NEW, OLD, TriggerDescriptor
+from dsdb.sql.catalog.code.triggers import BEFORE, NEW, OLD, SEARCH_UPDATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.stored.texts import Use
@@ -24,7 +24,7 @@ from dsdb.sql.ports import CatalogSnapshot
 
 
 class BoundTrigger(NamedTuple):
-    """A trigger for one command.  call: None for the built-in function; condition: over the old row, followed by the new one."""
+    """A trigger for one command.  call: None for a built-in function; condition: over the old row, followed by the new one."""
 
     descriptor: TriggerDescriptor
     command: str
@@ -53,7 +53,7 @@ def bind_triggers(
         for trigger in table.triggers
         if trigger.firing.holds(is_replica=binder.is_replica)
         for command in trigger.commands
-        if command in commands and (command != UPDATE or not trigger.update_columns or not updated.isdisjoint(trigger.update_columns))
+        if command in commands and (command != UPDATE or _is_concerned(trigger, table, updated))
     ]
     if not fired:
         return None
@@ -63,6 +63,14 @@ def bind_triggers(
         for each, command in fired
     ]
     return BoundTriggers(table, binder.names.schema_of(table), tuple([column.engine_name for column in scope.visible]), tuple(bound))
+
+
+def _is_concerned(trigger: TriggerDescriptor, table: TableDescriptor, updated: set[int]) -> bool:
+    """Tell whether an UPDATE of some columns fires a trigger.  The function that sets a TSVECTOR acts only if one of its texts is set."""
+    sources = [table.column(name) for name in trigger.arguments[2:]] if trigger.built_in.startswith(SEARCH_UPDATE) else []
+    if sources and all(column is not None and column.column_id not in updated for column in sources):
+        return False
+    return not trigger.update_columns or not updated.isdisjoint(trigger.update_columns)
 
 
 def as_owner(bound: BoundTriggers) -> BoundTriggers:
@@ -93,7 +101,7 @@ def condition_scope(table: TableDescriptor) -> QueryScope:
 
 
 def call_of_trigger(trigger: TriggerDescriptor, catalog: CatalogSnapshot) -> RoutineCall | None:
-    """Return the call of a trigger's function; None for the built-in one."""
+    """Return the call of a trigger's function; None for a built-in one."""
     if not trigger.routine_id:
         return None
     routine = catalog.routine_by_id(trigger.routine_id)

@@ -16,8 +16,9 @@ TRUNCATE = "truncate"
 OLD, NEW = "old", "new"
 """The names of the two rows in a condition."""
 SUPPRESS_REDUNDANT_UPDATES = "suppress_redundant_updates_trigger"
-"""The only built-in trigger function."""
-SUPPRESS_REDUNDANT_UPDATES_OID = 1_291
+SEARCH_UPDATE = "tsvector_update_trigger"
+BUILT_IN_FUNCTIONS = {SUPPRESS_REDUNDANT_UPDATES: 1_291, SEARCH_UPDATE: 3_752, f"{SEARCH_UPDATE}_column": 3_753}
+"""The oids of the built-in trigger functions, by name."""
 TRIGGERS_MAX = 128
 """Triggers of one table."""
 
@@ -50,7 +51,7 @@ class TriggerDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     is_row: bool
     """Whether it fires for each row, and not once for the statement."""
     routine_id: int
-    """Its function; 0 for SUPPRESS_REDUNDANT_UPDATES."""
+    """Its function; 0 for a built-in one."""
     arguments: tuple[str, ...] = ()
     update_columns: tuple[int, ...] = ()
     """Ids of the columns after UPDATE OF."""
@@ -66,6 +67,8 @@ class TriggerDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     is_deferred: bool = False
     """Whether it fires at COMMIT unless SET CONSTRAINTS says otherwise."""
     comment: str | None = None
+    built_in: str = SUPPRESS_REDUNDANT_UPDATES
+    """The name of its function if `routine_id` is 0."""
 
     def uses(self, column_id: int) -> bool:
         """Tell whether its definition names a column."""

@@ -53,6 +53,8 @@ _CLASSES = """
     10038 btree time_ops 1083 t
     3128 btree timestamp_ops 1114 t
     3127 btree timestamptz_ops 1184 t
+    10074 btree tsquery_ops 3615 t
+    10071 btree tsvector_ops 3614 t
     10065 btree uuid_ops 2950 t
     10043 btree varbit_ops 1562 t
     10044 btree varchar_ops 25 f
@@ -88,6 +90,8 @@ _CLASSES = """
     10064 gin array_ops 2277 t
     10090 gin jsonb_ops 3802 t
     10091 gin jsonb_path_ops 3802 f
+    10073 gin tsvector_ops 3614 t
+    10072 gist tsvector_ops 3614 t
     13200 gin gin_trgm_ops 25 f
     13201 gist gist_trgm_ops 25 f
     13210 gin bit_ops 1560 t

@@ -1,7 +1,7 @@
 """Rows of pg_trigger, those of constraint triggers in pg_constraint, and the definitions of both."""
 
 from dsdb.sql.bind.definitions.trigger_text import timing_text, trigger_text
-from dsdb.sql.catalog.code.triggers import BEFORE, INSTEAD_OF, SUPPRESS_REDUNDANT_UPDATES_OID, TRUNCATE, TriggerDescriptor
+from dsdb.sql.catalog.code.triggers import BEFORE, BUILT_IN_FUNCTIONS, INSTEAD_OF, TRUNCATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, table_ids_of_trigger, trigger_oid
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
@@ -21,7 +21,7 @@ def trigger_rows(shown: Shown, wanted: Wanted) -> Rows:
                 "oid": oid,
                 "tgrelid": object_oid(table.table_id),
                 "tgname": trigger.name,
-                "tgfoid": object_oid(trigger.routine_id) if trigger.routine_id else SUPPRESS_REDUNDANT_UPDATES_OID,
+                "tgfoid": object_oid(trigger.routine_id) if trigger.routine_id else BUILT_IN_FUNCTIONS[trigger.built_in],
                 "tgtype": trigger.is_row + sum([_TYPE_BITS.get(word, 0) for word in (trigger.timing, *trigger.commands)]),
                 "tgenabled": trigger.firing.value,
                 "tgconstraint": oid if trigger.is_constraint else 0,

@@ -17,7 +17,7 @@ import trio
 
 from dsdb.sql.bind.scalars.evaluate import compile_scalar
 from dsdb.sql.bind.writes.triggers import BoundTrigger, BoundTriggers, call_of_trigger
-from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, SUPPRESS_REDUNDANT_UPDATES, TRUNCATE
+from dsdb.sql.catalog.code.triggers import AFTER, BEFORE, INSTEAD_OF, TRUNCATE
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors.triggers import TriggerProtocolError
@@ -28,6 +28,7 @@ from dsdb.sql.execute.query.engine_runs import table_of
 from dsdb.sql.execute.result import Result
 from dsdb.sql.execute.routines.frame import TriggerEvent
 from dsdb.sql.execute.services import Execution
+from dsdb.sql.execute.triggers.built_in import fire_built_in
 from dsdb.sql.execute.triggers.queue import Event, Transition
 from dsdb.sql.plan.operators import Operator
 from dsdb.sql.plan.tree.scalars import is_immediate
@@ -71,7 +72,7 @@ class Trigger:
         if table.visible is not None:
             old, new = old and table.visible(old), new and table.visible(new)
         if self._call is None:
-            return self._unless_redundant(old, new)
+            return fire_built_in(trigger, table.table, self.command, old, new)
         event = TriggerEvent(
             name=trigger.name,
             when=trigger.timing,
@@ -87,14 +88,6 @@ class Trigger:
             store_rows=store,
         )
         return execution.services.call_routine(execution, self._call, (), event)
-
-    async def _unless_redundant(self, old: Row | None, new: Row | None) -> Row | None:
-        trigger = self.constraint
-        if self.command != UPDATE or trigger.timing != BEFORE or not trigger.is_row:
-            when = "on update" if self.command != UPDATE else "before update" if trigger.timing != BEFORE else "for each row"
-            raise TriggerProtocolError(f"{SUPPRESS_REDUNDANT_UPDATES}: must be called {when}")
-        # The spelling counts, as that of 1.0 and 1.00.
-        return None if repr(old) == repr(new) else new
 
     async def handle(self, values: Row, execution: Execution) -> None:
         """Fire it as an AFTER trigger.  values: of the old row and the new row, as far as the command has them."""

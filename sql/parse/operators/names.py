@@ -40,7 +40,7 @@ IMAGE_OPERATORS: dict[str, type[exp.Expr]] = {"*=": exp.EQ, "*<>": exp.NEQ, "*<"
 """The operators that compare rows by how they are stored, each with its comparison."""
 DISTANCE_OPERATORS = frozenset({"<->", "<#>", "<=>", "<+>", "<~>", "<%>"})
 _TRIGRAM_OPERATORS = ("<%", "%>", "<<%", "%>>", "<<->", "<->>", "<<<->", "<->>>")
-_SPLIT = {*_TRIGRAM_OPERATORS, *DISTANCE_OPERATORS}
+_SPLIT = {*_TRIGRAM_OPERATORS, *DISTANCE_OPERATORS, "@@@"}
 """Operators that the tokenizer may read as several tokens."""
 _SPLIT_BEGINNINGS = frozenset({name[:length] for name in _SPLIT for length in range(1, len(name))})
 _NAMES = frozenset({*_NODES, *IMAGE_OPERATORS, *_SPLIT, "?", "@@"})

@@ -41,7 +41,9 @@ _MISREAD = frozenset({exp.BitwiseNot, exp.Sqrt, exp.Cbrt, exp.RegexpLike, exp.Re
 
 
 def join_negated_matches(tokens: list[Token]) -> list[Token]:
-    """Join each `!~` and `!~*` into one token.  Raises FeatureNotSupportedError for range operators."""
+    """Join each `!~` and `!~*` into one token.  `!!` becomes `~ ||/`, which has its precedence and suits no type.
+
+    Raises FeatureNotSupportedError for range operators."""
     joined: list[Token] = []
     for token in tokens:
         if token.token_type in _NEGATED_TOKENS.values():
@@ -49,6 +51,10 @@ def join_negated_matches(tokens: list[Token]) -> list[Token]:
         if token.token_type in _NEGATED_TOKENS and joined and keyword(joined[-1]) == "!" and joined[-1].end + 1 == token.start:
             bang = joined.pop()
             token = Token(_NEGATED_TOKENS[token.token_type], f"!{token.text}", bang.line, bang.col, bang.start, token.end)
+        elif keyword(token) == "!" and joined and keyword(joined[-1]) == "!" and joined[-1].end + 1 == token.start:
+            bang = joined.pop()
+            joined.append(Token(TokenType.TILDE, "!!", bang.line, bang.col, bang.start, token.end))
+            token = Token(TokenType.DPIPE_SLASH, "!!", bang.line, bang.col, bang.start, token.end)
         joined.append(token)
     return joined
 
@@ -64,6 +70,9 @@ def apply_precedence(tree: exp.Expr, tokens: Sequence[Token]) -> exp.Expr:
         place.replace(_Climber(list(_in_text_order(root))).climb(0))
     for node in [node for node in tree.walk() if type(node) in _NEGATED]:
         node.replace(exp.Not(this=_NEGATED[type(node)](this=node.this, expression=node.args["expression"])))
+    if any(token.text == "!!" for token in tokens):
+        for node in reversed([node for node in tree.find_all(exp.BitwiseNot) if isinstance(node.this, exp.Cbrt)]):
+            node.replace(exp.Anonymous(this="tsquery_not", expressions=[node.this.this]))
     return tree
 
 

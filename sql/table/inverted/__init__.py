@@ -9,6 +9,6 @@ Importing this package registers all classes.
 Not here: choosing an index (`dsdb.sql.plan.inverted_paths`), and reading it (`dsdb.sql.execute.operators.inverted_search`).
 """
 
-from dsdb.sql.table.inverted import documents, scalars, trigrams
+from dsdb.sql.table.inverted import documents, scalars, trigrams, words
 
-CLASS_MODULES = (documents, scalars, trigrams)
+CLASS_MODULES = (documents, scalars, trigrams, words)

@@ -1,0 +1,15 @@
+"""Full-text search.
+
+    text ─tokens─▶ words, numbers, URLs, … ─dictionaries─▶ lexemes ─conversion─▶ TSVECTOR, TSQUERY ─▶ matching, ranking, headlines
+
+Importing this package registers the overloads.
+
+Invariants:
+- Tables and indexes store lexemes, so a configuration never changes those of a text.
+
+Not here: the types (`dsdb.sql.types.search`), and the index (`dsdb.sql.table.inverted.words`).
+"""
+
+from dsdb.sql.functions.search import conversion, editing, headlines, matching, ranking
+
+SEARCH_MODULES = (conversion, editing, headlines, matching, ranking)

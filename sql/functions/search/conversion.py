@@ -1,0 +1,147 @@
+"""Makes documents and queries from texts and JSON: to_tsvector(), to_tsquery() and their relatives."""
+
+import json
+import re
+from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import lru_cache
+from itertools import chain
+from typing import Any
+
+import msgspec
+
+from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
+from dsdb.sql.functions.registry import Volatility, define
+from dsdb.sql.functions.search.dictionaries import analyzer_of, dictionaries_of, dictionary_named, lexeme_of
+from dsdb.sql.functions.search.tokens import TOKEN_TYPES, tokens_of
+from dsdb.sql.names import name_parts
+from dsdb.sql.types.array_format import text_of_items
+from dsdb.sql.types.search.configurations import DEFAULT_CONFIGURATION, configuration_named
+from dsdb.sql.types.search.documents import PLACES_MAX, POSITION_MAX, checked_size, quoted_lexeme
+from dsdb.sql.types.search.queries import AND, PHRASE, query_text
+from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of_words, read_query, read_web_query
+
+JSON_SCALAR = re.compile(r'(?P<string>"(?:[^"\\]|\\.|(?!))*+")(?P<key>\s*:)?|(?P<numeric>[-0-9][-+.eE0-9]*)|(?P<boolean>true|false)')
+"""Matches the keys and values in a valid text of JSON.  The name of the last group is their kind."""
+_JSON_KINDS = ("string", "numeric", "boolean", "key")
+_KINDS_HINT = 'Possible values are: "string", "numeric", "boolean", "key", and "all".'
+_TYPE_NUMBERS = {kind: str(number) for number, kind in enumerate(TOKEN_TYPES, start=1)}
+
+_default = lru_cache(CACHED_QUERIES_MAX)(configuration_named)
+
+
+def define_configured(name: str, arguments: str, result: str, evaluate: Callable[..., Any]) -> None:
+    """Define a function with a configuration as its first argument, and without one, where it reads the session's setting."""
+    define(f"{name}(regconfig, {arguments}) -> {result}", engine="{udf}", evaluate=evaluate)
+    define(
+        f"{name}({arguments}) -> {result}",
+        engine="{udf}",
+        evaluate=lambda *values: evaluate(_default(values[-1]), *values[:-1]),
+        setting=DEFAULT_CONFIGURATION,
+        volatility=Volatility.STABLE,
+    )
+
+
+def to_tsvector(configuration: str, text: str = "", *more: str) -> str:
+    """Return the document of a text, or of several that follow each other.  Raises ProgramLimitError."""
+    analyze = analyzer_of(configuration)
+    return _document(list(chain(analyze(text), *map(analyze, more))) if more else analyze(text))
+
+
+def _document(lexemes: Sequence[str | None]) -> str:
+    entries: dict[str, str] = {}
+    if len(lexemes) < PLACES_MAX:
+        # No limit applies, so the text is built directly.
+        for position, lexeme in enumerate(lexemes, start=1):
+            if lexeme is not None:
+                entries[lexeme] = f"{entries[lexeme]},{position}" if lexeme in entries else f":{position}"
+    else:
+        positions: dict[str, dict[int, None]] = {}
+        for position, lexeme in enumerate(lexemes, start=1):
+            if lexeme is not None:
+                positions.setdefault(lexeme, {})[min(position, POSITION_MAX)] = None
+        entries = {lexeme: ":" + ",".join(map(str, list(found)[: PLACES_MAX - 1])) for lexeme, found in positions.items()}
+    # Lexemes of tokens have no backslashes, and only those of URLs have quotes.
+    if "'" in "".join(entries):
+        return checked_size(" ".join([quoted_lexeme(lexeme) + entries[lexeme] for lexeme in sorted(entries)]))
+    return checked_size(" ".join([f"'{lexeme}'{entries[lexeme]}" for lexeme in sorted(entries)]))
+
+
+def _json_document(configuration: str, text: str, kinds: Collection[str] = ("string",)) -> str:
+    """Return the document of some kinds of values.  A free position follows each value, so that no phrase spans two."""
+    analyze = analyzer_of(configuration)
+    lexemes: list[str | None] = []
+    for found in JSON_SCALAR.finditer(text):
+        if found.lastgroup in kinds:
+            added = analyze(found[0] if found["string"] is None else json.loads(found["string"]))
+            lexemes += [*added, None] if any(added) else added
+    return _document(lexemes)
+
+
+def _json_kinds(text: str) -> Collection[str]:
+    given = json.loads(text)
+    if isinstance(given, dict):
+        raise InvalidParameterError("wrong flag type, only arrays and scalars are allowed")
+    kinds: list[str] = []
+    for kind in given if isinstance(given, list) else [given]:
+        if not isinstance(kind, str):
+            raise InvalidParameterError("flag array element is not a string", hint=_KINDS_HINT)
+        if kind.lower() not in (*_JSON_KINDS, "all"):
+            raise InvalidParameterError(f'wrong flag in flag array: "{kind}"', hint=_KINDS_HINT)
+        kinds += _JSON_KINDS if kind.lower() == "all" else [kind.lower()]
+    return kinds
+
+
+def _lexize(dictionary: str, token: str) -> tuple[str, ...]:
+    return () if (lexeme := lexeme_of(dictionary_named(dictionary), token)) is None else (lexeme,)
+
+
+def _check_parser(name: str) -> None:
+    if name_parts(name) not in (("default",), ("pg_catalog", "default")):
+        raise UndefinedObjectError(f'text search parser "{name}" does not exist')
+
+
+def _type_rows(parser: str) -> Iterator[Sequence[str | None]]:
+    _check_parser(parser)
+    return ((_TYPE_NUMBERS[kind], kind, description) for kind, description in TOKEN_TYPES.items())
+
+
+def _token_rows(parser: str, text: str) -> Iterator[Sequence[str | None]]:
+    _check_parser(parser)
+    return ((_TYPE_NUMBERS[kind], token) for kind, token in tokens_of(text))
+
+
+def _debug_rows(configuration: str, text: str) -> Iterator[Sequence[str | None]]:
+    for kind, token in tokens_of(text):
+        dictionary = dictionaries_of(configuration).get(kind)
+        lexemes = None if dictionary is None else text_of_items(_lexize(dictionary, token))
+        yield kind, TOKEN_TYPES[kind], token, f"{{{dictionary or ''}}}", dictionary, lexemes
+
+
+def _packed(rows: Callable[..., Iterator[Sequence[str | None]]]) -> Callable[..., str]:
+    """Return the rows of a set-returning function as a JSON array, which the binder unpacks."""
+    return lambda *arguments: msgspec.json.encode(list(rows(*arguments))).decode()
+
+
+_QUERY_READERS: dict[str, Callable[[str, str], str]] = {
+    "to_tsquery": lambda configuration, text: query_text(read_query(text, analyzer_of(configuration))),
+    "plainto_tsquery": lambda configuration, text: query_text(query_of_words(analyzer_of(configuration)(text), AND)),
+    "phraseto_tsquery": lambda configuration, text: query_text(query_of_words(analyzer_of(configuration)(text), PHRASE)),
+    "websearch_to_tsquery": lambda configuration, text: query_text(read_web_query(text, analyzer_of(configuration))),
+}
+plainto_tsquery = lru_cache(CACHED_QUERIES_MAX)(_QUERY_READERS["plainto_tsquery"])
+
+define_configured("to_tsvector", "text", "tsvector", to_tsvector)
+for _code in ("json", "jsonb"):
+    define_configured("to_tsvector", _code, "tsvector", _json_document)
+    define_configured(
+        f"{_code}_to_tsvector", f"{_code}, jsonb", "tsvector", lambda name, text, kinds: _json_document(name, text, _json_kinds(kinds))
+    )
+for _name, _read in _QUERY_READERS.items():
+    define_configured(_name, "text", "tsquery", lru_cache(CACHED_QUERIES_MAX)(_read))
+define(
+    "get_current_ts_config() -> regconfig", engine="{udf}", evaluate=_default, setting=DEFAULT_CONFIGURATION, volatility=Volatility.STABLE
+)
+define("ts_lexize(text, text) -> text[]", engine="{udf}", evaluate=_lexize)
+define("TS_TOKEN_TYPE(text) -> text", engine="{udf}", evaluate=_packed(_type_rows))
+define("TS_PARSE(text, text) -> text", engine="{udf}", evaluate=_packed(_token_rows))
+define_configured("TS_DEBUG", "text", "text", _packed(_debug_rows))

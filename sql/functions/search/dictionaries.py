@@ -1,0 +1,117 @@
+"""Turns tokens into lexemes.  A configuration sends words to the Snowball stemmer of its language, and lowers the case of other tokens.
+
+The stemmers are those of Snowball 2.2, as in PostgreSQL 15 to 17.  Later ones give other stems, which stored documents would lack.
+"""
+
+import importlib
+from functools import cache, lru_cache
+from importlib import resources
+from itertools import chain
+from typing import Any
+
+from dsdb.sql.errors import UndefinedObjectError
+from dsdb.sql.functions.search.tokens import BLANK, TAG, TOKEN_TYPES, tokens_of
+from dsdb.sql.functions.strings import lower
+from dsdb.sql.names import name_parts
+from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
+from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX
+
+CACHED_WORDS_MAX = 65_536
+"""Size of the cache of stems, and of each cache of a configuration's words."""
+CACHED_WORD_CHARS_MAX = 40
+CACHED_CONFIGURATIONS_MAX = 4
+_STEMMED_BYTES_MAX = 1_000
+
+DICTIONARIES = {SIMPLE: 3_765} | {f"{name}_stem": oid - 1 for name, oid in CONFIGURATIONS.items() if name != SIMPLE}
+"""Their oids by name."""
+_ASCII_WORDS = ("asciiword", "asciihword", "hword_asciipart")
+_OTHER_WORDS = ("word", "hword", "hword_part")
+_IGNORED = (BLANK, TAG, "protocol", "entity")
+_WITH_ENGLISH = ("hindi", "russian")
+"""Languages in which words of ASCII letters count as English."""
+
+
+@cache
+def dictionaries_of(configuration: str) -> dict[str, str]:
+    """Return the dictionary for each type of token that is not ignored."""
+    found = {kind: SIMPLE for kind in TOKEN_TYPES if kind not in _IGNORED}
+    if configuration != SIMPLE:
+        found |= dict.fromkeys(_OTHER_WORDS, f"{configuration}_stem")
+        found |= dict.fromkeys(_ASCII_WORDS, "english_stem" if configuration in _WITH_ENGLISH else f"{configuration}_stem")
+    return found
+
+
+def dictionary_named(text: str) -> str:
+    """Return the dictionary for a name, which may have the schema pg_catalog.  Raises UndefinedObjectError."""
+    *schema, name = name_parts(text)
+    if schema not in ([], ["pg_catalog"]) or name not in DICTIONARIES:
+        raise UndefinedObjectError(f'text search dictionary "{text}" does not exist')
+    return name
+
+
+@cache
+def stop_words() -> dict[str, frozenset[str]]:
+    """Return the words that are not searched for, by language."""
+    sections = resources.files(__package__).joinpath("stop_words.txt").read_text("utf-8").split("\n[")[1:]
+    return {language: frozenset(words.split()) for language, _, words in [section.partition("]") for section in sections]}
+
+
+def lexeme_of(dictionary: str, token: str) -> str | None:
+    """Return the lexeme of a token; None for a stop word."""
+    word = lower(token)
+    if dictionary == SIMPLE or len(token.encode()) > _STEMMED_BYTES_MAX:
+        return word or None
+    return _stem(dictionary.removesuffix("_stem"), word)
+
+
+@lru_cache(CACHED_WORDS_MAX)
+def _stem(language: str, word: str) -> str | None:
+    if not word or word in stop_words().get(language, ()):
+        return None
+    # A stemmer has state, and the engine calls from several threads, so each word gets its own.
+    stem: str = _stemmer(language)().stemWord(word)
+    return stem or word
+
+
+@cache
+def _stemmer(language: str) -> Any:
+    """Return the class of a language.  The package's own factory would prefer any installed version of PyStemmer."""
+    return getattr(importlib.import_module(f"snowballstemmer.{language}_stemmer"), f"{language.title()}Stemmer")
+
+
+def is_too_long(token: str) -> bool:
+    """Tell whether a token is ignored for its length."""
+    return len(token) > LEXEME_BYTES_MAX // 4 and len(token.encode()) > LEXEME_BYTES_MAX
+
+
+class Analyzer(dict[str, list[str | None]]):
+    """Finds the lexemes of texts in one configuration.  As a mapping, it caches those of each run of characters between blanks."""
+
+    def __init__(self, configuration: str) -> None:
+        self._dictionaries = dictionaries_of(configuration)
+
+    def __call__(self, text: str) -> list[str | None]:
+        """Return the lexeme at each position of a text; None for a stop word."""
+        # Only tags contain blanks.  A path such as ./a or ~a is a token at the start of a text, but not after a blank.
+        # The path `..` ends at a blank, and Python knows more of these than the parser.
+        if "<" in text or text.startswith((".", "~")) or (".." in text and not text.replace("\n", "").isprintable()):
+            return self._lexemes(text)
+        return list(chain.from_iterable(map(self.__getitem__, text.split())))
+
+    def __missing__(self, run: str) -> list[str | None]:
+        lexemes = self._lexemes(f" {run}")
+        if len(run) <= CACHED_WORD_CHARS_MAX:
+            if len(self) >= CACHED_WORDS_MAX:
+                self.clear()
+            self[run] = lexemes
+        return lexemes
+
+    def _lexemes(self, text: str) -> list[str | None]:
+        dictionaries = self._dictionaries
+        return [lexeme_of(dictionaries[kind], token) for kind, token in tokens_of(text) if kind in dictionaries and not is_too_long(token)]
+
+
+@lru_cache(CACHED_CONFIGURATIONS_MAX)
+def analyzer_of(configuration: str) -> Analyzer:
+    """Return the analyzer of a configuration."""
+    return Analyzer(configuration)

@@ -1,0 +1,143 @@
+"""Splits a text into the tokens of PostgreSQL's default parser.
+
+    foo-bar2 at a.org/x    numhword foo-bar2, hword_asciipart foo, blank, hword_numpart bar2, blank, asciiword at, blank,
+                           url a.org/x, host a.org, url_path /x
+
+A hyphenated word or a URL is followed by its parts.  The patterns match the text's outline, in which one character stands for all letters
+beyond ASCII, and one for all marks.  The first pattern that matches wins.
+"""
+
+import re
+import unicodedata
+from collections.abc import Iterator
+from functools import lru_cache
+
+from dsdb.sql.functions.unicode_letters import OTHER_LETTERS
+
+TOKEN_TYPES = {
+    "asciiword": "Word, all ASCII",
+    "word": "Word, all letters",
+    "numword": "Word, letters and digits",
+    "email": "Email address",
+    "url": "URL",
+    "host": "Host",
+    "sfloat": "Scientific notation",
+    "version": "Version number",
+    "hword_numpart": "Hyphenated word part, letters and digits",
+    "hword_part": "Hyphenated word part, all letters",
+    "hword_asciipart": "Hyphenated word part, all ASCII",
+    "blank": "Space symbols",
+    "tag": "XML tag",
+    "protocol": "Protocol head",
+    "numhword": "Hyphenated word, letters and digits",
+    "asciihword": "Hyphenated word, all ASCII",
+    "hword": "Hyphenated word, all letters",
+    "url_path": "URL path",
+    "file": "File or path name",
+    "float": "Decimal notation",
+    "int": "Signed integer",
+    "uint": "Unsigned integer",
+    "entity": "XML entity",
+}
+"""Their descriptions, in the order of their numbers, from 1."""
+BLANK, TAG = "blank", "tag"
+
+_LETTER, _MARK, _OTHER = "\x80", "\x81", "\x82"
+_PARTS_MAX = 1_024
+"""Parts of a host or path that a pattern tries.  Longer tokens are ignored anyway, and would take quadratic time."""
+_ALNUM = f"A-Za-z0-9{_LETTER}"
+_INNER = f"[{_ALNUM}{_MARK}]"
+_EXPONENT = r"[eE][-+]?\d++"
+_LABELS = rf"(?!\d++{_EXPONENT})[A-Za-z0-9]++(?:[-_.][A-Za-z0-9]++){{0,{_PARTS_MAX}}}"
+_HOST = rf"(?>{_LABELS}\.[A-Za-z]{{2,}}+(?!\d)(?::\d++)?)"
+_NUMWORD = rf"(?=[{_ALNUM}])(?!\d++(?!{_INNER}))[A-Za-z{_LETTER}{_MARK}]*+\d{_INNER}*+"
+_HOPS = rf"/(?:~/|\.\.?/){{0,{_PARTS_MAX}}}"
+_PARENT = r"\.\.(?![^/\s])"
+_NAME = rf"\w(?:[\w-]++|\.\w|{_HOPS}[~.]?\w|(?!))*+(?:{_HOPS}{_PARENT})?"
+_PATH = rf"{_HOPS}(?:[~.]?{_NAME}|{_PARENT})"
+_WORD = rf"(?:[A-Za-z{_LETTER}]|\d++{_INNER}){_INNER}*+"
+_TOKEN = re.compile(
+    "|".join(
+        [
+            rf"(?P<asciiword>[A-Za-z]++(?![-_.@:/\d{_LETTER}{_MARK}]))",
+            rf"(?P<email>{_LABELS}@{_HOST})",
+            rf"(?P<url>(?P<host>{_HOST})(?P<url_path>/[!#-;=?-\[\]_a-z~]++)?)",
+            r"(?P<version>\d++(?:\.\d++){2,})",
+            rf"(?P<sfloat>[-+]?\d++(?:\.\d++)?{_EXPONENT})",
+            r"(?P<float>[-+]?\d++\.\d++(?!\.\d))",
+            r"(?P<int>[-+]\d++(?!\.\d))",
+            r"(?P<protocol>[A-Za-z]++://)",
+            rf"(?P<other_email>{_NUMWORD}@{_HOST})",
+            rf"(?P<file>(?:[A-Za-z]++|{_NUMWORD})(?:\.{_NAME}|{_PATH})|(?:\d++|~|\.\.?|){_PATH}|~{_NAME}|{_PARENT})",
+            rf"(?P<words>{_WORD}(?:-{_WORD}|(?!))*+)",
+            r"(?P<uint>\d++)",
+            rf"(?P<entity>&(?:[A-Za-z:_][{_ALNUM}:_.-]*+|#\d++|#[xX][0-9A-Fa-f]++);)",
+            rf"(?P<blank>.[^-+&/<{_ALNUM}]*+)",
+        ]
+    ),
+    re.ASCII | re.DOTALL,
+)
+_ATTRIBUTES = r"""(?:[\w\s=#/:.&?%~-]|'(?:[^'\\]|\\.\\?+|(?!))*+'|"(?:[^"\\]|\\.\\?+|(?!))*+"|(?!))*+>"""
+_TAG = re.compile(rf"<(?:(?:/[A-Za-z]|[A-Za-z:_])[{_ALNUM}:_.-]*+(?:/?>|\s{_ATTRIBUTES})|(?:![Dd]|\?x){_ATTRIBUTES})", re.ASCII | re.DOTALL)
+_CODE_TAG = re.compile(r"<(/?)(?:script|style)[\s>]", re.ASCII | re.IGNORECASE)
+"""The text between such tags is blank."""
+_HAS_DIGIT = re.compile("[0-9]").search
+_HYPHEN = re.compile(f"-{_INNER}")
+_NOT_ASCII = re.compile("[^\0-\x7f]")
+
+
+@lru_cache(65_536)
+def _outline_of(character: str) -> str:
+    category, code = unicodedata.category(character), ord(character)
+    if category[0] == "L" or category == "Nl" or any(code in letters for letters in OTHER_LETTERS):
+        return _LETTER
+    if category[0] == "M" or category == "Cf":
+        return _MARK
+    return " " if category[0] == "Z" and character not in "\xa0\u2007\u202f" else _OTHER
+
+
+def tokens_of(text: str) -> Iterator[tuple[str, str]]:
+    """Yield the type and the text of each token."""
+    outline = text if text.isascii() else _NOT_ASCII.sub(lambda found: _outline_of(found[0]), text)
+    at, is_code, last_comment_end = 0, False, text.rfind("-->")
+    while at < len(text):
+        if text[at] == "<":
+            if code := _CODE_TAG.match(outline, at):
+                is_code = not code[1]
+            is_comment = at + 4 <= last_comment_end and text.startswith("<!--", at)
+            if end := text.index("-->", at + 4) + 3 if is_comment else (tag := _TAG.match(outline, at)) and tag.end():
+                yield TAG, text[at:end]
+                at = end
+                continue
+        if is_code:
+            end = text.find("<", at + 1)
+            yield BLANK, text[at : (at := len(text) if end < 0 else end)]
+            continue
+        found = _TOKEN.match(outline, at)
+        assert found is not None, "any character begins a blank"
+        kind, token, at = str(found.lastgroup), text[at : found.end()], found.end()
+        if kind == "words":
+            yield from _words(token)
+            if "-" in token and _HYPHEN.match(outline, at):
+                yield BLANK, "-"  # and not the sign of a number
+                at += 1
+        elif kind == "url":
+            yield from [(part, found[part]) for part in (("url", "host", "url_path") if found["url_path"] else ("host",))]
+        else:
+            yield kind.removeprefix("other_"), token
+
+
+def _words(token: str) -> Iterator[tuple[str, str]]:
+    """Yield a word, and its parts if it has hyphens."""
+    if "-" not in token:
+        yield f"{_letters(token)}word", token
+        return
+    yield f"{_letters(token)}hword", token
+    for place, part in enumerate(token.split("-")):
+        if place:
+            yield BLANK, "-"
+        yield f"hword_{_letters(part)}part", part
+
+
+def _letters(word: str) -> str:
+    return "num" if _HAS_DIGIT(word) else "ascii" if word.isascii() else ""
