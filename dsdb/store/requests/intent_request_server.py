@@ -49,6 +49,7 @@ from dsdb.store.replica.commands import IntentCommand, PrewriteCommand, StageCom
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import IntentsMet, Started, Starter
 from dsdb.store.transactions import block_changes, block_intents, flushed_intents, intents
+from dsdb.store.transactions.block_merging import MERGED_AT_ONCE
 from dsdb.store.transactions.conflicts import IntentClearer, evaluate_in_steps, evaluate_latched, evaluate_latched_nowait
 from dsdb.store.transactions.intents import SLICE_KEYS, Awaited, Writes, record_latch
 from dsdb.store.transactions.provisional_blocks import ProvisionalBlock
@@ -63,8 +64,6 @@ UNPACKED_MAX = 2
 """Block intents unpacked by one request, about a second of work.  The reply lists the spans that are left."""
 BLOCKS_AT_ONCE = 16
 """Exclusive block intents resolved by one command, which takes a millisecond or two to apply."""
-MERGED_AT_ONCE = 6
-"""Other block intents resolved by one command while no small statements run.  A block that two of them change is rewritten once."""
 SPANS_KEYS_MAX = 8_192
 SPANS_ROWS_MAX = 200_000
 """Intents and entries processed by one request about spans, half a second of work.  The reply lists the spans that are left."""

@@ -112,6 +112,8 @@ class AbandonedTxns:
             if blocks.oldest() is block:
                 break
             settled += 1
+            if self._context.pacer.is_yielding:
+                break  # a paced clean-up may be at work, and the next pass goes on
         return settled
 
 

@@ -18,6 +18,9 @@ from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.transactions.provisional_blocks import ProvisionalBlock, ProvisionalBlocks
 
+MERGED_AT_ONCE = 6
+"""Block intents of one command while no small statements run.  A block that two of them change is rewritten only once."""
+
 
 def to_merge(provisional: ProvisionalBlocks, items: Sequence[ResolveItem]) -> list[tuple[ProvisionalBlock, Timestamp]]:
     """Return the block intents that must be merged before they are resolved, with their commit timestamps."""
@@ -27,6 +30,15 @@ def to_merge(provisional: ProvisionalBlocks, items: Sequence[ResolveItem]) -> li
         for block in provisional.named(item.keys, item.attempt)
         if item.commit_ts is not None and block.commits_at(item.commit_ts) and not block.is_exclusive
     ]
+
+
+def merge_items(provisional: ProvisionalBlocks, items: Sequence[ResolveItem], blocks_max: int) -> list[ResolveItem]:
+    """Return an item for each command that merges some of these block intents."""
+    parts: list[ResolveItem] = []
+    for item in items:
+        names = sorted({block.first_key for block, _ in to_merge(provisional, (item,))})
+        parts += [ResolveItem(item.attempt, tuple(names[at : at + blocks_max]), item.commit_ts) for at in range(0, len(names), blocks_max)]
+    return parts
 
 
 class BlockMerging:

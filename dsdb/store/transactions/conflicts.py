@@ -31,7 +31,7 @@ from dsdb.store.replica.commands import INTENT_COMMANDS, IntentCommand
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.evaluate import IntentsMet
 from dsdb.store.transactions import intents
-from dsdb.store.transactions.block_merging import to_merge
+from dsdb.store.transactions.block_merging import MERGED_AT_ONCE, merge_items
 from dsdb.store.transactions.merged_pushes import MergedPushes
 from dsdb.store.transactions.txn_pusher import PushResult
 
@@ -203,9 +203,8 @@ class IntentClearer:
         only_existing: leave out keys whose intents are already resolved.
         """
         waiters: list[Waiter[Reply]] = []
-        for block, commit_ts in to_merge(replica.machine.provisional, items):
-            # No other command of the range is applied during a merge, so each block intent gets its own, after the one before.
-            item = ResolveItem(block.meta.attempt, (block.first_key,), commit_ts)
+        for item in merge_items(replica.machine.provisional, items, 1 if self._context.pacer.is_yielding else MERGED_AT_ONCE):
+            # No other command of the range is applied during a merge, so each command has few block intents, and follows the one before.
             merged = await evaluate_latched(replica, item.keys, partial(intents.resolve, replica, (item,), only_existing=True))
             if isinstance(merged, Waiter):
                 await merged.wait()
