@@ -32,7 +32,7 @@ from dsdb.sql.rows.row_structs import as_texts
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.record_format import shape_of
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
-from dsdb.storage.encoding.row_arrow import arrow_type, datums_to_arrow, with_items
+from dsdb.storage.encoding.row_arrow import arrow_type, datums_to_arrow
 from dsdb.storage.encoding.row_codec import decode_datum
 
 
@@ -152,14 +152,13 @@ def _stored_form(type_: SqlType) -> object:
 
 
 def _relabelled(numbers: pa.Array, old: SqlType, new: SqlType) -> pa.Array:
-    """Return enums, also in rows, with the numbers that their labels have in another type.  Raises InvalidTextError if it lacks one."""
-    if (old.element or old).is_row and _stored_form(old) != _stored_form(new):
-        return ColumnConverter(UNKNOWN, ColumnDescriptor(column_id=0, name=str(new), type=new)).convert(as_texts(numbers, old), 1)
+    """Return enums, also in rows and arrays, with the numbers of their labels in another type.  Raises InvalidTextError."""
     before, after = (old.element or old).labels, (new.element or new).labels
+    has_parts = (old.element or old).is_row or (old.is_array and before is not None and after is not None)
+    if has_parts and _stored_form(old) != _stored_form(new):
+        return ColumnConverter(UNKNOWN, ColumnDescriptor(column_id=0, name=str(new), type=new)).convert(as_texts(numbers, old), 1)
     if before is None or after is None or before.values == after.values:
         return numbers
-    if old.element is not None and new.element is not None:
-        return with_items(numbers, _relabelled(numbers.flatten(), old.element, new.element))
     used = pc.unique(numbers).drop_null()
     wanted = pa.array([after.number(before.label(number)) for number in used.to_pylist()], pa.int64())
     return wanted.take(pc.index_in(numbers, value_set=used))

@@ -28,6 +28,7 @@ from dsdb.backup.old_statements import OldTable
 from dsdb.cli.row_progress import counted
 from dsdb.driver.copying import copy_in, copy_out
 from dsdb.driver.errors import DatabaseError, DataError, OperationalError, ProgrammingError
+from dsdb.driver.files.client_columns import ArrayShapeError
 from dsdb.driver.files.folders import Folder
 from dsdb.driver.files.locations import Location
 from dsdb.driver.files.options import FileOptions, options_of
@@ -144,9 +145,7 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
                 [[rows]] = connection.execute(f"SELECT count(*) FROM {name}").fetchall()
             else:
                 written.append(file)
-                with counted(f"Dumping {table.name}") as progress:
-                    query = f"SELECT {', '.join(map(quoted, columns)) or '*'} FROM {name}"
-                    rows = copy_out(connection, query, folder.file(file), None, options, progress)
+                rows = _dump_rows(connection, table, columns, folder.file(file), options)
             sequences = _sequences(connection, name, table.text)
             tables.append(
                 DumpedTable(
@@ -173,6 +172,19 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
             with contextlib.suppress(DatabaseError):
                 folder.remove(file)
         raise
+
+
+def _dump_rows(connection: "Connection", table: Statement, columns: Sequence[str], file: Location, options: FileOptions) -> int:
+    """Write the rows of a table.  A column with arrays that are not flat is written again as text, which keeps every shape."""
+    name, outputs = _sql_name(table.schema, table.name), list(map(quoted, columns))
+    while True:
+        try:
+            with counted(f"Dumping {table.name}") as progress:
+                query = f"SELECT {', '.join(outputs) or '*'} FROM {name}"
+                return copy_out(connection, query, file, None, options, progress, has_nested_lists=False)
+        except ArrayShapeError as error:
+            outputs = outputs or [quoted(each[0]) for each in connection.execute(f"SELECT * FROM {name} LIMIT 0").description or ()]
+            outputs[error.place] = f"CAST({outputs[error.place]} AS text) AS {outputs[error.place]}"
 
 
 def _with_statements(manifest: Manifest, statements: Sequence[Statement]) -> Manifest:

@@ -30,7 +30,7 @@ from dsdb.driver.files.text_files import TextFile
 from dsdb.driver.files.text_pieces import BLOCK_BYTES
 from dsdb.driver.files.text_rows import Rejects, TextSource, check_names, keys_in, known_names
 from dsdb.driver.files.text_values import WantedColumn
-from dsdb.driver.files.writing import Sink, created, writer_of
+from dsdb.driver.files.writing import ParquetFileWriter, Sink, created, writer_of
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.ingest import copy_text, explaining_old_nodes, quoted
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
@@ -458,8 +458,10 @@ def copy_out(
     pipe: Sink | None,
     options: FileOptions,
     progress: Callable[[int], None] | None = None,
+    *,
+    has_nested_lists: bool = True,
 ) -> int:
-    """Write the result of a query to a file or a file object.  Returns the number of rows."""
+    """Write the result of a query to a file or a file object.  Returns the number of rows.  has_nested_lists: as in `for_clients`."""
     if file is None and options.format == "parquet":
         raise NotSupportedError("Parquet cannot be written to STDOUT", sqlstate="0A000", hint="Use a file, or Arrow.")
     result = connection.run_statement(select, ()).next_result()
@@ -471,8 +473,10 @@ def copy_out(
         schema = result.schema if isinstance(result, Streamed) else inline_batch(result).schema
         batches = _batches(result)
         if options.format in ("parquet", "arrow"):
-            schema, batches = for_clients(result.shape.columns, schema, batches)
+            schema, batches = for_clients(result.shape.columns, schema, batches, has_nested_lists=has_nested_lists)
         writer = writer_of(out, options, result.shape.columns, schema)
+        if isinstance(writer, ParquetFileWriter):
+            stack.callback(writer.close)
         rows = 0
         for batch in batches:
             writer.write(batch)

@@ -37,9 +37,10 @@ from dsdb.sql.bind.scalars.arrays import is_flat
 from dsdb.sql.bind.scalars.evaluate import compile_scalar, is_fixed
 from dsdb.sql.bind.scalars.overloads import arguments_of
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload
+from dsdb.sql.functions import OVERLOADS, FunctionKind
+from dsdb.sql.functions.aggregates.ordered_sets import ENGINE_NAMES, OrderedValues, engine_ordered_set, engine_percentiles
 from dsdb.sql.functions.arrays.building import engine_collected
-from dsdb.sql.functions.arrays.engine import engine_items, guarded
+from dsdb.sql.functions.arrays.engine import engine_items, guarded_call
 from dsdb.sql.functions.decimals import (
     PRECISION_MAX,
     decimal_of,
@@ -54,6 +55,7 @@ from dsdb.sql.functions.domains.checks import TESTED_ITEMS
 from dsdb.sql.functions.sort_keys import engine_equality_key, engine_sort_key
 from dsdb.sql.types.sql_type import DOUBLE, INTERVAL, NUMERIC, SqlType, TypeName
 from dsdb.sql.types.text_format import render_constant as render_constant
+from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
 
 _DUCKDB = Dialect.get_or_raise("duckdb")
@@ -94,10 +96,7 @@ def engine_tree(tree: exp.Expr) -> exp.Expr:
     if "type" in tree.meta and not isinstance(tree, exp.Query | exp.Subquery):
         return exp.Var(this=render(tree))
     if isinstance(tree, exp.Ordered):
-        # sqlglot omits NULLS FIRST and LAST where they are DuckDB's default, but our settings change the default.
-        nulls = "FIRST" if tree.args.get("nulls_first") else "LAST"
-        key = _sort_key(tree.this, engine_tree(tree.this).sql(dialect=_DUCKDB))
-        return exp.Var(this=f"{key} {'DESC' if tree.args.get('desc') else 'ASC'} NULLS {nulls}")
+        return exp.Var(this=f"{_sort_key(tree.this, engine_tree(tree.this).sql(dialect=_DUCKDB))} {_direction(tree)}")
     if isinstance(tree, exp.Distinct) and isinstance(tree.args.get("on"), exp.Tuple):
         return exp.Distinct(on=exp.Tuple(expressions=[exp.Var(this=_sort_key(part, render(part))) for part in tree.args["on"].expressions]))
     if isinstance(tree, exp.Union) and tree.meta.get("needs_keys"):
@@ -307,9 +306,11 @@ def _render_call(node: exp.Expr, clause: str) -> str:
         total = engine_sum(f"{distinct}{render(fixed)}", type_of(fixed), clause)
         total = engine_cast(total, sum_aggregate_type([type_of(fixed)], ()), NUMERIC)
         return total if overload.name == "sum" else engine_quotient(total, f"count({distinct}{render(fixed)}){clause}")
-    arguments = _render_arguments(overload.name, nodes, is_template=isinstance(overload.engine, str))
+    if overload.name in ENGINE_NAMES:
+        return _render_ordered_set(node, clause)
+    arguments = _render_arguments(nodes, is_template=isinstance(overload.engine, str))
     if overload.any_shape is not None:
-        return _render_guarded(overload, arguments, nodes, type_of(node))
+        return guarded_call(overload, arguments, [at for at, each in enumerate(nodes) if not is_flat(each)], types, type_of(node))
     if node.meta.get("distinct") and overload.name == "array_agg" and (types[0].has_spellings or types[0].is_array):
         return engine_collected(_render_distinct_items(node, clause), types[0])
     if node.meta.get("distinct") and types[0].has_spellings:
@@ -317,8 +318,6 @@ def _render_call(node: exp.Expr, clause: str) -> str:
             return engine_distinct(overload.name, arguments[0], clause)
         if overload.name == "count":
             arguments[0] = engine_sort_key(arguments[0], types[0])
-    if overload.name in ("percentile_disc", "PERCENTILES_DISC", "mode") and (ordered := _render_ordered_set(node, arguments, clause)):
-        return ordered
     template = overload.engine
     if callable(template):
         if overload.kind is FunctionKind.SCALAR:
@@ -336,30 +335,15 @@ def _render_call(node: exp.Expr, clause: str) -> str:
     return template.format(*arguments, **fields)
 
 
-def _render_guarded(overload: Overload, arguments: Sequence[str], nodes: Sequence[exp.Expr], result: SqlType) -> str:
-    """Print a call whose own SQL is right for flat arrays only."""
-    types, engine, any_shape = list(map(type_of, nodes)), overload.engine, overload.any_shape
-    assert engine is not None and any_shape is not None, overload.key  # noqa: PT018
-    return guarded(
-        arguments,
-        [place for place, node in enumerate(nodes) if not is_flat(node)],
-        lambda given: engine.format(*given, all=", ".join(given)) if isinstance(engine, str) else engine(given, types, result),
-        lambda given: any_shape(given, types, result),
-    )
-
-
-def _render_ordered_set(node: exp.Expr, arguments: Sequence[str], clause: str) -> str | None:
-    """Print percentile_disc or mode of values that have a key; None for others.  The engine then chooses among pairs of both."""
+def _render_ordered_set(node: exp.Expr, clause: str) -> str:
+    """Print mode or a percentile."""
     [item] = node.args["order"].expressions
-    value = render(item.this)
-    if (key := _sort_key(item.this, value)) == value:
-        return None
-    pair = mark(exp.Var(this=f"(CASE WHEN {value} IS NOT NULL THEN struct_pack(k := {key}, v := {value}) END)"), DOUBLE)
-    order = _render_order(exp.Order(expressions=[exp.Ordered(**{**item.args, "this": pair})]))
-    chosen = f"{'percentile_disc' if arguments else 'mode'}({', '.join(arguments)}) WITHIN GROUP (ORDER BY {order}){clause}"
-    if node.name != "PERCENTILES_DISC":
-        return f"struct_extract({chosen}, 'v')"
-    return engine_collected(f"list_transform({chosen}, lambda pair: pair.v)", type_of(item.this))
+    value, given = render(item.this), node.expressions[0] if node.expressions else None
+    chosen = OrderedValues(value, _sort_key(item.this, value), _direction(item), type_of(item.this), clause)
+    if given is not None and is_constant(given) and isinstance(fractions := constant_of(given), tuple | ShapedArray):
+        return engine_percentiles(node.name, fractions, chosen, type_of(node))
+    with large_values_in_text():
+        return engine_ordered_set(node.name, "" if given is None else render(given), chosen)
 
 
 def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
@@ -382,13 +366,12 @@ def _with_fixed_scale(node: exp.Expr) -> exp.Expr | None:
     return mark(exp.Var(this=f"(CASE {branches} ELSE {default} END)"), fixed)
 
 
-def _render_arguments(name: str, nodes: Sequence[exp.Expr], *, is_template: bool) -> list[str]:
-    """Print the arguments of a call.  Fractions of percentiles must be constants, and items beside an array may end up in a lambda."""
+def _render_arguments(nodes: Sequence[exp.Expr], *, is_template: bool) -> list[str]:
+    """Print the arguments of a call.  Items beside an array may end up in a lambda."""
     has_lambda = not is_template and any(type_of(node).is_array for node in nodes)
     printed = []
     for node in nodes:
-        is_in_text = name.lower().startswith("percentile") if type_of(node).is_array else has_lambda
-        with large_values_in_text() if is_in_text else nullcontext():
+        with large_values_in_text() if has_lambda and not type_of(node).is_array else nullcontext():
             printed.append(render(node))
     return printed
 
@@ -418,11 +401,12 @@ def _render_folded(node: exp.Expr, arguments: Sequence[exp.Expr]) -> str:
 
 
 def _render_order(order: exp.Expr) -> str:
-    items = []
-    for item in order.expressions:
-        nulls = "FIRST" if item.args.get("nulls_first") else "LAST"
-        items.append(f"{_sort_key(item.this, render(item.this))} {'DESC' if item.args.get('desc') else 'ASC'} NULLS {nulls}")
-    return ", ".join(items)
+    return ", ".join([f"{_sort_key(item.this, render(item.this))} {_direction(item)}" for item in order.expressions])
+
+
+def _direction(item: exp.Expr) -> str:
+    # sqlglot omits NULLS FIRST and LAST where they are DuckDB's default, but our settings change the default.
+    return f"{'DESC' if item.args.get('desc') else 'ASC'} NULLS {'FIRST' if item.args.get('nulls_first') else 'LAST'}"
 
 
 def _render_filter(node: exp.Expr) -> str:

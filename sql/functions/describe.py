@@ -24,7 +24,7 @@ Some have their own syntax:
 |---|---|
 | logic | `AND`, `OR`, `NOT`, `CASE`, `COALESCE` |
 | comparison | `=`, `<>`, `<`, `<=`, `>`, `>=`, also of rows; `BETWEEN [SYMMETRIC]`, `IN`, `= ANY`, `= ALL` |
-| arrays | `ARRAY[…]`, `ARRAY(SELECT …)`, `a[1]`, `a[1:2]`; `VARIADIC` (in `json_build_…`, `num_nulls` of a fixed length) |
+| arrays | `ARRAY[…]`, `ARRAY(SELECT …)`, `a[1]`, `a[1][2]`, `a[1:2]`; `VARIADIC` (in `json_build_…`, `num_nulls` of a fixed length) |
 | rows (`SELECT`, `FROM`) | `generate_series`, `unnest`, `regexp_matches`, `regexp_split_to_table`, `string_to_table`, `jsonb_each` … |
 | tests | `IS [NOT] NULL`, `TRUE`, `FALSE`, `UNKNOWN`; `IS [NOT] DISTINCT FROM` |
 | patterns | `LIKE` (`~~`), `ILIKE` (`~~*`), with `ESCAPE` or `ANY` |

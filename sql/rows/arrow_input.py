@@ -55,6 +55,7 @@ from dsdb.sql.types.sql_type import (
     array_of,
 )
 from dsdb.storage.datum import DAY_MICROSECONDS
+from dsdb.storage.encoding.array_header import unlisted
 from dsdb.storage.encoding.row_arrow import has_nul, with_items
 
 DECIMAL_DIGITS_MAX = 38
@@ -177,7 +178,7 @@ def _plain(array: pa.Array, wanted: pa.DataType) -> pa.Array:
         lists = array if pa.types.is_list(arrow_type) else array.cast(pa.list_(arrow_type.value_type))
         return with_items(lists, _plain(lists.flatten(), wanted.value_type))
     if _is_list(arrow_type) and pa.types.is_string(wanted):
-        return pa.array([None if items is None else text_of_items(items) for items in array.to_pylist()], wanted)
+        return pa.array([None if items is None else text_of_items(unlisted(tuple(items))) for items in array.to_pylist()], wanted)
     if pa.types.is_duration(arrow_type):
         return _intervals(array)
     if pa.types.is_float16(arrow_type):

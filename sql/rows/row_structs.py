@@ -13,12 +13,17 @@ import pyarrow as pa
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.text_format import text_writer
+from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
 
 
+class ShapedFieldError(ValueError):
+    """A field of a row is an array that is not flat.  A struct has one type of list for all its values."""
+
+
 def as_structs(array: pa.Array, type_: SqlType) -> pa.Array:
-    """Convert a column of rows to structs, and one of their arrays to lists of structs."""
+    """Convert a column of rows to structs, and one of their flat arrays to lists of structs.  Raises ShapedFieldError."""
     return _nested(array_to_datums(layout_column(0, type_), array), type_)
 
 
@@ -35,6 +40,8 @@ def _texts(values: Sequence[Any], type_: SqlType) -> pa.Array:
 def _nested(values: Sequence[Any], type_: SqlType) -> pa.Array:
     nulls, fields = pa.array([value is None for value in values], pa.bool_()), type_.fields
     if type_.element is not None:
+        if ShapedArray in set(map(type, values)):
+            raise ShapedFieldError
         ends = pa.array(np.cumsum([0, *(len(value or ()) for value in values)]), pa.int32())
         return pa.ListArray.from_arrays(ends, _nested([item for value in values for item in value or ()], type_.element), mask=nulls)
     if fields is not None and len(set(fields.names)) == len(fields.names) > 0:

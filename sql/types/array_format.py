@@ -44,20 +44,20 @@ _decode_items = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _decode_text = msgspec.json.Decoder(str).decode
 
 
-def text_of_json(text: str) -> str:
-    """Return the text form of an array that is written in JSON, and any other text as it is."""
+def text_of_json(text: str, *, has_list_items: bool) -> str:
+    """Return the text form of an array that is written in JSON, and any other text as it is.  has_list_items: inner lists are items."""
     if not text.startswith("["):
         return text
     try:
-        return text_of_items(from_nested(_json_words(text.encode(), 1)))
+        return text_of_items(from_nested(_json_words(text.encode(), 0 if has_list_items else DIMENSIONS_MAX)))
     except (msgspec.MsgspecError, ValueError):
         return text
 
 
-def _json_words(data: bytes, depth: int) -> list[Any]:
+def _json_words(data: bytes, levels_left: int) -> list[Any]:
     def word(item: bytes) -> Any:
-        if item[:1] == b"[" and depth <= DIMENSIONS_MAX:
-            return _json_words(item, depth + 1)
+        if item[:1] == b"[" and levels_left:
+            return _json_words(item, levels_left - 1)
         return None if item == b"null" else _decode_text(item) if item[:1] == b'"' else item.decode()
 
     return [word(bytes(item)) for item in _decode_items(data)]

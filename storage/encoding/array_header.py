@@ -13,7 +13,7 @@ Invariants:
 - A flat array whose own NULLs happen to read as a header gets a real one before it.
 - Importing this module does not load Arrow, because the driver uses it for small results.
 
-Not here: how the engine's SQL recognises a header (`dsdb.sql.functions.arrays.engine`).
+Not here: how the engine's SQL recognises a header (`dsdb.sql.functions.arrays.engine`); columns of lists (`array_lists`).
 """
 
 import functools
@@ -23,7 +23,7 @@ from decimal import Decimal
 from typing import Any, NamedTuple
 
 from dsdb.storage.arrays import DIMENSIONS_MAX, Array, Numbers, firsts_of, lengths_of, make_array
-from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.datum import INT32_MAX, Datum, Kind
 
 MARK = "010011011100010110100111001010000111101100101001"
 """Arbitrary, but it begins with NULL, so that one look tells nearly all flat arrays from others."""
@@ -54,14 +54,14 @@ class Header(NamedTuple):
 
 def listed(array: Array, filler: Any) -> tuple[Any, ...]:
     """Return the list of an array."""
-    if isinstance(array, tuple) and (len(array) <= len(MARK) or array[0] is not None or read_header(array, len(array)) is None):
+    if isinstance(array, tuple) and (len(array) <= len(MARK) or array[0] is not None or _header(array) is None):
         return array
     return (*[filler if bit == "1" else None for bit in _bits(lengths_of(array), firsts_of(array))], *array)
 
 
 def unlisted(items: tuple[Any, ...]) -> Array:
     """Undo `listed`."""
-    if len(items) <= len(MARK) or items[0] is not None or (header := read_header(items, len(items))) is None:
+    if len(items) <= len(MARK) or items[0] is not None or (header := _header(items)) is None:
         return items
     return make_array(items[header.size :], header.lengths, header.firsts)
 
@@ -74,9 +74,13 @@ def _bits(lengths: Numbers, firsts: Numbers) -> str:
     return MARK + "".join([f"{number:0{2 * number.bit_length() - 1}b}" for number in numbers])
 
 
-def read_header(begin: Sequence[Any], count: int) -> Header | None:
-    """Return the header of a list of `count` items, or None if it has none.  begin: at least its first HEADER_ITEMS_MAX items."""
-    bits = "".join(["0" if item is None else "1" for item in begin[:HEADER_ITEMS_MAX]])
+def _header(items: Sequence[Any]) -> Header | None:
+    return header_of_bits("".join(["0" if item is None else "1" for item in items[:HEADER_ITEMS_MAX]]), len(items))
+
+
+@functools.lru_cache(_SHAPES_CACHED_MAX)
+def header_of_bits(bits: str, count: int) -> Header | None:
+    """Return the header of a list of `count` places, or None if it has none.  bits: of its first HEADER_ITEMS_MAX places."""
     if not bits.startswith(MARK):
         return None
     at, numbers = len(MARK), list[int]()
@@ -86,7 +90,6 @@ def read_header(begin: Sequence[Any], count: int) -> Header | None:
         if digits < 0 or end > len(bits):
             return None
         at, numbers = end, [*numbers, int(bits[digits:end], 2)]
-    lengths = tuple(numbers[1::2])
-    if len(lengths) > DIMENSIONS_MAX or at + math.prod(lengths) != count:
-        return None
-    return Header(at, lengths, tuple([(number + 1) // 2 if number % 2 else 1 - number // 2 for number in numbers[2::2]]))
+    lengths, firsts = tuple(numbers[1::2]), tuple([(number + 1) // 2 if number % 2 else 1 - number // 2 for number in numbers[2::2]])
+    fits = len(lengths) <= DIMENSIONS_MAX and all(-INT32_MAX - 1 <= first <= INT32_MAX for first in firsts)
+    return Header(at, lengths, firsts) if fits and at + math.prod(lengths) == count else None

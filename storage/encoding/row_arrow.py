@@ -25,7 +25,7 @@ Not here: the bytes of rows (`row_codec`).
 import decimal
 from collections.abc import Sequence
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import msgspec
 import numpy as np
@@ -38,6 +38,8 @@ from dsdb.storage.datum import DAY_MICROSECONDS, INT32_MAX, Datum, Kind
 from dsdb.storage.encoding.array_header import FILLERS, listed, unlisted
 from dsdb.storage.encoding.composite_codec import ValueShape, composite_decoder, encode_composite
 from dsdb.storage.errors import ValueRangeError
+
+Counts: TypeAlias = npt.NDArray[np.int64]
 
 DECIMAL_PRECISION_MAX = 38
 """Most digits of a decimal of fixed scale.  A column with more is unbounded."""
@@ -227,8 +229,19 @@ def _to_lists(column: LayoutColumn, values: Sequence[Any]) -> pa.Array:
 
 def with_items(lists: pa.Array, items: pa.Array) -> pa.Array:
     """Return lists of the same lengths with other items, given one after another."""
-    ends = np.cumsum([0, *lists.value_lengths().fill_null(0).to_numpy()])
-    return pa.ListArray.from_arrays(pa.array(ends, pa.int32()), items, type=pa.list_(items.type), mask=lists.is_null())
+    return lists_of(lengths_of_lists(lists), items, lists.is_null())
+
+
+def lengths_of_lists(lists: pa.Array) -> Counts:
+    """Return the length of each list, 0 for NULL."""
+    lengths: Counts = lists.value_lengths().fill_null(0).to_numpy().astype(np.int64)
+    return lengths
+
+
+def lists_of(lengths: Counts, items: pa.Array, nulls: pa.Array | None = None) -> pa.Array:
+    """Return lists of some lengths, whose items are given one after another."""
+    ends = pa.array(np.append(0, np.cumsum(lengths)), pa.int32())
+    return pa.ListArray.from_arrays(ends, items, type=pa.list_(items.type), mask=nulls)
 
 
 def _check_times(values: Sequence[Any]) -> None:

@@ -35,7 +35,7 @@ VALUES: dict[str, Sequence[str]] = {
     "macaddr": ("08:00:2b:01:02:03", "08002B-010204", "ff-ff-ff-ff-ff-ff", "0:0:0:0:0:0"),
     "bytea": ("\\x", "\\x00", "\\x61ff", "abc"),
     "jsonb": ('{"k": 1}', '{"k": "a", "m": [1, 2]}', "{}", "[1]", '"12"', '{"k": null}'),
-    "int[]": ("{}", "{1}", "{1,2,3}", "{2,NULL}"),
+    "int[]": ("{}", "{1}", "{1,2,3}", "{2,NULL}", "{{1,2},{NULL,3}}", "[0:1]={1,2}"),
     "row": ("(1,a)", "(1,)", "(,)", '(2,"a,b")', '(,"")', "(7,ab)"),
     "timestamp[]": ("{}", "{2020-03-01}"),
     "timestamptz[]": ("{}", "{2020-03-01}", '{"2020-02-29 20:30+00",NULL}'),
@@ -53,7 +53,7 @@ _EXPRESSIONS: dict[str, Sequence[tuple[str, str]]] = {
     "timestamp": (("timestamp", "({} + INTERVAL '1 day')"), ("timestamptz", "({} AT TIME ZONE 'UTC')"), ("timestamptz", "{}::timestamp")),
     "timestamptz": (("timestamptz", "date_trunc('day', {})"), ("timestamp", "{}::timestamptz"), ("date", "{}::timestamptz")),
     "jsonb": (("jsonb", "({} -> 'm')"),),
-    "int[]": (("int[]", "({} || 1)"),),
+    "int[]": (("int[]", "array_replace({}, 2, 1)"), ("int[]", "({})[1:2]")),
 }  # fmt: skip
 """For each class, expressions of it that cannot fail: the class of the argument, and the text."""
 

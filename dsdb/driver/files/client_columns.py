@@ -4,15 +4,20 @@ an enum              int64, the numbers of its labels   ─▶  dictionary of it
     an array of an enum  lists of int64                     ─▶  lists of strings
 a computed DECIMAL   text                               ─▶  decimal128 (`computed_decimals`)
 a row                binary                             ─▶  struct (`dsdb.sql.rows.row_structs`)
+several dimensions   lists with headers                 ─▶  nested lists, as deep as the arrays of the first batch
 a vector             binary                             ─▶  fixed-size list of floats (`dsdb.sql.types.vector_arrays`)
 """
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING
 
+from dsdb.driver.errors import DataError
 from dsdb.driver.files.computed_decimals import with_decimals
 from dsdb.protocol.messages import Column
+from dsdb.sql.plurals import counted
+from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
@@ -21,38 +26,100 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 
-def for_clients(
-    columns: Sequence[Column], schema: "pa.Schema", batches: "Iterator[pa.RecordBatch]", *, has_structs: bool = True
-) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
-    """Return a result's schema and batches with the types for clients.  May read the first batch.
+class ArrayShapeError(DataError):
+    """A column has arrays for which Arrow has no type.  place: of the column in the result."""
 
-    has_structs: False gives rows as their texts, which keep every value exactly.
+    place = 0
+
+
+def for_clients(
+    columns: Sequence[Column],
+    schema: "pa.Schema",
+    batches: "Iterator[pa.RecordBatch]",
+    *,
+    has_structs: bool = True,
+    has_nested_lists: bool = True,
+) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
+    """Return a result's schema and batches with the types for clients.  May read the first batch.  Raises ArrayShapeError, also later.
+
+    has_structs: False keeps every value exactly: rows as their texts, and arrays as lists with their headers.
+    has_nested_lists: False refuses all arrays that are not flat.
     """
     import pyarrow as pa
-
-    from dsdb.sql.rows.row_structs import as_structs, as_texts
-    from dsdb.sql.types.vector_arrays import as_lists
 
     schema, batches = with_decimals(columns, schema, batches)
     converters: dict[int, Callable[[pa.Array], pa.Array]] = {}
     for place, column in enumerate(columns):
-        item = column.type.element or column.type
-        if item.labels is not None:
-            converters[place] = partial(_labelled, labels=item.labels)
-        elif item.is_row:
-            converters[place] = partial(as_structs if has_structs else as_texts, type_=column.type)
-        elif vector_type(item):
-            converters[place] = partial(as_lists, type_=column.type)
+        convert = _converter(column.type, has_structs)
+        if has_structs and (column.type.is_array or column.type.is_row):
+            convert = _Shapes(column, place, convert, None if has_nested_lists and not has_list_items(column.type) else 1).convert
+        if convert is not None:
+            converters[place] = convert
     if not converters:
         return schema, batches
-    for place, convert in converters.items():
-        schema = schema.set(place, schema.field(place).with_type(convert(pa.array([], schema.field(place).type)).type))
 
-    def converted(batch: "pa.RecordBatch") -> "pa.RecordBatch":
-        arrays = [converters[place](column) if place in converters else column for place, column in enumerate(batch.columns)]
-        return pa.RecordBatch.from_arrays(arrays, schema=schema)
+    def converted(batch: "pa.RecordBatch") -> "list[pa.Array]":
+        return [converters[place](column) if place in converters else column for place, column in enumerate(batch.columns)]
 
-    return schema, map(converted, batches)
+    first = next(batches, None) if any(column.type.is_array for column in columns) else None
+    arrays = converted(pa.RecordBatch.from_pylist([], schema=schema) if first is None else first)
+    schema = pa.schema([field.with_type(array.type) for field, array in zip(schema, arrays)], schema.metadata)
+    parts = chain([] if first is None else [arrays], map(converted, batches))
+    return schema, (pa.RecordBatch.from_arrays(part, schema=schema) for part in parts)
+
+
+def _converter(type_: SqlType, has_structs: bool) -> "Callable[[pa.Array], pa.Array] | None":
+    from dsdb.sql.rows.row_structs import as_structs, as_texts
+    from dsdb.sql.types.vector_arrays import as_lists
+
+    item = type_.element or type_
+    if item.labels is not None:
+        return partial(_labelled, labels=item.labels)
+    if item.is_row:
+        return partial(as_structs if has_structs else as_texts, type_=type_)
+    if vector_type(item):
+        return partial(as_texts if type_.is_array and not has_structs else as_lists, type_=type_)
+    return None
+
+
+class _Shapes:
+    """Nests the lists of one column.  convert_items: converts flat lists, or rows.  dimensions: None if the first batch decides."""
+
+    def __init__(self, column: Column, place: int, convert_items: "Callable[[pa.Array], pa.Array] | None", dimensions: int | None) -> None:
+        self._column = column
+        self._place = place
+        self._convert_items = convert_items or (lambda values: values)
+        self._dimensions = dimensions
+
+    def convert(self, values: "pa.Array") -> "pa.Array":
+        """Convert the next batch's values.  Raises ArrayShapeError."""
+        from dsdb.sql.rows.row_structs import ShapedFieldError
+
+        try:
+            return self._nested(values) if self._column.type.is_array else self._convert_items(values)
+        except ShapedFieldError:
+            raise self._error("a row with an array that has several dimensions or other bounds") from None
+
+    def _nested(self, lists: "pa.Array") -> "pa.Array":
+        from dsdb.storage.encoding.array_lists import as_nested, headers_in, without_headers
+        from dsdb.storage.encoding.row_arrow import lengths_of_lists
+
+        headers = headers_in(lists)
+        if any(set(header.firsts) != {1} for header in headers.values()):
+            raise self._error("an array that does not begin at subscript 1")
+        found = {len(header.lengths) for header in headers.values()}
+        self._dimensions = self._dimensions or max(found, default=1)
+        if self._dimensions > 1 and (lengths_of_lists(lists) > 0).sum() > len(headers):
+            found.add(1)
+        if others := found - {self._dimensions}:
+            raise self._error(f"an array of {counted(min(others), 'dimension')} where {self._dimensions} are expected")
+        return as_nested(self._convert_items(without_headers(lists, headers)), headers, self._dimensions)
+
+    def _error(self, problem: str) -> ArrayShapeError:
+        message = f'the column "{self._column.name}" has no type in Arrow: it has {problem}'
+        error = ArrayShapeError(message, sqlstate="2202E", hint="Cast it to text, which keeps all dimensions and bounds.")
+        error.place = self._place
+        return error
 
 
 def given_type(found: SqlType, wanted: SqlType) -> SqlType:
@@ -70,7 +137,7 @@ def _labelled(numbers: "pa.Array", labels: EnumLabels) -> "pa.Array":
     import pyarrow.compute as pc
 
     if pa.types.is_nested(numbers.type):
-        names: dict[int | None, str | None] = {None: None, **dict(labels.values)}
+        names: dict[int | None, str | None] = {None: None, 0: "", **dict(labels.values)}  # 0: the filler of a header
         return pa.array([None if each is None else [names[item] for item in each] for each in numbers.to_pylist()], pa.list_(pa.string()))
     places = pc.index_in(numbers, value_set=pa.array([number for number, _ in labels.values], pa.int64()))
     return pa.DictionaryArray.from_arrays(places, pa.array([label for _, label in labels.values], pa.string()), ordered=True)

@@ -4,6 +4,7 @@ texts ─▶ local formats to SQL's (`local_formats`) ─▶ Arrow's cast if it 
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from dsdb.driver.files.local_formats import ambiguity, hint_of, to_sql_format
@@ -34,6 +35,7 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
     from dsdb.sql.catalog.row_layouts import layout_column
     from dsdb.sql.errors import SqlError
     from dsdb.sql.types.array_format import text_of_json
+    from dsdb.sql.types.builtin.arrays import has_list_items
     from dsdb.storage.encoding.row_arrow import datums_to_arrow
     from dsdb.storage.errors import ValueRangeError
 
@@ -43,7 +45,8 @@ def parse_column(array: "pa.Array", column: WantedColumn, options: FileOptions) 
     spelled = to_sql_format(texts, column.type, options)
     has_objects = options.format == "jsonl" and (column.type.element or column.type).is_row
     if column.type.is_array and options.format == "jsonl" and not has_objects:
-        spelled = pa.array([None if text is None else text_of_json(text) for text in spelled.to_pylist()], pa.string())
+        text_of = partial(text_of_json, has_list_items=has_list_items(column.type))
+        spelled = pa.array([None if text is None else text_of(text) for text in spelled.to_pylist()], pa.string())
     found = _in_bulk(spelled, column.type)
     if found is not None:
         return found, bad

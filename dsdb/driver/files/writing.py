@@ -19,7 +19,9 @@ from dsdb.driver.files.options import FileOptions
 from dsdb.driver.files.sheets import SheetWriter
 from dsdb.driver.files.uploads import uploaded
 from dsdb.protocol.messages import Column
+from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.sql_type import TypeName
+from dsdb.storage.arrays import DIMENSIONS_MAX, ShapedArray, nested, shaped_like
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -187,7 +189,7 @@ def json_value(value: Any, sql_type: Any, *, is_read_back: bool = True) -> str:
     """Return a value as JSON.
 
     is_read_back: a string or null of a JSON column is written as text, because such files are read as SQL's text and NULL; and so is a
-    value with blanks around it or line breaks, which JSON columns keep.
+    value with blanks around it or line breaks, which JSON columns keep, and an array whose shape JSON's lists do not tell.
     """
     from dsdb.sql.types.text_format import format_text
 
@@ -195,8 +197,10 @@ def json_value(value: Any, sql_type: Any, *, is_read_back: bool = True) -> str:
         return "null"
     if sql_type.name is TypeName.BOOL:
         return "true" if value else "false"
-    if sql_type.element is not None:
-        return f"[{', '.join([json_value(item, sql_type.element, is_read_back=is_read_back) for item in value])}]"
+    is_beyond_json = isinstance(value, ShapedArray) and (set(value.firsts) != {1} or has_list_items(sql_type))
+    if sql_type.element is not None and not (is_read_back and is_beyond_json):
+        pieces = shaped_like(value, [json_value(item, sql_type.element, is_read_back=is_read_back) for item in value])
+        return str(nested(pieces, lambda parts: f"[{', '.join(parts)}]"))
     if sql_type.fields is not None:
         pairs = zip(sql_type.fields.names, value, sql_type.fields.types)
         members = [f"{json.dumps(name, ensure_ascii=False)}: {json_value(*field, is_read_back=is_read_back)}" for name, *field in pairs]
@@ -244,7 +248,9 @@ class ParquetFileWriter:
         import pyarrow as pa
         import pyarrow.parquet as pq
 
-        spelled = {pa.month_day_nano_interval(): pa.string(), pa.list_(pa.month_day_nano_interval()): pa.list_(pa.string())}
+        spelled = {(inner := pa.month_day_nano_interval()): pa.string()}
+        for _ in range(DIMENSIONS_MAX):
+            spelled[pa.list_(inner)], inner = pa.list_(spelled[inner]), pa.list_(inner)
         self._intervals = [at for at, field in enumerate(schema) if field.type in spelled]
         for at in self._intervals:
             schema = schema.set(at, schema.field(at).with_type(spelled[schema.field(at).type]))
@@ -277,3 +283,8 @@ class ParquetFileWriter:
         """Write the remaining rows and the footer."""
         self._write_group()
         self._writer.close()
+
+    def close(self) -> None:
+        """End the writer before its file is closed, also after an error.  Otherwise it writes its footer when it is collected."""
+        with contextlib.suppress(OSError, ValueError):
+            self._writer.close()

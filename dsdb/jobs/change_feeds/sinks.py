@@ -23,6 +23,7 @@ from dsdb.sql.catalog.change_feeds import ChangeFeed
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.execute.changes import feed_commands
 from dsdb.sql.rows.row_structs import as_texts
+from dsdb.storage.encoding.array_lists import headers_in
 
 FILE_BYTES = 64 << 20
 """Arrow bytes of one file.  A larger round becomes several files."""
@@ -55,9 +56,10 @@ def sink_of(feed: ChangeFeed) -> Sink:
 
 
 def _with_labels(batch: pa.RecordBatch, columns: Sequence[Column]) -> pa.RecordBatch:
-    """Return a batch in which enums and rows are texts.  The node has numbers and bytes."""
+    """Return a batch in which enums and rows are texts, and so is a column with an array that is not flat."""
     for place, column in enumerate(columns):
-        if (item := column.type.element or column.type).labels is not None or item.is_row:
+        item = column.type.element or column.type
+        if item.labels is not None or item.is_row or (column.type.is_array and headers_in(batch.column(place))):
             batch = batch.set_column(place, column.name, as_texts(batch.column(place), column.type))
     return batch
 
@@ -72,6 +74,8 @@ class FileSink:
         """Files of the round so far."""
         self._file = ExitStack()
         self._writer: Any = None
+        self._types: list[pa.DataType] = []
+        """Of the columns in the current file."""
         self._size = 0
 
     def begin(self, work: Round) -> None:
@@ -82,9 +86,12 @@ class FileSink:
     def write(self, batch: pa.RecordBatch) -> None:
         """Write rows to the current file."""
         try:
+            written = batch if self._feed.format == "jsonl" else _with_labels(batch, self._round.columns)
+            if written.schema.types != self._types:
+                self._close()
             if self._writer is None:
-                self._open()
-            self._writer.write(batch if self._feed.format == "jsonl" else _with_labels(batch, self._round.columns))
+                self._open(written.schema)
+            self._writer.write(written)
             self._size += batch.nbytes
             if self._size >= FILE_BYTES:
                 self._close()
@@ -100,7 +107,7 @@ class FileSink:
             self.close()
             raise SinkError(str(error)) from error
 
-    def _open(self) -> None:
+    def _open(self, schema: pa.Schema) -> None:
         from dsdb.driver.files.folders import Folder
         from dsdb.driver.files.options import FileOptions
         from dsdb.driver.files.writing import created, writer_of
@@ -110,9 +117,7 @@ class FileSink:
         folder = Folder(self._feed.place)
         folder.make()
         out = self._file.enter_context(created(folder.file(name)))
-        columns = self._round.columns
-        schema = _with_labels(pa.RecordBatch.from_pylist([], schema=self._round.schema), columns).schema
-        self._writer = writer_of(out, FileOptions(format=self._feed.format), columns, schema)
+        self._writer, self._types = writer_of(out, FileOptions(format=self._feed.format), self._round.columns, schema), schema.types
 
     def _close(self) -> None:
         if self._writer is not None:

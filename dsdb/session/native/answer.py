@@ -12,13 +12,15 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.protocol.messages import RELEASED_LAST_TYPE, SESSION_STREAM, Column, ErrorMessage, Rows, Schema, encode_columns, encode_message
-from dsdb.sql.errors import SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.execute.result import Result
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import TEXT, TypeName, array_of, plain_type
+from dsdb.storage.arrays import ShapedArray
+from dsdb.storage.encoding.array_lists import headers_in
 
 LAST_TYPE = int(max(TypeName))
 _NO_COLUMNS = encode_columns(())
@@ -43,6 +45,8 @@ def _encode_columns(columns: tuple[ResultColumn, ...]) -> msgspec.Raw:
 
 def with_known_types(result: Result, last_type: int) -> Result:
     """Return a result with text in the place of the types that an older driver lacks.  last_type: as in `Hello`."""
+    if last_type <= RELEASED_LAST_TYPE and any(each.type.is_array for each in result.columns):
+        result = _with_flat_arrays(result)
     targets = {
         at: array_of(TEXT) if each.type.is_array else TEXT
         for at, each in enumerate(result.columns)
@@ -63,6 +67,26 @@ def with_known_types(result: Result, last_type: int) -> Result:
 
     rows = None if result.rows is None else converted(result.rows)
     return msgspec.structs.replace(result, columns=columns, rows=rows, batches=None if result.batches is None else batches(result.batches))
+
+
+def _with_flat_arrays(result: Result) -> Result:
+    """Refuse the arrays that a released driver would misread.  Raises FeatureNotSupportedError, also while batches are read."""
+    places = [at for at, each in enumerate(result.columns) if each.type.is_array]
+    refusal = FeatureNotSupportedError(
+        "this version of the driver cannot read arrays that have several dimensions, or do not begin at subscript 1",
+        hint="Upgrade the package dsdb, or cast them to text.",
+    )
+    if any(isinstance(row[at], ShapedArray) for row in result.rows or () for at in places):
+        raise refusal
+
+    async def batches(given: AsyncIterator[pa.RecordBatch]) -> AsyncIterator[pa.RecordBatch]:
+        async with closing(given):
+            async for batch in given:
+                if any(headers_in(batch.column(at)) for at in places):
+                    raise refusal
+                yield batch
+
+    return result if result.batches is None else msgspec.structs.replace(result, batches=batches(result.batches))
 
 
 def rows_message(

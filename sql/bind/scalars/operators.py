@@ -100,14 +100,14 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
     if TypeName.CHAR not in (one.name, other.name):
         left, right = without_relabelling(left), without_relabelling(right)
     if is_unknown(right):
-        return left, _coerce_unknown(right, one)
+        right = _coerce_unknown(right, one)
+        return _comparable_arrays(left, right, symbol) if one.is_array and symbol != "||" and _needs_cast(one) else (left, right)
     if one.is_row and other.is_row:
         return _comparable_rows(left, right, position)
     if one == other or _compare_alike(one, other):
         return left, right
     if one.element is not None and other.element is not None:
-        nodes, _ = unify([left, right], symbol)
-        return nodes[0], nodes[1]
+        return _comparable_arrays(left, right, symbol)
     if TypeName.CHAR in (one.name, other.name) and one.is_text and other.is_text:
         return _compare_char(left, right)
     if one.is_numeric and other.is_numeric:
@@ -121,6 +121,18 @@ def comparable(left: exp.Expr, right: exp.Expr, position: int | None = None, sym
             f"operator does not exist: {one} {symbol} {other}", hint="cast one of the operands", position=position
         ) from None
     return nodes[0], nodes[1]
+
+
+def _needs_cast(array: SqlType) -> bool:
+    """Tell whether the items of an array have another form than equal ones without their length or precision."""
+    return array.element is not None and (array.element.definition.is_padded or array.has_spellings != array.plain.has_spellings)
+
+
+def _comparable_arrays(left: exp.Expr, right: exp.Expr, symbol: str) -> tuple[exp.Expr, exp.Expr]:
+    (left, right), common = unify([left, right], symbol)
+    if common.element is not None and common.element.definition.is_padded:
+        return coerce(left, array_of(TEXT), _ASSIGNMENT), coerce(right, array_of(TEXT), _ASSIGNMENT)  # without their trailing blanks
+    return left, right
 
 
 def _comparable_rows(left: exp.Expr, right: exp.Expr, position: int | None) -> tuple[exp.Expr, exp.Expr]:

@@ -108,7 +108,7 @@ def _fit_items(overload: Overload, arguments: list[exp.Expr]) -> tuple[list[exp.
         for item, node, code in zip(items, arguments, codes)
         if item is not None and code in ("any", "anyarray") and not is_unknown(node) and not is_text_list(node)
     ]
-    common = common_type(given, overload.name)
+    common = common_type(given, overload.name.removesuffix("_OF_ARRAYS"))
     if overload.name == "array_to_string" and (common.labels is not None or common != common.shown or common.is_row):
         common = TEXT
     if overload.name in _SORTING_ITEMS:

@@ -12,12 +12,13 @@ from typing import NamedTuple, Protocol
 
 from sqlglot import exp
 
-from dsdb.sql.bind.bound import TESTED
+from dsdb.sql.bind.bound import TESTED, type_of
 from dsdb.sql.bind.bound import column as column_node
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
 from dsdb.sql.bind.rewriting import column_names
 from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test, with_value
+from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
@@ -37,6 +38,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
     concerning,
 )
+from dsdb.sql.functions.arrays.subscripts import FORMAT_OF_SHAPES
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.index_table import is_inverted
 from dsdb.sql.table.inverted_entries import InvertedEntries
@@ -208,6 +210,10 @@ class RowRules:
             if column.type.has_domain and not column.hidden and (assigned is None or at in assigned or column.generated is not None)
             if (test := bind_test(column.type, binder)) is not None
         ]
+        if binder.catalog.format < FORMAT_OF_SHAPES:
+            arrays = [column_node(names[at], each.type.base, nullable=True, ordinal=at) for at, each in enumerate(table.columns)]
+            tests = [make_call("REQUIRE_FLAT", [array], None) for array in arrays if type_of(array).is_array]
+            domains += [Rule(test, binder.compile(test, target.columns)) for test in tests]
         self._domains = tuple([rule.compiled for rule in domains])
         self._table = table
         self._shown = _readable(table, binder)

@@ -27,6 +27,7 @@ from dsdb.sql.execute.ddl.work_parts import WorkParts
 from dsdb.sql.execute.dml import bulk_limits
 from dsdb.sql.execute.dml.whole_rows import assignment
 from dsdb.sql.execute.services import Services
+from dsdb.sql.functions.arrays.subscripts import FORMAT_OF_SHAPES, require_flat
 from dsdb.sql.ports import Transaction
 from dsdb.sql.slices import pause
 from dsdb.sql.table.table_rows import out_of_range
@@ -54,6 +55,7 @@ class ColumnFill:
         self._value = compile_default(target, column, binder) if column.generated is None else bind_generated(column, target, binder)
         self._sources = positions_in(target.table, [] if column.generated is None else [column.generated])
         self._sequence = None if column.identity is None else binder.sequence(column.identity.sequence_id)
+        self._stores_flat_only = column.type.is_array and binder.catalog.format < FORMAT_OF_SHAPES
         self._every = range(len(target.table.columns))
         self._size = PartSize(bulk_limits.BLOCK_ROWS_MAX, bulk_limits.BLOCK_ROWS_MAX)
         self._step_rows = part_writes.PART_ROWS_MIN
@@ -124,6 +126,8 @@ class ColumnFill:
             for part in sliced_rows(self._rows, rows, self._sources):
                 values += [self._value(row, self._parts.values) for row in part]
                 await pause(part)
+        for value in values if self._stores_flat_only else ():
+            require_flat(value)
         try:
             return datums_to_arrow(self._rows.layout.columns[self._position], values)
         except ValueRangeError as error:

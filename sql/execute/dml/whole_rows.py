@@ -82,8 +82,8 @@ class ColumnConverter:
         self._layout = layout_column(0, column.type)
         self._arrow_type = row_arrow.arrow_type(self._layout)
         cast: Callable[[Any], Any]
-        if is_exact and given.is_json and (column.type.element or column.type).is_row:
-            # Arrow's structs arrive as JSON.
+        if is_exact and given.is_json and (column.type.is_array or column.type.is_row):
+            # Arrow's structs and nested lists arrive as JSON.
             read = json_reader(column.type, text_parser, has_json_texts=True)
             cast = lambda text: read(text, None)  # noqa: E731
         else:

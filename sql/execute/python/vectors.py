@@ -19,7 +19,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import trio
 
-from dsdb.sql.errors import CharacterError, DatetimeOverflowError, QueryCanceledError, SqlError
+from dsdb.sql.errors import CharacterError, DatetimeOverflowError, FeatureNotSupportedError, QueryCanceledError, SqlError
 from dsdb.sql.execute.python.pool import Worker, WorkerPool, error_of, read_message
 from dsdb.sql.functions.python.sources import CHECKED_TEXTS
 from dsdb.sql.python.messages import ArrowCall, ArrowSource, Failure, Returned, encode
@@ -29,6 +29,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_ro
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.storage.datum import CALENDAR_BOUNDS, INFINITIES, Datum
+from dsdb.storage.encoding.array_lists import headers_in
 
 FUNCTIONS_MAX = 64
 FIRST_CALL_ROWS, CALL_ROWS_MAX = 2_048, 65_536
@@ -48,7 +49,10 @@ class Messages:
         self._function = encode(ArrowSource(function.source, schemas[0], schemas[1], function.is_strict))
 
     def call(self, batch: pa.RecordBatch) -> bytes:
-        """Return the message for a batch of `schema`."""
+        """Return the message for a batch of `schema`.  Raises FeatureNotSupportedError."""
+        if any(column.type.is_array and headers_in(values) for column, values in zip(self.arguments, batch.columns)):
+            message = f"{self.name} cannot take an array that has several dimensions, or does not begin at subscript 1"
+            raise FeatureNotSupportedError(message, hint="Pass ARRAY(SELECT unnest(a)), or use the language plpython3u.")
         return encode(ArrowCall(self._function, memoryview(batch.serialize())))
 
     def values(self, data: bytearray) -> pa.Array:

@@ -85,11 +85,14 @@ def _define_sums() -> None:
 
 def _define_ordered_sets() -> None:
     # The expression in WITHIN GROUP (ORDER BY …) counts as the last argument when the overload is chosen.
-    _aggregate("percentile_cont(float8, float8) -> float8", "percentile_cont({0}) WITHIN GROUP ({o}){c}")
-    _aggregate("percentile_disc(float8, any) -> any", "percentile_disc({0}) WITHIN GROUP ({o}){c}")
-    _aggregate("mode(any) -> any", "mode() WITHIN GROUP ({o}){c}")
-    _aggregate("PERCENTILES_CONT(float8[], float8) -> float8[]", "percentile_cont({0}) WITHIN GROUP ({o}){c}")
-    _aggregate("PERCENTILES_DISC(float8[], any) -> anyarray", "percentile_disc({0}) WITHIN GROUP ({o}){c}")
+    for signature in (
+        "percentile_cont(float8, float8) -> float8",
+        "percentile_disc(float8, any) -> any",
+        "mode(any) -> any",
+        "PERCENTILES_CONT(float8[], float8) -> float8[]",
+        "PERCENTILES_DISC(float8[], any) -> anyarray",
+    ):
+        _aggregate(signature, "see `ordered_sets`")
 
 
 OF_ARRAYS = {"percentile_cont": "PERCENTILES_CONT", "percentile_disc": "PERCENTILES_DISC"}

@@ -10,9 +10,10 @@ from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from dsdb.sql.functions.python_udfs import define_udf
-from dsdb.sql.types.sql_type import BIGINT, TEXT
+from dsdb.sql.functions.registry import Overload
+from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType
 from dsdb.storage.arrays import Numbers
-from dsdb.storage.encoding.array_header import HEADER_ITEMS_MAX, MARK, Header, read_header
+from dsdb.storage.encoding.array_header import HEADER_ITEMS_MAX, MARK, Header, header_of_bits
 
 Printer: TypeAlias = Callable[[Sequence[str]], str]
 """Printed arguments → the SQL of a call."""
@@ -39,6 +40,17 @@ def guarded(arguments: Sequence[str], places: Sequence[int], flat: Printer, any_
     fields = ", ".join([f"a{place} := {text}" for place, text in enumerate(arguments)])
     body = either([f"struct_extract(given, 'a{place}')" for place in range(len(arguments))])
     return f"list_extract(list_transform([struct_pack({fields})], lambda given: {body}), 1)"
+
+
+def guarded_call(overload: Overload, arguments: Sequence[str], places: Sequence[int], types: Sequence[SqlType], result: SqlType) -> str:
+    """Do the same for an overload that has `any_shape`."""
+    engine, any_shape = overload.engine or "", overload.any_shape
+    assert any_shape is not None, overload.key
+
+    def flat(given: Sequence[str]) -> str:
+        return engine.format(*given, all=", ".join(given)) if isinstance(engine, str) else engine(given, types, result)
+
+    return guarded(arguments, places, flat, lambda given: any_shape(given, types, result))
 
 
 def engine_items(array: str) -> str:
@@ -68,7 +80,7 @@ def _of_header(udf: str, array: str) -> str:
 
 
 def _header(bits: str, count: int) -> Header:
-    return read_header([bit == "1" or None for bit in bits], count) or Header(0, (count,), (1,))
+    return header_of_bits(bits, count) or Header(0, (count,), (1,))
 
 
 def _shape_text(lengths: Numbers, firsts: Numbers) -> str:

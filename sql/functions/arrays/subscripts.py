@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeAlias
 
-from dsdb.sql.errors import ArraySubscriptError, NullNotAllowedError
+from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, NullNotAllowedError
 from dsdb.sql.functions.registry import OVERLOADS, define
 from dsdb.sql.functions.result_length import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.types.array_format import check_shape, text_of_bounds
@@ -46,6 +46,23 @@ define(
     engine="(CASE WHEN len({0}) > 0 THEN '[1:' || len({0}) || ']' END)",
     evaluate=lambda array: text_of_bounds(array) or None,
 )
+
+
+FORMAT_OF_SHAPES = 3
+"""The format of the catalogue since which tables may store arrays that are not flat.  Older nodes would take a header for items."""
+
+
+def require_flat(array: object) -> bool:
+    """Refuse to store a value while the catalogue has an older format than FORMAT_OF_SHAPES.  Raises FeatureNotSupportedError."""
+    if isinstance(array, ShapedArray):
+        raise FeatureNotSupportedError(
+            f"storing an array that has several dimensions, or does not begin at subscript 1, needs cluster version {FORMAT_OF_SHAPES}",
+            hint=f"End the upgrade with SET CLUSTER SETTING version = {FORMAT_OF_SHAPES}.",
+        )
+    return True
+
+
+define("REQUIRE_FLAT(anyarray) -> bool", engine="(CASE WHEN {0} IS NOT NULL THEN TRUE END)", evaluate=require_flat)
 
 
 # ---- Reading ------------------------------------------------------------------------------------------------------------------------

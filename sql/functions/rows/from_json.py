@@ -6,6 +6,7 @@ from typing import Any, TypeAlias
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError
 from dsdb.sql.functions.json.access import as_text, elements, members
 from dsdb.sql.types.array_format import check_dimensions
+from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.arrays import Array, from_nested, map_items
 from dsdb.storage.datum import Datum
@@ -50,8 +51,7 @@ def _items(text: str, type_: SqlType, has_json_texts: bool) -> Array:
     items = elements(text)
     if items is None:
         raise InvalidTextError("expected JSON array")
-    assert type_.element is not None, type_
-    if not items or not items[0].startswith("[") or (type_.element.is_json and has_json_texts):
+    if not items or not items[0].startswith("[") or (has_json_texts and has_list_items(type_)):
         return tuple(items)
     depth = text[: len(text) - len(text.lstrip("[ \t\n\r"))].count("[")
     check_dimensions(depth)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.types.array_format import items_of_text, text_of_items
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import INT2VECTOR, OIDVECTOR, Conversion, SqlType, TypeDefinition, TypeName, define_types
 from dsdb.sql.types.text_format import render_constant
 from dsdb.storage.arrays import ShapedArray, from_wire, map_items, nested, shape_key
@@ -84,6 +85,11 @@ class _Vector(_Array):
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
         return lambda items: " ".join(map(str, items))
+
+
+def has_list_items(type_: SqlType) -> bool:
+    """Return whether the items of an array type can be lists in JSON and Arrow.  An inner list is then an item, and no dimension."""
+    return type_.element is not None and (type_.element.is_json or vector_type(type_.element) is not None)
 
 
 def _item(type_: SqlType) -> SqlType:

@@ -38,6 +38,7 @@ from dsdb.sql.execute.objects.removal import CASCADE_HINT
 from dsdb.sql.execute.result import Notice
 from dsdb.sql.execute.sequences.show_sequences import type_of_sequence
 from dsdb.sql.execute.triggers.definitions import drop_triggers
+from dsdb.sql.functions.arrays.subscripts import FORMAT_OF_SHAPES, require_flat
 from dsdb.sql.parse.tables.alter_actions import AddElement, DropColumn, SetDefault, SetNotNull
 from dsdb.storage.encoding.row_codec import encode_datum
 
@@ -98,6 +99,8 @@ def _with_initial(column: ColumnDescriptor, alteration: Alteration) -> ColumnDes
         alteration.is_rewritten |= test is not None or filled != column
         return _replace(column, is_filling=True)
     value = None if compute is None else compute((), alteration.execution.parameters)
+    if binder.catalog.format < FORMAT_OF_SHAPES:
+        require_flat(value)
     try:
         if test is not None:
             binder.compile(test, {TESTED: 0})((value,), alteration.execution.parameters)

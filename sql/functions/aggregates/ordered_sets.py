@@ -1,0 +1,57 @@
+"""Prints mode, percentile_cont and percentile_disc for the engine.
+
+The engine's own functions order values as they are, and take a flat list of fractions without NULL.  So values that have a sort key are
+paired with it, and the results for other arrays of fractions are put into their places afterwards.
+"""
+
+from typing import NamedTuple
+
+from dsdb.sql.functions.arrays.building import engine_collected
+from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
+from dsdb.sql.types.sql_type import DOUBLE, INT, SqlType, array_of
+from dsdb.sql.types.text_format import render_constant
+from dsdb.storage.arrays import Array, map_items
+
+ENGINE_NAMES = {
+    **{name: name for name in ("mode", "percentile_cont", "percentile_disc")},
+    "PERCENTILES_CONT": "percentile_cont",
+    "PERCENTILES_DISC": "percentile_disc",
+}
+"""By the name of the overload."""
+
+
+class OrderedValues(NamedTuple):
+    """The printed parts of `WITHIN GROUP (ORDER BY value direction) clause`.  key: the sort key, which may be the value itself."""
+
+    value: str
+    key: str
+    direction: str
+    type: SqlType
+    clause: str
+
+
+def engine_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str:
+    """Print a call.  fractions: its printed argument, if it has one."""
+    value, key, direction, type_, clause = ordered
+    if key == value:
+        return f"{ENGINE_NAMES[name]}({fractions}) WITHIN GROUP (ORDER BY {value} {direction}){clause}"
+    pair = f"(CASE WHEN {value} IS NOT NULL THEN struct_pack(k := {key}, v := {value}) END)"
+    chosen = engine_ordered_set(name, fractions, ordered._replace(value=pair, key=pair))
+    return engine_collected(f"list_transform({chosen}, lambda pair: pair.v)", type_) if name.isupper() else f"struct_extract({chosen}, 'v')"
+
+
+def engine_percentiles(name: str, fractions: Array, ordered: OrderedValues, result: SqlType) -> str:
+    """Print a call with a constant array of fractions.  The result has its shape and its NULLs."""
+    present = tuple([fraction for fraction in fractions if fraction is not None])
+    found = engine_ordered_set(name, render_constant(present or (0.0,), array_of(DOUBLE)), ordered)
+    if present and present == fractions:
+        return found
+    places = render_constant(map_items(present.index, fractions), array_of(INT))
+    return _engine_picked([found, places], [result, array_of(INT)], result)
+
+
+def _picked(values: Array, places: Array) -> Array:
+    return map_items(values.__getitem__, places)
+
+
+_engine_picked = engine_rule("picked items", strict_maker(lambda *_: _picked))
